@@ -33,7 +33,7 @@ class _Loader(yaml.SafeLoader):
     path: Path
     most_items: int | None
 
-    def compose_node(self, parent: yaml.Node | None, index: Any) -> yaml.Node | None:
+    def compose_node(self, parent: yaml.Node | None, index: Any) -> yaml.Node:
         is_item = type(index) is int and self.check_event(yaml.ScalarEvent)
         if is_item and self.most_items is not None and index >= self.most_items:
             line = self.peek_event().start_mark.line + 1  # type: ignore[no-untyped-call]
