@@ -20,7 +20,7 @@ from tests.support.manual import code_blocks
 PAGES = [*sorted(ROOT.glob("*.md")), *sorted((ROOT / "docs").glob("*.md"))]
 SOURCES = [file for folder in ("rashomon", "harness", "node", "faults") for file in (ROOT / folder).rglob("*.py")]
 
-WITH_OUTPUT = ["README.md", "docs/checking.md", "docs/one-bug.md"]
+WITH_OUTPUT = ["README.md", "docs/checking.md", "docs/one-bug.md", "docs/wide-area.md"]
 """Pages with commands whose output is compared. Those on real replicas are in `tests/end_to_end/`."""
 
 

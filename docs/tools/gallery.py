@@ -8,18 +8,19 @@ docs/gallery.json has the results of the last self-test. Those of a part (`--sys
 
 from __future__ import annotations
 
+import functools
 import sys
 import textwrap
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from docs.tools.cost import Measurement, formula, measure_all
 from rashomon.harness.checkers.invariants import SIMULATION_CHECKERS
 from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.selftest.cases import cases
 from rashomon.harness.explore.selftest.table import FOUND, Row, Summary, as_json_text, markdown_table, read, summarize
 from rashomon.harness.files import write_atomically
+from rashomon.harness.runs.cost import FUNCTIONS, Variant, formula, measure_cost, variants_of
 from rashomon.node.protocols import PROTOCOLS
 
 DOCS = Path(__file__).resolve().parents[1]
@@ -34,8 +35,11 @@ A name leads to the protocol's file, with the idea, the messages, what it surviv
 
 COST = """\
 The costs are the messages between n replicas, without heartbeats; and the message delays from the client's request to its
-answer, these two included. They are measured without faults (`docs/tools/cost.py`). A write to `quorum` asks for the newest
-version first, and goes through the replica that numbers it.
+answer, these two included. They are measured without faults; [`rashomon cost`](wide-area.md) adds milliseconds. A write to
+`quorum` asks for the newest version first, and goes through the replica that numbers it.
+
+A new primary doesn't wait until all clients have signed off on their open operations. It has the last request of each
+client with its result, so a client just sends its request again. The bug `no-idempotence` shows what happens without both.
 """
 
 RESULTS = """\
@@ -63,23 +67,23 @@ def page(summary: Summary) -> str:
     return "\n".join(parts) + "\n"
 
 
+@functools.cache
 def _protocol_table() -> str:
     columns = ("protocol", "promises to be", "goes on without", "a write costs", "a read")
-    measurements = measure_all()
     rows, names = [], set()
-    for write, reading in zip(measurements[::2], measurements[1::2], strict=True):
-        name = write.variant.protocol
+    for variant in variants_of(PROTOCOLS.paths):
+        name = variant.protocol
         protocol = PROTOCOLS[name]
         file = f"{protocol.__module__.removeprefix('rashomon.').replace('.', '/')}.py"
         promise = ("", "") if name in names else (protocol.consistency, protocol.tolerates.removesuffix(" replicas"))
-        rows.append((f"[`{write.variant}`](../{file})", *promise, _cost(write), _cost(reading)))
+        rows.append((f"[`{variant}`](../{file})", *promise, *(_cost(variant, function) for function in FUNCTIONS)))
         names.add(name)
     return markdown_table(columns, rows)
 
 
-def _cost(measurement: Measurement) -> str:
-    cost = measurement.costs[min(measurement.costs)]
-    return f"{formula(measurement.costs)}, {cost.delays}"
+def _cost(variant: Variant, function: str) -> str:
+    costs = {replicas: measure_cost(variant, function, replicas) for replicas in (3, 5)}
+    return f"{formula(costs)}, {costs[3].delays}"
 
 
 def _describe_sizes(summary: Summary) -> str:

@@ -237,10 +237,13 @@ class ChecksSpec(GrownSpec):
     )
 
 
+OCEAN_MS = 40.0  # one way across the Atlantic
+
+
 class SimulationSpec(GrownSpec):
     """How network, disks and clocks of a simulated cluster behave while no fault is active. Default: a fast local network."""
 
-    added = ("minority", "old_answers", "last_requests")
+    added = ("minority", "old_answers", "last_requests", "places", "between_places_ms")
 
     delay_ms: float = Field(default=0.2, ge=0, le=60_000, description="the least delay of a message")
     jitter_ms: float = Field(default=0.3, ge=0, le=60_000, description="additional delay, drawn for each message")
@@ -300,6 +303,39 @@ class SimulationSpec(GrownSpec):
         description="at the end, when all other clients have stopped, one asks each replica in turn for a change: at first "
         "many messages between replicas get lost, then it has to get an answer within `liveness_seconds`",
     )
+    places: dict[str, list[str]] = Field(
+        default_factory=dict,
+        description="the replicas of each place, as `{paris: [n1, n2], boston: [n3]}`. A client is in the place of the "
+        "replica that it asks",
+    )
+    between_places_ms: float | dict[str, float] = Field(
+        default=OCEAN_MS,
+        description="how much longer a message takes from one place to another; or for each pair, as `{paris-boston: 40}`",
+    )
+
+    @field_validator("between_places_ms", mode="before")
+    @classmethod
+    def _check_distances(cls, between: Any) -> Any:
+        # Pydantic would report a mistake once for each of the two types.
+        for pair, ms in between.items() if isinstance(between, dict) else [("", between)]:
+            if not isinstance(pair, str) or type(ms) not in (int, float) or not 0 <= ms <= 60_000:
+                raise ValueError(
+                    "give milliseconds from 0 to 60000: one number, or one for each pair, as {paris-boston: 40}"
+                )
+        return between
+
+    def distance_ms(self, source: str, target: str) -> float:
+        """Return how much longer than `delay_ms` a message takes between two replicas, because of their places."""
+        here, there = (
+            next((place for place, replicas in self.places.items() if end in replicas), None)
+            for end in (source, target)
+        )
+        if here is None or there is None or here == there:
+            return 0.0
+        between = self.between_places_ms
+        if isinstance(between, dict):
+            return between.get(f"{here}-{there}", between.get(f"{there}-{here}", OCEAN_MS))
+        return between
 
 
 class ExploreSpec(GrownSpec):

@@ -8,11 +8,10 @@ from typing import Any
 import pytest
 
 from docs.tools import gallery
-from docs.tools.cost import Cost, formula, measure_all
 from rashomon.harness.explore.selftest.cases import cases
 from rashomon.harness.explore.selftest.selftest import selftest_run
 from rashomon.harness.explore.selftest.table import Row, Summary, read
-from rashomon.harness.spec import Named
+from rashomon.harness.runs.cost import Cost, formula, measure_cost, variants_of
 from rashomon.node.protocols import PROTOCOLS
 
 COSTS: list[tuple[str, dict[str, Any], str, str, int]] = [
@@ -37,10 +36,10 @@ COSTS: list[tuple[str, dict[str, Any], str, str, int]] = [
 def test_an_operation_costs_what_the_lectures_say(
     protocol: str, options: dict[str, Any], function: str, messages: str, delays: int
 ) -> None:
-    variant = str(Named(name=protocol, options=options))
-    (measured,) = [one for one in measure_all() if str(one.variant) == variant and one.function == function]
-    assert formula(measured.costs) == messages
-    assert {cost.delays for cost in measured.costs.values()} == {delays}
+    (variant,) = [one for one in variants_of([protocol]) if one.options == options]
+    costs = {replicas: measure_cost(variant, function, replicas) for replicas in (3, 5)}
+    assert formula(costs) == messages
+    assert {cost.delays for cost in costs.values()} == {delays}
 
 
 @pytest.mark.parametrize(

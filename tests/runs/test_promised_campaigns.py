@@ -22,6 +22,7 @@ CAMPAIGNS = (
     "members",
     "multi-paxos",
     "naive-two-phase",
+    "nearest-copy",
     "paxos",
     "quorum",
     "raft",

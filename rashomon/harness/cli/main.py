@@ -30,6 +30,7 @@ COMMANDS: Mapping[str, tuple[str, str]] = {
     "convert": ("check:convert_command", "Write a history in another format."),
     "list": ("catalogue:list_command", "List systems, faults, workloads, campaigns and more, with their options."),
     "compare": ("compare:compare_command", "Show two runs side by side, and where they part."),
+    "cost": ("cost:cost_command", "Measure a write and a read of each protocol, near and across an ocean."),
     "report": ("report:report_command", "Write the report of a run again."),
     "serve": ("report:serve_command", "Show the reports in a browser."),
     "init": ("init:init_command", "Describe a system of your own: write its files."),

@@ -6,6 +6,7 @@ Each function raises pydantic's `ValidationError` with one sentence, and with th
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence, Set
+from itertools import combinations
 from typing import Any
 
 from pydantic import BaseModel, ValidationError
@@ -73,6 +74,7 @@ def check_fit(case: RunSpec, system: System, system_number: int, nemesis_number:
     """
     _check_clients(case, "clients", "mode")
     _check_parts(case, system)
+    _check_places(case)
     if SPARE in case.parts and not system.changes_members:
         sentence = f"the members of {short_name(case.system.name)} can't change, so a spare replica would never join: leave out"
         raise validation_error(f"{sentence} {SPARE!r}", "replicas")
@@ -94,6 +96,28 @@ def _check_parts(case: RunSpec, system: System) -> None:
         if part not in (*usable, SPARE):
             sentence = f"{short_name(case.system.name)} knows no part {part!r}, only {' and '.join(usable)}"
             raise validation_error(sentence, "replicas")
+
+
+def _check_places(case: RunSpec) -> None:
+    """Refuse places that leave the delay of a link open. They may name more replicas than the case has: `--replicas`."""
+    places, between = case.simulation.places, case.simulation.between_places_ms
+    if not places and "between_places_ms" in case.simulation.model_fields_set:
+        raise validation_error("there are no `places`: name them, as {paris: [n1], boston: [n2]}", "simulation")
+    placed = [replica for replicas in places.values() for replica in replicas]
+    for replica in case.replica_names if places else ():
+        if (count := placed.count(replica)) != 1:
+            sentence = f"{replica} is named {count} times in `places`: put each replica into one place"
+            raise validation_error(sentence, "simulation", "places")
+    if not isinstance(between, dict):
+        return
+    pairs = {f"{here}-{there}": f"{there}-{here}" for here, there in combinations(places, 2)}
+    for name in between:
+        if name not in (*pairs, *pairs.values()):
+            raise validation_error(unknown_name("pair of places", name, pairs), "simulation", "between_places_ms", name)
+    for name, reverse in pairs.items():
+        if (name in between) == (reverse in between):
+            sentence = f"give the milliseconds of {name} once: they hold for both directions"
+            raise validation_error(sentence, "simulation", "between_places_ms")
 
 
 def check_scenario(case: RunSpec, system: System) -> None:

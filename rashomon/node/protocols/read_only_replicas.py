@@ -17,7 +17,8 @@ How the copies learn of changes
 
 The load balancer
     Every replica has one, for the clients that come to it. It sends changes to the origin and each read to a copy. A failure
-    detector (heartbeats) tells it which copies are alive.
+    detector (heartbeats) tells it which copies are alive. A replica with the part `balancer` is nothing else: it has no
+    copy. The first replica is the origin in any case.
 
     `balancer: hardware` sends each read to the next copy in turn; if that doesn't answer within `retry_seconds`, to
     another. A dead copy costs its clients one delay. But two reads of one client go to two copies, and the second may be
@@ -27,10 +28,14 @@ The load balancer
     if the copy is dead: names fail over slowly, because answers are cached. A client's reads go back in time only when it
     moves.
 
-    `balancer: none`: the replica that is asked answers from its own copy.
+    `balancer: nearest` sends each read to the live replica with the shortest round trip, as a content delivery network
+    does; a replica without a copy measures that. The read is fast, and as stale as the way from the origin is long.
+
+    `balancer: none`: the replica that is asked answers from its own copy. If it has none, the origin answers.
 
 Messages
     heartbeat  number                           I am alive, and have so many updates
+    probe      at                               for `nearest`: sent at this time of my clock; `probed` returns it
     effects    first, effects                   the origin's updates, the first of which has this number
     state      number, machine                  all updates up to this number
     change     id, client, sequence, operation  a client of mine wants this change; sent to the origin
@@ -52,6 +57,7 @@ consistent replicated data", 1994, for what a client that moves may see.
 from __future__ import annotations
 
 import json
+import math
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any, Literal, NamedTuple
@@ -60,7 +66,7 @@ from pydantic import Field
 
 from rashomon.node.machine import Machine, Operation
 from rashomon.node.observations import Agreed, is_state_compared
-from rashomon.node.protocol import Io, Message, Outcome, Record, Request, Status
+from rashomon.node.protocol import SERVER, SPARE, Io, Message, Outcome, Record, Request, Status
 from rashomon.node.protocols.client_table import ClientTable
 from rashomon.node.protocols.detector import Detector, DetectorOptions
 from rashomon.node.protocols.record_counting import RecordCountingProtocol
@@ -69,6 +75,9 @@ ONE_UPDATE = "an update's number names one update"
 SAME_STATE = "replicas that have as many updates are equal"
 NEVER_BACK = "a copy never goes back"
 ONCE = "a request is executed once"
+
+BALANCER = "balancer"
+"""The part of a replica that has no copy."""
 
 UPDATES_PER_MESSAGE = 200
 UPDATES_KEPT = 2_000
@@ -90,8 +99,9 @@ class ReadOnlyReplicasOptions(DetectorOptions):
     serve_stale: bool = Field(
         default=False, description="pull: while the origin is silent, use fetched answers however old"
     )
-    balancer: Literal["hardware", "dns", "none"] = Field(
-        default="hardware", description="which replica answers a read: the next copy, the client's, or the one asked"
+    balancer: Literal["hardware", "dns", "nearest", "none"] = Field(
+        default="hardware",
+        description="which replica answers a read: the next copy, the client's, the nearest one, or the one asked",
     )
     dns_seconds: float = Field(
         default=2.0, gt=0, le=86_400, description="dns: how long a client stays with a copy, dead or alive"
@@ -157,12 +167,13 @@ class ReadOnlyReplicas(RecordCountingProtocol):
     )
     consistency = "stale reads"
     tolerates = "all copies but one; of the origin, nothing is lost and no change goes on"
-    roles = ("primary", "copy")
+    roles = ("primary", "copy", BALANCER)
     leader_role = "primary"
     """The origin."""
     progresses_with = "all"
     Options = ReadOnlyReplicasOptions
-    background_messages = frozenset({"heartbeat"})
+    known_parts = (SERVER, SPARE, BALANCER)
+    background_messages = frozenset({"heartbeat", "probe", "probed"})
     message_templates = {
         "effects": "updates {first} and on: {effects}",
         "effect": "update: {effect}",
@@ -178,6 +189,8 @@ class ReadOnlyReplicas(RecordCountingProtocol):
     def __init__(self, io: Io, machine: Machine, options: ReadOnlyReplicasOptions) -> None:
         super().__init__(io, machine, options)
         self.origin = io.replicas[0]
+        self.copies = [replica for replica in io.replicas[1:] if io.parts[replica] != BALANCER]
+        self.has_content = io.id == self.origin or io.id in self.copies
         # Durable.
         self.last_update = 0
         """The last update that is installed here."""
@@ -201,6 +214,8 @@ class ReadOnlyReplicas(RecordCountingProtocol):
         """By id of the message that was sent on."""
         self.addresses: dict[str, Address] = {}
         """By client, if the balancer is `dns`."""
+        self.round_trips: dict[str, float] = {io.id: 0.0}
+        """By replica, if the balancer is `nearest`: the seconds that the last probe took."""
         self.turn = 0
         """Counts the reads that were distributed, so that copies take turns."""
         self.next_id = 0
@@ -233,6 +248,9 @@ class ReadOnlyReplicas(RecordCountingProtocol):
         self.detector.tick()
         for peer in self.io.peers:
             self.io.send(peer, {"type": "heartbeat", "number": self.last_update})
+        if self.options.balancer == "nearest" and not self.has_content:
+            for replica in (self.origin, *self.copies):
+                self.io.send(replica, {"type": "probe", "at": self.io.now()})
         self._check_tasks()
         self._check_fetches()
         now = self.io.now()
@@ -246,7 +264,7 @@ class ReadOnlyReplicas(RecordCountingProtocol):
 
     def status(self) -> Status:
         return {
-            "role": "primary" if self.is_origin else "copy",
+            "role": "primary" if self.is_origin else "copy" if self.has_content else BALANCER,
             "leader": self.origin,
             "term": None,
             "log_index": self.last_update,
@@ -280,7 +298,9 @@ class ReadOnlyReplicas(RecordCountingProtocol):
     def _copy_for(self, client: str, avoid: str | None = None) -> str:
         """The replica that answers a read of this client; not `avoid`, if there is another one."""
         if self.options.balancer == "none":
-            return self.io.id
+            return self.io.id if self.has_content else self.origin
+        if self.options.balancer == "nearest":
+            return self._nearest(avoid)
         if self.options.balancer == "hardware":
             return self._next_copy(avoid)
         known = self.addresses.get(client)
@@ -290,11 +310,19 @@ class ReadOnlyReplicas(RecordCountingProtocol):
 
     def _next_copy(self, avoid: str | None) -> str:
         """The next live copy in turn; the origin if there is none."""
-        alive = {self.io.id, *self.detector.alive()} - {self.origin}
-        copies = [replica for replica in self.io.replicas if replica in alive]
-        copies = [replica for replica in copies if replica != avoid] or copies
+        copies = self._alive(self.copies, avoid)
         self.turn += 1
         return copies[self.turn % len(copies)] if copies else self.origin
+
+    def _nearest(self, avoid: str | None) -> str:
+        """The live replica with the shortest round trip; the origin until one is measured."""
+        alive = self._alive([self.origin, *self.copies], avoid)
+        return min(alive, key=lambda replica: self.round_trips.get(replica, math.inf), default=self.origin)
+
+    def _alive(self, replicas: Sequence[str], avoid: str | None) -> list[str]:
+        """Those of the replicas that are believed alive; without `avoid`, if there is another one."""
+        alive = [replica for replica in replicas if replica == self.io.id or self.detector.is_alive(replica)]
+        return [replica for replica in alive if replica != avoid] or alive
 
     def _send_task(self, id: int) -> None:
         task = self.tasks[id]
@@ -357,7 +385,7 @@ class ReadOnlyReplicas(RecordCountingProtocol):
         return self.clients.outcome(client, sequence)
 
     def _push(self) -> None:
-        for peer in self.io.peers:
+        for peer in self.copies:
             if self.sent.get(peer, -1) < self.last_update:
                 self._push_to(peer)
 
@@ -497,6 +525,12 @@ class ReadOnlyReplicas(RecordCountingProtocol):
         match message["type"]:
             case "heartbeat":
                 self._on_heartbeat(sender, message["number"])
+            case "probe":
+                self.io.send(sender, {"type": "probed", "at": message["at"]})
+            case "probed" if (
+                message["at"] <= self.io.now()
+            ):  # else it answers an earlier incarnation, with another clock
+                self.round_trips[sender] = self.io.now() - message["at"]
             case "effects":
                 self._on_effects(message)
             case "state":

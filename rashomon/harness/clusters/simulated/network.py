@@ -3,7 +3,8 @@
 Each link has two directions: requests flow from its source to its target, answers flow back. Messages between replicas are
 requests. What happens to a message depends on three things:
 
-    delay           `delay_ms`, and a random jitter. Messages keep their order, except for the share `overtaking`
+    delay           `delay_ms`, the distance between `places`, and a random jitter. Messages keep their order, except for the
+                    share `overtaking`
     condition       of the link, set by a fault (`rashomon.faults.cluster.Condition`). Cutting a link also loses the messages
                     that are on their way
     packet faults   the shares of lost, duplicated and late messages (`rashomon.faults.cluster.PacketFaults`): those of the
@@ -127,12 +128,13 @@ class LinkDirection:
     """One direction of a link."""
 
     __slots__ = (
-        "condition", "duplicated", "free_at", "late", "late_ns", "latest", "link",
+        "condition", "delay_ns", "duplicated", "free_at", "late", "late_ns", "latest", "link",
         "lost", "message_types", "name", "packet_faults", "reliable", "source", "stream", "target",
     )  # fmt: skip
 
-    def __init__(self, link: Link, stream: Literal["requests", "responses"]) -> None:
+    def __init__(self, link: Link, stream: Literal["requests", "responses"], settings: SimulationSpec) -> None:
         self.link = link
+        self.delay_ns = round((settings.delay_ms + settings.distance_ms(link.source, link.target)) * MILLISECOND)
         self.stream = stream
         ends = (link.source, link.target) if stream == "requests" else (link.target, link.source)
         self.source, self.target = ends
@@ -179,9 +181,8 @@ class VirtualNetwork:
         """Whether messages need names even when nothing happens to them."""
         self._affected: dict[str, Counter[str]] = {delivery: Counter() for delivery in ("lost", "late", "duplicated")}
         self._conditions = dict.fromkeys(all_links(replicas), CLEAR)
-        self.requests = {link: LinkDirection(link, "requests") for link in self._conditions}
-        self.responses = {link: LinkDirection(link, "responses") for link in self._conditions}
-        self._delay_ns = round(settings.delay_ms * MILLISECOND)
+        self.requests = {link: LinkDirection(link, "requests", settings) for link in self._conditions}
+        self.responses = {link: LinkDirection(link, "responses", settings) for link in self._conditions}
         self._jitter_ns = round(settings.jitter_ms * MILLISECOND)
         self._exponential = settings.distribution == "exponential"
         self._overtaking = settings.overtaking
@@ -280,7 +281,7 @@ class VirtualNetwork:
         for direction in (self.requests[link], self.responses[link]):
             pings = direction.message_types.get(_PING) or self._add_type(direction, _PING)
             pings.sent += 1
-            taken += self._delay_ns + int(self._jitter_ns * pings.draw())
+            taken += direction.delay_ns + int(self._jitter_ns * pings.draw())
             mode = direction.condition.mode
             if mode is Mode.REFUSE:
                 return Ping(link, "refused", taken / SECOND)
@@ -309,9 +310,9 @@ class VirtualNetwork:
         place, mishap, lateness, order = draw(), draw(), draw(), draw()
         if self._exponential:
             jitter = -math.log(1.0 - place)
-            delay = self._delay_ns + int(self._jitter_ns * (jitter if jitter < _MAX_JITTER else _MAX_JITTER))
+            delay = direction.delay_ns + int(self._jitter_ns * (jitter if jitter < _MAX_JITTER else _MAX_JITTER))
         else:
-            delay = self._delay_ns + int(self._jitter_ns * place)
+            delay = direction.delay_ns + int(self._jitter_ns * place)
         delay += message_type.extra_ns
         delivery: Delivery = "on time" if direction.reliable else self._delivery(direction, mishap, lateness)
         if self._needs_names or delivery != "on time" or direction.condition is not CLEAR:

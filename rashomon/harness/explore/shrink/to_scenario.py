@@ -163,9 +163,9 @@ def delays_as_messages(spec: RunSpec, simulated: SimulationResult) -> RunSpec:
         if step["what"] in ("deliver", "lost"):
             arrivals.setdefault(step["key"], step["time"])
     end = steps[-1]["time"] if steps else 0  # messages under way at the end arrive then at the earliest
-    delay_ns = round(spec.simulation.delay_ms * 1e6)
     messages = dict(spec.scenario.messages)
     for name, step in _named_messages(simulated):
+        delay_ns = round((spec.simulation.delay_ms + spec.simulation.distance_ms(step["replica"], step["peer"])) * 1e6)
         late_ns = arrivals.get(step["key"], end) - step["time"] - delay_ns
         if late_ns > 0 and step.get("fate", "on time") in ("on time", "late"):
             messages[name] = f"late {late_ns / 1e6:.6f}"

@@ -1,0 +1,131 @@
+"""`rashomon cost`: what a write and a read cost in each protocol, in one data centre and across an ocean."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from html import escape
+from pathlib import Path
+from typing import NamedTuple
+
+import click
+from rich.table import Table
+from rich.text import Text
+
+from rashomon.harness.cli.options import Duration, results_option
+from rashomon.harness.cli.terminal import LiveDisplay, console, plain_table, print_indented
+from rashomon.harness.errors import BadInput, RunFailed
+from rashomon.harness.files import write_atomically
+from rashomon.harness.runs.cost import FUNCTIONS, NEAR_MS, Variant, measure_cost, measure_milliseconds, variants_of
+from rashomon.harness.spec import OCEAN_MS
+from rashomon.node.protocols import PROTOCOLS
+from rashomon.node.registry import unknown_name
+
+_COLOURS = {"write": "#2563eb", "read": "#d97706"}
+_NAME_WIDTH, _BAR_WIDTH, _LABEL_WIDTH, _ROW_HEIGHT, _TOP = 270, 330, 130, 34, 36  # pixels
+
+
+class Figures(NamedTuple):
+    """What one operation costs. Milliseconds are None if it did not succeed."""
+
+    round_trips: float
+    messages: int
+    near_ms: float | None
+    ocean_ms: float | None
+
+
+Rows = dict[str, dict[str, Figures]]
+"""By protocol and function."""
+
+
+@click.command("cost")
+@click.option("--systems", metavar="A,B", help="Only these protocols; default: all.")
+@click.option(
+    "--replicas", type=click.IntRange(2, 9), default=3, show_default=True, metavar="N", help="How many replicas."
+)
+@click.option("--ocean-ms", type=Duration("milliseconds", most=500), default=OCEAN_MS, show_default=True, metavar="MS",
+              help="How long a message takes across the ocean, one way.")  # fmt: skip
+@results_option
+def cost_command(systems: str | None, replicas: int, ocean_ms: float, results: Path) -> None:
+    """Measure a write and a read of each protocol: round trips, messages and milliseconds, near and across an ocean.
+
+    \b
+    rashomon cost
+    rashomon cost --systems two-phase-commit,paxos,raft --replicas 5 --ocean-ms 75
+
+    The clusters are simulated, without faults, and disks take no time. The picture is written to results/cost.svg.
+    """
+    if ocean_ms < NEAR_MS:
+        raise BadInput(f"--ocean-ms {ocean_ms:g} is less than a message takes nearby: give at least {NEAR_MS:g}")
+    names = list(PROTOCOLS) if systems is None else systems.split(",")
+    for name in names:
+        if name not in PROTOCOLS:
+            raise BadInput(f"--systems: {unknown_name('protocol', name, PROTOCOLS)}")
+    out, variants = console(log_columns=120), variants_of(names)
+    legend = (
+        f"Round trips that the client waits for, and messages, are those between {replicas} replicas. A message between "
+        f"them takes {NEAR_MS:g} ms (near) or {ocean_ms:g} ms (ocean). The client is beside the replica that it asks."
+    )
+    print_indented(out, legend, "")
+    rows: Rows = {}
+
+    def progress() -> str:
+        return f"measured {len(rows)} of {len(variants)}"
+
+    with LiveDisplay(out, lambda: Text(progress()), line=progress) as display:
+        for variant in variants:
+            rows[str(variant)] = {function: measure(variant, function, replicas, ocean_ms) for function in FUNCTIONS}
+            display.update()
+    out.print(_table(rows))
+    if any(None in figures for row in rows.values() for figures in row.values()):
+        out.print("-: no success, since the protocol's timeouts are too short for this distance.")
+    results.mkdir(parents=True, exist_ok=True)
+    picture = write_atomically(results / "cost.svg", draw(rows, f"{replicas} replicas, {ocean_ms:g} ms apart"))
+    out.print(f"In a browser: {picture}", soft_wrap=True, markup=False)
+
+
+def measure(variant: Variant, function: str, replicas: int, ocean_ms: float) -> Figures:
+    def milliseconds(between_ms: float) -> float | None:
+        try:
+            return measure_milliseconds(variant, function, replicas, between_ms)
+        except RunFailed:
+            return None
+
+    cost = measure_cost(variant, function, replicas)
+    return Figures(cost.round_trips, cost.total, milliseconds(NEAR_MS), milliseconds(ocean_ms))
+
+
+def _table(rows: Rows) -> Table:
+    table = plain_table()
+    table.add_column("protocol", overflow="fold")
+    for function in FUNCTIONS:
+        for title in (f"{function}:\nround\ntrips", "messages", "near\nms", "ocean\nms"):
+            table.add_column(title, justify="right", no_wrap=True)
+    for name, row in rows.items():
+        table.add_row(Text(name), *(_number(figure) for function in FUNCTIONS for figure in row[function]))
+    return table
+
+
+def _number(figure: float | None) -> str:
+    return "-" if figure is None else f"{round(figure, 2):g}"
+
+
+def draw(rows: Rows, setting: str) -> str:
+    """Return an SVG picture with a bar for each write and each read across the ocean."""
+    longest_ms = max(figures.ocean_ms or NEAR_MS for row in rows.values() for figures in row.values())
+    parts = [f'<text x="10" y="22" font-weight="bold">Milliseconds until the client has its answer: {setting}</text>']
+    for number, (name, row) in enumerate(rows.items()):
+        top = _TOP + number * _ROW_HEIGHT
+        parts.append(f'<text x="{_NAME_WIDTH - 10}" y="{top + 17}" text-anchor="end">{escape(name)}</text>')
+        for place, (function, figures) in enumerate(row.items()):
+            parts += _bar(function, figures.ocean_ms, longest_ms, top + 14 * place)
+    width, height = _NAME_WIDTH + _BAR_WIDTH + _LABEL_WIDTH, _TOP + len(rows) * _ROW_HEIGHT
+    head = f'<svg xmlns="http://www.w3.org/2000/svg" width="{width}" height="{height}" font-family="sans-serif" font-size="13">'
+    return "\n".join([head, '<rect width="100%" height="100%" fill="white"/>', *parts, "</svg>", ""])
+
+
+def _bar(function: str, milliseconds: float | None, longest_ms: float, top: int) -> Sequence[str]:
+    length = round((milliseconds or 0) / longest_ms * _BAR_WIDTH, 1)
+    return (
+        f'<rect x="{_NAME_WIDTH}" y="{top}" width="{length}" height="12" fill="{_COLOURS[function]}"/>',
+        f'<text x="{_NAME_WIDTH + length + 5:.1f}" y="{top + 10}" font-size="11">{function} {_number(milliseconds)}</text>',
+    )
