@@ -19,6 +19,7 @@ from pydantic import (
     SerializerFunctionWrapHandler,
     field_validator,
     model_serializer,
+    model_validator,
 )
 from pydantic_core import PydanticCustomError
 
@@ -109,11 +110,27 @@ class FaultChoice(Spec):
 
 
 TriggerEvent = Literal["send", "deliver", "append"]
+_REAL_KEYS = {"log", "file", "is_", "of"}
 
 
 class Trigger(Spec):
-    """An event of a replica after which a fault is injected. Only simulated clusters have triggers."""
+    """An event of a replica after which a fault is injected.
 
+    Of simulated replicas that is an `event`; of real ones a line of their `log`, or a change of a `file`.
+    """
+
+    log: str = Field(
+        default="", max_length=400, description="a part of a line of the log; `*` stands for any characters"
+    )
+    file: str = Field(
+        default="", max_length=400, description="the end of a path in the replica's folder, as `*.dump` or `wal/*`"
+    )
+    is_: Literal["created", "written", "replaced", "removed"] | None = Field(
+        default=None,
+        alias="is",
+        description="what happens to the file; `replaced`: another is renamed to it; null: anything",
+    )
+    of: Literal["any", "leader"] = Field(default="any", description="whose log or file")
     event: TriggerEvent = Field(
         default="send",
         description="`send` or `deliver`: a replica sends or receives a message; `append`: it writes a record to its journal, "
@@ -129,6 +146,41 @@ class Trigger(Spec):
         default="replica",
         description="which replica is hit: that of the event, the other end of the message, or the fault's own `target`",
     )
+
+    @property
+    def is_of_real_replicas(self) -> bool:
+        return bool(self.log or self.file)
+
+    @model_validator(mode="after")
+    def _check_event(self) -> Trigger:
+        given = self.model_fields_set
+        if self.log and self.file:
+            problem = "a trigger waits for `log` or for `file`: keep one, or write two faults"
+        elif self.is_ and not self.file:
+            problem = '`is` says what happens to a file: name it, as in `file: "*.dump"`'
+        elif not self.is_of_real_replicas:
+            problem = "the trigger names nothing: give it a text as `log`, or a name as `file`" * bool(
+                given & _REAL_KEYS
+            )
+        elif given & {"event", "kind"} or self.hits == "peer":
+            problem = "`event`, `kind` and `hits: peer` are for messages of simulated replicas: leave them out"
+        elif "\n" in self.log:
+            problem = "`log` is a part of a single line: remove the line break"
+        elif self.file and (self.file.startswith("/") or ".." in Path(self.file).parts or not Path(self.file).parts):
+            problem = (
+                f"file {self.file!r}: only the replica's own folder is watched: name a file in it, as `data/*.dump`"
+            )
+        else:
+            problem = ""
+        if problem:
+            raise PydanticCustomError("problem", "{sentence}", {"sentence": problem})
+        return self
+
+    @model_serializer(mode="wrap")
+    def _leave_out_unused(self, serialize: SerializerFunctionWrapHandler) -> dict[str, Any]:
+        """Only the keys of its kind: stored runs of simulated replicas don't have the others."""
+        unused = {"event", "kind"} if self.is_of_real_replicas else _REAL_KEYS
+        return {key.rstrip("_"): value for key, value in serialize(self).items() if key not in unused}
 
 
 class FaultStream(Spec):

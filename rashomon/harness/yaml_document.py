@@ -212,4 +212,4 @@ def _keys_at(model: type[BaseModel], place: KeyPath) -> Iterator[str]:
                 inner = get_args(inner)[0]
         else:  # a list or a mapping
             inner = get_args(inner)[-1]
-    yield from inner.model_fields
+    yield from (field.alias or name for name, field in inner.model_fields.items())

@@ -1,6 +1,7 @@
 """A replicated key-value store over HTTP: a Flask service that keeps its data in the Raft library PySyncObj."""
 
 import os
+import random
 import sys
 
 from flask import Flask, jsonify, request
@@ -8,7 +9,7 @@ from pysyncobj import SyncObj, SyncObjConf, SyncObjConsumer, replicated
 from waitress import serve
 
 ME = os.environ["ME"]
-LOCAL_READS, SNAPSHOT_ENTRIES = sys.argv[1] == "true", int(sys.argv[2])
+LOCAL_READS, SNAPSHOT_ENTRIES, STATE_KB = sys.argv[1] == "true", int(sys.argv[2]), int(sys.argv[3])
 PEERS = [f"{name}:4321" for name in os.environ["REPLICAS"].split() if name != ME]
 
 
@@ -16,6 +17,7 @@ class Store(SyncObjConsumer):
     def __init__(self):
         super().__init__()
         self.data = {}  # snapshots have only what is set after `super().__init__()`
+        self.other_data = random.Random(1).randbytes(STATE_KB * 1000)  # so that a snapshot takes its time
 
     @replicated
     def read(self, key):

@@ -21,7 +21,7 @@ from typing import Any
 
 from rashomon.harness.checkers.checker import Checker, CheckOptions
 from rashomon.harness.checkers.result import CheckResult, Verdict
-from rashomon.harness.history.events import Event
+from rashomon.harness.history.events import HARNESS, Event
 from rashomon.harness.history.faults import Proof, RecordedInjection, find_injections
 
 _PROOFS: tuple[Proof, ...] = ("verified", "ineffective", "unverified", "failed", "unfinished")
@@ -34,9 +34,16 @@ class FaultsChecker(Checker):
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
         injections = find_injections(history)
         verdict, sentence = _verdict(injections, options.faults_expected)
+        if not injections and (missed := [str(event["value"]) for event in history if event.get("never_triggered")]):
+            verdict, sentence = "unknown", f"no fault took effect: {'; '.join(missed)}"
         if failure := describe_failed_healings(injections):
             sentence += f"; {failure}"
         return CheckResult(self.name, verdict, sentence, statistics=_statistics(injections))
+
+
+def never_triggered(sentence: str) -> Event:
+    """Return the note that a fault was never injected, since its trigger didn't come."""
+    return {"type": "info", "process": HARNESS, "f": "note", "value": sentence, "never_triggered": True}
 
 
 def describe_failed_healings(injections: Sequence[RecordedInjection]) -> str:

@@ -49,6 +49,7 @@ from rashomon.harness.report import write_index, write_junit
 from rashomon.harness.report.page import notes_on_client
 from rashomon.harness.runs.campaign import Overrides, load_campaign
 from rashomon.harness.runs.checks import checker_names
+from rashomon.harness.runs.nemesis import TOOK_EFFECT
 from rashomon.harness.runs.run import Simulate, check_results_writable, make_run_folder, run, simulate_here
 from rashomon.harness.spec import RunSpec, is_described, short_name
 
@@ -345,12 +346,16 @@ def print_verdict(out: Console, result: Mapping[str, Any], folder: Path) -> None
         print_indented(
             out, f"    {escape(fault['fault'])} {escape(fault['description'])}: {escape(fault['packets'])}", "      "
         )
+    for fault in [fault for fault in _injections(result) if TOOK_EFFECT in fault["detail"]][:3]:
+        print_indented(
+            out, f"    {escape(fault['fault'])} {escape(fault['description'])}: {escape(fault['detail'])}", "      "
+        )
     _print_errors(out, result)
     if question := result.get("question"):
         print_indented(out, f"    [yellow]{escape(question)}[/]", "      ")
     for note in notes_on_client(dict(result)):
         print_indented(out, f"    note: {escape(note)}", "      ")
-    for note in result["notes"][:5]:
+    for note in [note for note in result["notes"] if str(note) not in reason][:5]:
         out.print(f"    note: {escape(str(note))}")
     report = folder / "report.html"
     if report.exists():  # else a note says why not
@@ -381,10 +386,14 @@ def _print_errors(out: Console, result: Mapping[str, Any]) -> None:
         print_indented(out, f"    [dim]operations ended with errors: {escape(named)}{more}[/]", "      ")
 
 
+def _injections(result: Mapping[str, Any]) -> list[Mapping[str, Any]]:
+    checks = [check for check in result["checks"] if check["checker"] == FaultsChecker.name]
+    return [fault for check in checks for fault in check["statistics"].get("injections", ())]
+
+
 def _counted_faults(result: Mapping[str, Any]) -> list[Mapping[str, Any]]:
     """Return the faults of which the network has counted the packets that they hit; first those that hit none."""
-    checks = [check for check in result["checks"] if check["checker"] == FaultsChecker.name]
-    faults = [fault for check in checks for fault in check["statistics"].get("injections", ()) if fault["packets"]]
+    faults = [fault for fault in _injections(result) if fault["packets"]]
     return sorted(faults, key=lambda fault: fault["proof"] != "ineffective")
 
 

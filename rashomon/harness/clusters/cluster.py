@@ -94,6 +94,7 @@ class Cluster:
         """Replicas that are down because they died on their own."""
         self._unreported_deaths: list[Death] = []
         self._skewed: set[str] = set()
+        self._last_statuses: dict[str, dict[str, Any] | None] = {}
         self._known_members: tuple[str, ...] = ()
         self._changing_members = threading.Lock()
         self._changing: set[str] = set()
@@ -279,13 +280,19 @@ class Cluster:
         return self.host.state(replica)
 
     def status(self, replica: str) -> dict[str, Any] | None:
-        return self.system.status(self._places[replica])
+        status = self._last_statuses[replica] = self.system.status(self._places[replica])
+        return status
+
+    def last_status(self, replica: str) -> dict[str, Any] | None:
+        """Return what `status` returned last, without asking: a run asks twice a second. None after a kill."""
+        return self._last_statuses.get(replica)
 
     def kill(self, replica: str) -> None:
         with self._locks[replica]:
             self._notice_death(replica)  # otherwise nobody would learn that it had crashed just before
             self._down_on_purpose.add(replica)
             self.host.kill(replica)
+            self._last_statuses.pop(replica, None)
 
     def restart(self, replica: str) -> None:
         with self._locks[replica]:

@@ -156,13 +156,18 @@ def readable(line: str) -> str:
     return plain_text(_TIMESTAMP.sub(lambda found: f"{found[2]} " if found[2] else "", line, count=1), _MOST_CHARACTERS)
 
 
+def kind_of(text: str) -> str:
+    """Return what lines have in common that differ only in numbers."""
+    return _VARIABLE.sub("#", text)
+
+
 _USUAL_FIELDS = {"ts", "time", "timestamp", "level", "caller", "logger"}
 
 
 def _most_informative(lines: Sequence[LogLine], faults: Sequence[RecordedInjection], most: int) -> list[LogLine]:
     """Return at most `most` lines with their ranks: first those after a fault or a healing, and of these the rare ones."""
     moments = [time for fault in faults for time in (fault.began, fault.ended) if time is not None]
-    kinds = [_VARIABLE.sub("#", line.text) for line in lines]
+    kinds = [kind_of(line.text) for line in lines]
     frequency = Counter(kinds)
     seen: Counter[tuple[str, str]] = Counter()
     keys = []

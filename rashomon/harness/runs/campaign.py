@@ -40,7 +40,8 @@ is a matrix of its own, and takes the keys that it doesn't have from the top of 
       - {systems: multi-paxos, faults: kill}
 
 A fault takes its own options and those of its schedule: `every_seconds` and `first_seconds`, or `at_seconds` (a list of
-fixed times); `for_seconds` until it is healed; `weight` inside a `mix`.
+fixed times), or a `trigger` such as `{log: snapshot written}`; `for_seconds` until it is healed; `weight`
+inside a `mix`.
 """
 
 from __future__ import annotations
@@ -106,7 +107,7 @@ LATEST = "latest"
 """The link to the newest run, beside the folders of campaigns."""
 MOST_CASES = 10_000
 MOST_REPLICAS_IN_ALL = 25
-_SCHEDULE = ("every_seconds", "first_seconds", "at_seconds")
+_SCHEDULE = ("every_seconds", "first_seconds", "at_seconds", "trigger")
 _TIMING = (*_SCHEDULE, "for_seconds", "weight")
 _EXAMPLES = {
     "systems": "multi-paxos",
@@ -204,8 +205,13 @@ def _parse_stream(item: Any, delay: float = 0.0) -> FaultStream:
     if isinstance(item, dict) and "mix" in item:
         return _parse_mix(item)
     choice, schedule = _parse_choice(item)
+    trigger = schedule.get("trigger", {"log": ""})
+    if not isinstance(trigger, dict) or not {"log", "file"} & trigger.keys():
+        raise validation_error(
+            'a trigger is `{log: "a part of a line"}` or `{file: "*.dump", is: replaced}`', "trigger"
+        )
     every = schedule.get("every_seconds", 6.0)
-    if "first_seconds" not in schedule and isinstance(every, int | float):
+    if not {"first_seconds", "trigger"} & schedule.keys() and isinstance(every, int | float):
         schedule["first_seconds"] = round(2.0 + every * delay, 3)
     return _make_stream([choice], schedule)
 
@@ -229,7 +235,16 @@ def _make_stream(choices: Sequence[FaultChoice], schedule: Mapping[str, Any]) ->
         raise validation_error("`every_seconds` and `at_seconds` exclude each other: keep one")
     if "at_seconds" in schedule:
         schedule = {**schedule, "every_seconds": None}
-    stream = FaultStream.model_validate({"choices": choices, **schedule})
+    try:
+        stream = FaultStream.model_validate({"choices": choices, **schedule})
+    except ValidationError as error:
+        sentence, place = explain(error, FaultStream)
+        raise validation_error(sentence, *place) from error
+    if stream.trigger is not None and stream.trigger.is_of_real_replicas:
+        if times := sorted({"at_seconds", "every_seconds"} & schedule.keys()):
+            raise validation_error(f"`trigger` and `{times[0]}` exclude each other: keep one")
+        first = stream.first_seconds if "first_seconds" in schedule else 0.0
+        return stream.model_copy(update={"every_seconds": None, "first_seconds": first})
     if not stream.at_seconds and stream.every_seconds is None:
         raise validation_error("a fault needs a schedule: say `every_seconds` or `at_seconds`")
     return stream

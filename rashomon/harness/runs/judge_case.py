@@ -5,6 +5,7 @@ Each function raises pydantic's `ValidationError` with one sentence, and with th
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Mapping, Sequence, Set
 from itertools import combinations
 from typing import Any
@@ -31,6 +32,7 @@ from rashomon.harness.spec import (
     RunSpec,
     ScenarioFault,
     ScenarioOperation,
+    Trigger,
     is_described,
     short_name,
 )
@@ -59,6 +61,8 @@ def check_case(case: RunSpec) -> None:
     check_checker_options(case.checks)
     _check_clients(case)
     _check_machine(case, system)
+    for stream in case.nemesis.streams:
+        _check_trigger(case, system, stream.trigger)
     streams = [choice for stream in case.nemesis.streams for choice in stream.choices]
     for choice in [*streams, *(case.scenario.faults if case.scenario is not None else ())]:
         check_fault_options(choice.fault, choice.options)
@@ -80,6 +84,7 @@ def check_fit(case: RunSpec, system: System, system_number: int, nemesis_number:
         raise validation_error(f"{sentence} {SPARE!r}", "replicas")
     _check_machine(case, system, "systems", system_number)
     for stream in case.nemesis.streams:
+        _check_trigger(case, system, stream.trigger, "faults", nemesis_number)
         for choice in stream.choices:
             _check_fault(case, system, choice, "faults", nemesis_number)
     for option, values in (case.explore.options if case.explore is not None else {}).items():
@@ -303,6 +308,26 @@ def _check_fault(case: RunSpec, system: System, choice: FaultChoice | ScenarioFa
     kind = FAULTS[choice.fault]
     if reason := kind(kind.Options.model_validate(choice.options)).unsupported_reason(context):
         raise validation_error(reason, *place)
+
+
+def _check_trigger(case: RunSpec, system: System, trigger: Trigger | None, *place: str | int) -> None:
+    """Refuse a trigger whose log or file can't be watched."""
+    if trigger is None or not trigger.is_of_real_replicas:
+        return
+    name = short_name(case.system.name)
+    if isinstance(system, DescribedSystem) and not system.description.run:
+        problem = (
+            f"logs and files of {name} can't be watched: describe with `run` how a replica starts, or use `at_seconds`"
+        )
+    elif case.cluster != "local":
+        problem = f"logs and files can't be watched in a {case.cluster} cluster: use `cluster: local`, or `at_seconds`"
+    elif trigger.file and not sys.platform.startswith("linux"):
+        problem = "files can be watched only on Linux: wait for a line with `log`"
+    elif trigger.of == "leader" and system.leader_role is None:
+        problem = f"`of: leader`: {name} has no leader: leave it out"
+    else:
+        return
+    raise validation_error(problem, *place)
 
 
 def _check_operation(case: RunSpec, system: System, operation: ScenarioOperation, *place: str | int) -> None:

@@ -19,9 +19,11 @@ the fault took effect.
 
 from __future__ import annotations
 
+import math
 import random
 import threading
 from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, replace
 from typing import Any
 
 from rashomon.faults.cluster import Cluster, ClusterError, Link, NetworkError, PacketsHit
@@ -38,10 +40,24 @@ from rashomon.harness.workloads.client_process import Sleep, Task, Wait
 MAX_ACTIVE_FAULTS = 32
 MAX_ACTIVE_IN_SCENARIO = 250  # a shrunk scenario has one injection for each replica that was hit
 
+TOOK_EFFECT = "it took effect at most"
+"""In the evidence of a triggered fault, before the milliseconds."""
 REPEAT_SECONDS = 0.3
 """The delay before a measurement is repeated."""
 MAX_HEALING_PROOF_SECONDS = 3.0
 """How long the measurement of a healing is repeated."""
+
+
+@dataclass(frozen=True)
+class Cause:
+    """The event of a real replica that has triggered an injection: see `rashomon.harness.runs.triggers`."""
+
+    event: str
+    """`n1 replaced data/dump`"""
+    before_ns: int
+    """The last time at which it had not happened yet."""
+    cluster: Cluster
+    """Where the fault is to look for its targets."""
 
 
 class Nemesis:
@@ -94,7 +110,7 @@ class Nemesis:
 
     def _schedule_problem(self, stream: FaultStream) -> str | None:
         if stream.trigger is not None:
-            if self._context.cluster != "simulated":
+            if self._context.cluster != "simulated" and not stream.trigger.is_of_real_replicas:
                 return (
                     f"the faults {self._spec.name!r} wait for what a replica does, and no {self._context.cluster} cluster "
                     "tells of it: use `cluster: simulated`"
@@ -103,10 +119,23 @@ class Nemesis:
             return f"the faults {self._spec.name!r} have no schedule: say `every_seconds` or `at_seconds`"
         return None
 
-    def start(self) -> None:
-        """Start the schedule: its times count from now. Raises `UnknownName` if `check` would have found a problem."""
+    def start(self, triggered: Sequence[Callable[[Nemesis], Task[None]]] = ()) -> None:
+        """Start the schedule: its times count from now. Raises `UnknownName` if `check` would have found a problem.
+
+        `triggered` makes the tasks that wait for events of real replicas, and call `inject_after`.
+        """
         faults = [(planned, make_fault(planned.fault, planned.options)) for planned in self.plan]
         self._tasks.start("nemesis", self._follow_schedule(faults, self._now()))
+        for number, task in enumerate(triggered, 1):
+            self._tasks.start(f"triggered fault {number}", task(self))
+
+    def inject_after(self, planned: PlannedInjection, cause: Cause) -> Task[None]:
+        """Inject a fault at once, in the caller's task, and heal it in time. It gets the next number."""
+        with self._lock:
+            planned = replace(planned, number=len(self.plan) + 1)
+            self.plan.append(planned)
+            self._running += 1
+        return self._inject_and_heal(planned, make_fault(planned.fault, planned.options), planned.until_seconds, cause)
 
     def inject_now(self, planned: PlannedInjection) -> None:
         """Inject a fault that was not scheduled. Its number must be new. Raises `UnknownName` if there is no such fault."""
@@ -162,12 +191,14 @@ class Nemesis:
                 steps = self._inject_and_heal(planned, fault, began + planned.until_seconds)
                 self._tasks.start(f"{planned.fault} {planned.number}", steps)
 
-    def _inject_and_heal(self, planned: PlannedInjection, fault: Fault, until: float) -> Task[None]:
+    def _inject_and_heal(
+        self, planned: PlannedInjection, fault: Fault, until: float, cause: Cause | None = None
+    ) -> Task[None]:
         try:
             if (yield Wait(0.0)):
                 return
             hit_before = self._packets_hit()
-            injection = yield from self._inject(planned, fault, until)
+            injection = yield from self._inject(planned, fault, until, cause)
             self._record_step("inject", planned)
             yield from self._wait_for("heal", planned, until)
             yield from self._heal(planned, fault, injection, hit_before)
@@ -188,15 +219,21 @@ class Nemesis:
         if self._order is not None:
             self._order.record(what, planned.number)
 
-    def _inject(self, planned: PlannedInjection, fault: Fault, until: float) -> Task[Injection | None]:
+    def _inject(
+        self, planned: PlannedInjection, fault: Fault, until: float, cause: Cause | None
+    ) -> Task[Injection | None]:
         """Returns None if injecting failed, perhaps half way."""
-        self._record("invoke", "inject", planned)
+        trigger: dict[str, Any] = {} if cause is None else {"trigger": cause.event}
+        context = self._faults if cause is None else replace(self._faults, cluster=cause.cluster)
+        self._record("invoke", "inject", planned, **trigger)
         self._describe(planned, f"{planned.fault}: being injected")
         try:
-            injection = fault.inject(self._faults, planned.number, random.Random(planned.seed))
+            injection = fault.inject(context, planned.number, random.Random(planned.seed))
         except Exception as error:
             self._record("fail", "inject", planned, error=_sentence(error))
             return None
+        if cause is not None:
+            trigger["after_ms"] = math.ceil((self._history.now() - cause.before_ns) / 1e6)
         self._describe(planned, f"{planned.fault} {injection.description}")
         self._record_step("inject", planned)
         problem = yield from self._go_on(fault.finish_injecting(self._faults, injection), Wait)
@@ -207,6 +244,9 @@ class Nemesis:
             evidence = yield from self._measure(
                 lambda: fault.verify(self._faults, injection), Wait(REPEAT_SECONDS), until
             )
+        if cause is not None:
+            when = f"{TOOK_EFFECT} {trigger['after_ms']:,} ms after {cause.event}"
+            evidence = replace(evidence, detail=f"{evidence.detail}; {when}")
         self._record(
             _type(evidence),
             "inject",
@@ -217,6 +257,7 @@ class Nemesis:
             links=[str(link) for link in injection.links],
             evidence=vars(evidence),
             applied=applied,
+            **trigger,
         )
         return injection
 

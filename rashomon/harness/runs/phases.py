@@ -197,11 +197,11 @@ class Phases:
         if problems := self.nemesis.check():
             raise BadInput("; ".join(problems))
 
-    def run(self) -> None:
-        """Run all phases. Raises `RunFailed` if the history could not be written."""
+    def run(self, triggered: Sequence[Callable[[Nemesis], Task[None]]] = ()) -> None:
+        """Run all phases. Raises `RunFailed` if the history could not be written. For `triggered` see `Nemesis.start`."""
         self._monitoring_tasks.start("statuses", self._monitoring)
         self.clients.start()
-        self.nemesis.start()
+        self.nemesis.start(triggered)
         self._work()
         self._heal()
         recovered = self._spec.scenario is None and not self._must_end() and self._await_recovery()

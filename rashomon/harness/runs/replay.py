@@ -261,6 +261,8 @@ def _compare_faults(comparison: Comparison, specs: Specs, histories: Histories) 
     if both or plans[0]:
         faults = f"{len(plans[0])} fault{'s' * (len(plans[0]) != 1)}"
         comparison.agree(f"the same schedule of {faults}, of which both runs injected {len(both)}")
+    elif any(stream.trigger is not None for stream in specs[0].nemesis.streams):
+        comparison.agree("the same triggers of faults")
     else:
         comparison.agree("no faults in either run")
 
@@ -279,13 +281,13 @@ def _describe(planned: PlannedInjection | None) -> str:
 def _last_event_of_injections(events: list[Event]) -> dict[int, dict[str, Any]]:
     """Return the last event of each injection by its number: the completion, or the invocation if there is none.
 
-    Injections that failed are left out.
+    Injections that failed are left out, and those that a log or a file has triggered: no seed determines them.
     """
     found: dict[int, dict[str, Any]] = {}
     for event in events:
         if event.get("process") == NEMESIS and event.get("f") == "inject":
             found[event["number"]] = event
-    return {number: event for number, event in found.items() if event["type"] != "fail"}
+    return {number: event for number, event in found.items() if event["type"] != "fail" and "trigger" not in event}
 
 
 def _end_of_work(events: list[Event]) -> int:

@@ -67,6 +67,7 @@ from rashomon.harness.runs.results import RunRecord, write_results
 from rashomon.harness.runs.runtime import ThreadRuntime
 from rashomon.harness.runs.simulated.kept_write import find_kept_write
 from rashomon.harness.runs.simulated.run import SimulationResult, simulate, write_result, write_trace
+from rashomon.harness.runs.triggers import triggered_streams
 from rashomon.harness.runs.try_clients import try_clients
 from rashomon.harness.runs.violation_watch import ViolationWatch
 from rashomon.harness.spec import RunSpec, files_of_system, is_described
@@ -370,7 +371,7 @@ class _Run:
                 history.start_clock()
                 write_times = partial(append_samples, self.folder / "log-times.jsonl")
                 log_times.start("log times", time_logs(cluster, history, write_times))
-                phases.run()
+                phases.run(triggered_streams(spec, cluster, history))
             with suppress(NetworkError):  # the network has ended: then the run is tainted
                 if (requests := cluster.most_requests()) is not None:
                     history.append(requests_sent(requests))

@@ -115,6 +115,10 @@ class Host(ABC):
         """Write all that may say why a start has failed, perhaps halfway."""
         self.save_logs(folder)
 
+    def paths(self, replica: str) -> tuple[Path, Path]:
+        """Return the log and the folder of a replica, if they are on this machine."""
+        raise ClusterError(f"the log and the files of {replica} can't be watched here")
+
     def log_sizes(self) -> dict[str, int]:
         """Return how many bytes the log of each replica has now; without those of which it can't be known quickly."""
         return {}

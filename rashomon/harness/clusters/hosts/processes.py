@@ -114,6 +114,9 @@ class Processes(Host):
         for log in self._children.folder.glob("*.log"):
             failed_starts.append_files(folder / log.name, self._children.folder / log.stem)
 
+    def paths(self, replica: str) -> tuple[Path, Path]:
+        return self._children.log_path(replica), self._children.folder / replica
+
     def log_sizes(self) -> dict[str, int]:
         logs = self._children.folder.glob("n*.log")
         return {log.stem: log.stat().st_size for log in logs if _REPLICA.fullmatch(log.stem)}

@@ -1,0 +1,117 @@
+"""Watches of a replica on this machine: the new lines of its log, and the changes of the files in its folder.
+
+`poll` never waits. It returns what has happened since it was called last, or since the watch was made.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import errno
+import os
+import struct
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+
+from rashomon.faults.cluster import ClusterError
+
+_MOST_BYTES = 256 * 1024
+"""Of one `poll`, and of one line: a replica that floods its log must not use up the harness's time or memory."""
+
+# Of <sys/inotify.h>.
+_CHANGES = {0x100: "created", 0x2: "written", 0x80: "replaced", 0x40: "removed", 0x200: "removed"}
+_NEW_NAME, _IS_FOLDER, _WATCH_ENDED, _OVERFLOW = 0x100 | 0x80, 0x40000000, 0x8000, 0x4000
+_EVENT = struct.Struct("iIII")
+
+
+class LogWatch:
+    """Reads the lines that a log gets from now on."""
+
+    def __init__(self, path: Path) -> None:
+        self._file = path.open("rb", buffering=0)
+        size = self._file.seek(0, os.SEEK_END)
+        self._is_in_old_line = size > 0 and os.pread(self._file.fileno(), 1, size - 1) != b"\n"
+        """Its rest is left out: that may be a part of a secret, which nobody would recognize."""
+        self._unfinished = b""
+        self.is_behind = False
+        """Whether the last `poll` has left something for the next one."""
+
+    def poll(self) -> list[str]:
+        new = self._file.read(_MOST_BYTES)
+        self.is_behind = len(new) == _MOST_BYTES
+        if self._is_in_old_line:
+            _, line_break, new = new.partition(b"\n")
+            self._is_in_old_line = not line_break
+        whole, _, unfinished = (self._unfinished + new).rpartition(b"\n")
+        self._unfinished = unfinished[-_MOST_BYTES:]
+        return whole.decode("utf-8", "replace").splitlines()
+
+    def close(self) -> None:
+        self._file.close()
+
+
+class FolderWatch:
+    """Reports the changes in a folder and all folders below it, as `("replaced", "data/dump")`. Needs Linux.
+
+    Raises `ClusterError` if the machine allows no more watches.
+    """
+
+    def __init__(self, folder: Path) -> None:
+        self._libc = ctypes.CDLL(None, use_errno=True)
+        self._root = folder
+        self._folders: dict[int, Path] = {}
+        """By the number of their watch, relative to the root."""
+        self.is_behind = False
+        self._inotify = self._libc.inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC)
+        if self._inotify < 0:
+            raise self._refusal("max_user_instances")
+        try:
+            list(self._watch(Path()))
+        except ClusterError:
+            self.close()
+            raise
+
+    def _refusal(self, limit: str) -> ClusterError:
+        return ClusterError(f"files can't be watched ({os.strerror(ctypes.get_errno())}): raise fs.inotify.{limit}")
+
+    def _watch(self, folder: Path) -> Iterator[Path]:
+        """Watch a folder and those below it. Yields what they contain already."""
+        number = self._libc.inotify_add_watch(self._inotify, bytes(self._root / folder), sum(_CHANGES))
+        if number < 0:
+            if ctypes.get_errno() == errno.ENOSPC:
+                raise self._refusal("max_user_watches")
+            return  # it is gone again
+        self._folders[number] = folder
+        with suppress(OSError):
+            for entry in list(os.scandir(self._root / folder)):
+                yield folder / entry.name
+                if entry.is_dir(follow_symlinks=False):
+                    yield from self._watch(folder / entry.name)
+
+    def poll(self) -> list[tuple[str, str]]:
+        changes = []
+        if Path() not in self._folders.values():  # the fault `wipe` removes the root, and the next start makes it again
+            changes += [("created", str(path)) for path in self._watch(Path())]
+        try:
+            events = os.read(self._inotify, _MOST_BYTES)
+        except BlockingIOError:
+            events = b""
+        self.is_behind = len(events) > _MOST_BYTES // 2
+        start = 0
+        while start < len(events):
+            number, mask, _, length = _EVENT.unpack_from(events, start)
+            start += _EVENT.size + length
+            name = os.fsdecode(events[start - length : start].rstrip(b"\0"))
+            if mask & _OVERFLOW:
+                list(self._watch(Path()))  # new folders may have been missed
+            elif mask & _WATCH_ENDED:
+                self._folders.pop(number, None)
+            elif number in self._folders and (change := _CHANGES.get(mask & ~_IS_FOLDER)):
+                path = self._folders[number] / name
+                changes.append((change, str(path)))
+                if mask & _IS_FOLDER and mask & _NEW_NAME:
+                    changes += [(change, str(inner)) for inner in self._watch(path)]
+        return changes
+
+    def close(self) -> None:
+        os.close(self._inotify)

@@ -1,0 +1,239 @@
+"""Triggered faults on real replicas: injected when a replica writes a certain line into its log, or changes a certain file.
+
+    watch ........ the event -- after_ms -- inject ==== for_seconds ==== heal -- cooldown_seconds -- watch ...
+
+Each stream is one task, and watches nothing while its fault is active. So an event that comes a thousand times a second
+causes one fault at a time. Triggers of simulated replicas are in `rashomon.harness.runs.simulated.triggers`.
+"""
+
+from __future__ import annotations
+
+import difflib
+import random
+import re
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, closing, suppress
+from pathlib import PurePath
+from typing import Any, cast
+
+from rashomon.faults.cluster import Cluster as FaultCluster
+from rashomon.faults.cluster import ClusterError
+from rashomon.faults.schedule import MIN_INJECTION_SECONDS, PlannedInjection, named_streams, subseed
+from rashomon.faults.targets import names_role
+from rashomon.harness.checkers.fault_evidence import never_triggered
+from rashomon.harness.clusters.cluster import Cluster
+from rashomon.harness.clusters.death import COLOUR
+from rashomon.harness.clusters.redact import redact
+from rashomon.harness.clusters.watches import FolderWatch, LogWatch
+from rashomon.harness.report.log_lines import kind_of, readable
+from rashomon.harness.runs.nemesis import Cause, Nemesis
+from rashomon.harness.runs.runtime import History
+from rashomon.harness.spec import FaultStream, RunSpec
+from rashomon.harness.workloads.client_process import Task, Wait
+
+POLL_SECONDS = 0.002
+_ASK_AGAIN_SECONDS = 0.1
+"""After a replica has said that it doesn't lead: it is not asked for each line of a flood."""
+_MOST_KINDS = 500
+"""Of events that are remembered, to name the nearest ones."""
+_MOST_LOOKED_AT = 20_000
+_NEAREST = 3
+_MOST_CHARACTERS = 160
+
+
+def triggered_streams(spec: RunSpec, cluster: Cluster, history: History) -> list[Callable[[Nemesis], Task[None]]]:
+    """Return a task for each stream of the run that waits for a log or a file."""
+    return [
+        _TriggeredStream(name, stream, spec, cluster, history).run
+        for name, stream in named_streams(spec.nemesis.streams)
+        if stream.trigger is not None and stream.trigger.is_of_real_replicas and spec.scenario is None
+    ]
+
+
+def contains(text: str, pattern: str) -> bool:
+    """Return whether the pattern is in the text; `*` stands for any characters. Unlike a regular expression, it can't hang."""
+    start = 0
+    for piece in pattern.split("*"):
+        if (start := text.find(piece, start)) < 0:
+            return False
+        start += len(piece)
+    return True
+
+
+class _TriggeredStream:
+    def __init__(self, name: str, stream: FaultStream, spec: RunSpec, cluster: Cluster, history: History) -> None:
+        assert stream.trigger is not None
+        self._name = name
+        self._stream = stream
+        self._trigger = stream.trigger
+        self._spec = spec
+        self._cluster = cluster
+        self._history = history
+        self._rng = random.Random(subseed(spec.seed, name, "moments"))
+        self._injected = 0
+        self._unused = 0
+        """How many events matched, and caused no fault."""
+        self._others: dict[str, str] = {}
+        """An example of each kind of the events that didn't match."""
+        self._looked_at = 0
+        self._follows_until: dict[str, float] = {}
+
+    def run(self, nemesis: Nemesis) -> Task[None]:
+        began, problem = self._now(), None
+        delay_seconds = self._stream.first_seconds
+        try:
+            while not (yield Wait(delay_seconds)):
+                with ExitStack() as stack:  # closed after the fault, since that takes milliseconds
+                    watches = {name: stack.enter_context(closing(self._watch(name))) for name in self._cluster.replicas}
+                    event = yield from self._wait_for_event(watches)
+                    if event is None or (yield Wait(self._trigger.after_ms / 1000)):
+                        self._unused += event is not None
+                        break
+                    yield from self._inject(nemesis, began, *event)
+                delay_seconds = self._trigger.cooldown_seconds
+        except (ClusterError, OSError) as error:
+            problem = str(error)
+        if not self._injected:
+            self._history.append(never_triggered(self._why_never(problem)))
+        elif problem:
+            self._history.note(f"{self._faults} is not triggered any more: {problem}")
+
+    def _now(self) -> float:
+        return self._history.now() / 1e9
+
+    def _watch(self, replica: str) -> LogWatch | FolderWatch:
+        log, folder = self._cluster.host.paths(replica)
+        return LogWatch(log) if self._trigger.log else FolderWatch(folder)
+
+    def _wait_for_event(self, watches: dict[str, LogWatch | FolderWatch]) -> Task[tuple[str, str, int] | None]:
+        """Returns the replica, what it did, and a time that was before that; None if the run ends first."""
+        polled_at = dict.fromkeys(watches, self._history.now())
+        while not (yield Wait(POLL_SECONDS)):
+            for replica, watch in watches.items():
+                now = self._history.now()
+                for event in self._matching(watch):
+                    if self._counts(replica):
+                        return replica, event, polled_at[replica]
+                    self._unused += 1
+                if not watch.is_behind:
+                    polled_at[replica] = now
+        return None
+
+    def _matching(self, watch: LogWatch | FolderWatch) -> Iterator[str]:
+        """Yield the new events that match, as `wrote "snapshot written"` or `replaced data/dump`."""
+        trigger = self._trigger
+        if isinstance(watch, LogWatch):
+            for line in watch.poll():
+                if contains(COLOUR.sub("", line), trigger.log):
+                    yield f'wrote "{_shown(line)}"'
+                else:
+                    self._remember(line)
+            return
+        for change, path in watch.poll():
+            if trigger.is_ in (None, change) and PurePath(path).match(trigger.file):
+                yield f"{change.replace('written', 'wrote')} {_shown(path)}"
+            else:
+                self._remember(f"{path} is {change}")
+
+    def _remember(self, event: str) -> None:
+        self._looked_at += 1
+        if not self._injected and len(self._others) < _MOST_KINDS and self._looked_at <= _MOST_LOOKED_AT:
+            shown = _shown(event)
+            self._others.setdefault(kind_of(shown), shown)
+
+    def _counts(self, replica: str) -> bool:
+        """Return whether an event of this replica triggers the fault."""
+        if self._cluster.state(replica) == "down":  # then another fault has changed its files
+            return False
+        if self._trigger.of == "leader" and not self._leads(replica):
+            return False
+        return self._rng.random() < self._trigger.share
+
+    def _leads(self, replica: str) -> bool:
+        """The replica is asked only if it didn't lead when it was asked last: the event may be its election."""
+        role = self._cluster.leader_role
+        if (self._cluster.last_status(replica) or {}).get("role") == role:
+            return True
+        if self._now() < self._follows_until.get(replica, 0.0):
+            return False
+        if (self._cluster.status(replica) or {}).get("role") == role:
+            return True
+        self._follows_until[replica] = self._now() + _ASK_AGAIN_SECONDS
+        return False
+
+    def _inject(self, nemesis: Nemesis, began: float, replica: str, event: str, before_ns: int) -> Task[None]:
+        choices, spec, at = self._stream.choices, self._spec, self._now() - began
+        choice = self._rng.choices(choices, [choice.weight for choice in choices])[0]
+        if at + min(choice.for_seconds, MIN_INJECTION_SECONDS) > spec.duration_seconds:
+            self._unused += 1
+            return
+        options = dict(choice.options)
+        has_free_target = "target" in options and "target" not in choice.stated and choice.fault != "join"
+        if has_free_target and self._trigger.hits == "replica":
+            options["target"] = replica
+        self._injected += 1
+        seed = subseed(spec.seed, self._name, "injection", self._injected)
+        until = min(at + choice.for_seconds, spec.duration_seconds)
+        needs_roles = names_role(str(options.get("target", "one")), spec.replica_names, spec.parts)
+        cluster = self._cluster if needs_roles else cast(FaultCluster, _WithoutQuestions(self._cluster))
+        planned = PlannedInjection(began + at, began + until, choice.fault, options, 0, seed)
+        yield from nemesis.inject_after(planned, Cause(f"{replica} {event}", before_ns, cluster))
+
+    @property
+    def _faults(self) -> str:
+        return " or ".join(choice.fault for choice in self._stream.choices)
+
+    def _why_never(self, problem: str | None) -> str:
+        trigger = self._trigger
+        awaited = f'the line "{trigger.log}"' if trigger.log else f"{trigger.file} to be {trigger.is_ or 'changed'}"
+        sentence = f"{self._faults} waited in vain for {redact(awaited)}"
+        if problem:
+            return f"{sentence}: {problem}"
+        if self._unused:
+            reasons = ["too near to the end of the run"]
+            reasons += ["not at the leader"] * (trigger.of == "leader") + ["left out by `share`"] * (trigger.share < 1)
+            return f"{sentence}: that came {self._unused:,} time{'s' * (self._unused != 1)}, but {' or '.join(reasons)}"
+        if trigger.log and self._came_at_other_times():
+            return f"{sentence}: it came only while it was not awaited, such as before the clients began"
+        if not self._others:
+            return f"{sentence}: no replica {'wrote a line' if trigger.log else 'changed a file'} while clients worked"
+        nearest = _nearest(trigger.log or trigger.file, list(self._others.values()))
+        return f"{sentence}; the nearest that came: " + ", ".join(f'"{event}"' for event in nearest)
+
+    def _came_at_other_times(self) -> bool:
+        for replica in self._cluster.replicas:
+            with suppress(OSError), self._cluster.host.paths(replica)[0].open("rb") as log:
+                lines = log.read(1_000_000).decode("utf-8", "replace").splitlines()
+                if any(contains(line, self._trigger.log) for line in lines):
+                    return True
+        return False
+
+
+def _shown(text: str) -> str:
+    """Secrets go first: a part of one would not be recognized."""
+    return readable(redact(text))[:_MOST_CHARACTERS]
+
+
+def _nearest(pattern: str, events: Sequence[str]) -> list[str]:
+    """Return the events that have the longest parts of the pattern, the best first."""
+    words = re.sub(r"\W+", " ", pattern).lower()
+
+    def likeness(event: str) -> int:
+        blocks = difflib.SequenceMatcher(None, words, event.lower(), autojunk=False).get_matching_blocks()
+        return sum(block.size**2 for block in blocks)
+
+    return sorted(events, key=likeness, reverse=True)[:_NEAREST]
+
+
+class _WithoutQuestions:
+    """A cluster that tells roles and members as they were reported last. To ask the replicas would delay the fault."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self._cluster = cluster
+        self.status = cluster.last_status
+
+    def members(self) -> tuple[str, ...]:
+        return self._cluster.known_members
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._cluster, name)
