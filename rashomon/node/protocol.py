@@ -133,7 +133,9 @@ class Status(TypedDict):
     commit_index    the last index that it knows to be decided, and has applied
     digest          `self.machine.digest()`: of the state after `commit_index`
     members         the replicas that count now, as far as this one knows; may be missing: all of them, always
-    details         a dict with anything more that helps to understand a run; may be missing
+    details         a dict with anything more that helps to understand a run; may be missing. `rashomon availability` reads
+                    `waits_for_lease`, true while only another replica's lease keeps this one from going on, and `to_replay`,
+                    how many updates it has to execute before it can lead
 
     Without a log, both indexes count the changes that the machine has applied. A replica that is killed and restarted with the
     same indexes must have the same digest.

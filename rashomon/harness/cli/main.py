@@ -27,6 +27,7 @@ COMMANDS: Mapping[str, tuple[str, str]] = {
     "check": ("check:check_command", "Check a history: of a run, or of another tool."),
     "check-client": ("check_client:check_client_command", "Find mistakes in the client of a system of your own."),
     "isolation": ("isolation:isolation_command", "Show what each isolation level of a database prevents."),
+    "availability": ("availability:availability_command", "Estimate the nines of each protocol, from MTTF and MTTR."),
     "convert": ("check:convert_command", "Write a history in another format."),
     "list": ("catalogue:list_command", "List systems, faults, workloads, campaigns and more, with their options."),
     "compare": ("compare:compare_command", "Show two runs side by side, and where they part."),

@@ -14,4 +14,5 @@ The parts:
     save, summary       the run of a finding as an ordinary run folder; `explore.json`
     shrink/             makes the run of a finding as small as possible
     selftest/           `rashomon selftest`: switches on seeded bugs, and counts which are found
+    availability/       `rashomon availability`: simulates random failures, and adds up the time without an answer
 """

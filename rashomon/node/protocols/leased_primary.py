@@ -115,6 +115,8 @@ class LeasedPrimary(Raft):
         """When this replica last granted a lease, or may have done so in an earlier incarnation."""
         self.granted_to: str | None = None
         """The primary that got the last lease; None if it isn't known any more."""
+        self.misses_primary = False
+        """Whether the election timeout has expired since this replica last granted a lease."""
         self.rounds: deque[Round] = deque()
         """Of the primary: its rounds of heartbeats, from the last confirmed one on."""
 
@@ -135,6 +137,7 @@ class LeasedPrimary(Raft):
         status = super().status()
         remaining = self._lease_ends() - self.io.now() if self.leading else 0.0
         status["details"]["lease_seconds_left"] = max(0.0, round(remaining, 3))
+        status["details"]["waits_for_lease"] = self.misses_primary and self._bound_seconds() > 0
         return status
 
     # ---- the primary's side of the lease
@@ -179,6 +182,7 @@ class LeasedPrimary(Raft):
     def _follow(self, leader: str) -> None:
         super()._follow(leader)
         self.granted_at, self.granted_to = self.io.now(), leader
+        self.misses_primary = False
 
     def _grant_seconds(self) -> float:
         """How long a replica votes for nobody else after it granted a lease: longer than the lease, by the clocks' drift."""
@@ -192,6 +196,7 @@ class LeasedPrimary(Raft):
         return max(0.0, self.granted_at + self._grant_seconds() - self.io.now())
 
     def _start_pre_vote(self) -> None:
+        self.misses_primary = True
         bound_seconds = self._bound_seconds()
         if bound_seconds > 0:  # try again soon after the lease
             self.timeout_began = self.io.now()

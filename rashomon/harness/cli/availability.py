@@ -1,0 +1,238 @@
+"""`rashomon availability`: the nines of each protocol, if replicas fail and are repaired at random."""
+
+from __future__ import annotations
+
+import json
+import re
+import sys
+from collections.abc import Callable, Mapping, Sequence
+from concurrent.futures import wait
+from dataclasses import asdict
+from functools import partial
+from pathlib import Path
+from typing import Any, TypeVar
+
+import click
+from rich.console import Console
+from rich.text import Text
+
+from rashomon.harness.cli.options import jobs_option, usable_cores
+from rashomon.harness.cli.terminal import LiveDisplay, console, counted, plain_table
+from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_RUN_FAILED, EXIT_UNKNOWN, BadInput
+from rashomon.harness.explore.availability.estimate import (
+    CHECKPOINT_EVERY,
+    COLD_STANDBY,
+    HOT_STANDBY,
+    YEAR_SECONDS,
+    Comparison,
+    Estimate,
+    compare,
+    estimate,
+    variants_of,
+)
+from rashomon.harness.explore.availability.failures import Failures
+from rashomon.harness.explore.availability.outages import CAUSES, Variant
+from rashomon.harness.explore.availability.picture import draw, format_seconds
+from rashomon.harness.explore.executor import POLL_SECONDS, LocalExecutor, as_rashomon_error
+from rashomon.harness.files import write_atomically
+
+T = TypeVar("T")
+
+_UNITS = {"y": YEAR_SECONDS, "d": 86_400, "h": 3_600, "min": 60, "s": 1, "ms": 0.001}
+_TOLERANCE = 0.1
+_TIME_LIMIT_SECONDS = 6 * 3_600  # of one protocol
+
+
+class _Time(click.types.FloatParamType):
+    """A number with a unit, converted to seconds."""
+
+    name = "time"
+
+    def __init__(self, least: float, most: float) -> None:
+        self.least, self.most = least, most
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> float:
+        match = re.fullmatch(r"(\d+\.?\d*|\.\d+) ?([a-z]+)", str(value).strip())
+        unit = match and _UNITS.get("min" if match[2] == "m" else match[2])
+        if not (match and unit):
+            self.fail(f"{value!r} is no number with a unit ({', '.join(_UNITS)}), such as 30d or 60s", param, ctx)
+        seconds = float(match[1]) * unit
+        if not self.least <= seconds <= self.most:
+            self.fail(f"{value} is not between {_format_time(self.least)} and {_format_time(self.most)}", param, ctx)
+        return seconds
+
+
+def _format_time(seconds: float) -> str:
+    """`30 d`, `90 min`, `60 s`: in the largest unit of which it is a whole number."""
+    for unit, length in _UNITS.items():
+        if seconds >= length and seconds % length == 0 and (unit != "min" or seconds > 60):
+            return f"{seconds / length:.0f} {unit}"
+    return f"{seconds:g} s"
+
+
+@click.command("availability")
+@click.option("--mttf", type=_Time(1, 1000 * YEAR_SECONDS), default="30d", show_default=True,
+              help="The mean time to failure of each replica.")  # fmt: skip
+@click.option("--mttr", type=_Time(1, YEAR_SECONDS), default="60s", show_default=True,
+              help="The mean time to repair: until the replica runs again, with its disk.")  # fmt: skip
+@click.option("--system", "systems", metavar="NAME", multiple=True,
+              help="Only this protocol; may be repeated. Default: all shipped ones.")  # fmt: skip
+@click.option("--replicas", type=click.IntRange(1, 7), metavar="N", default=3, show_default=True,
+              help="The size of the cluster.")  # fmt: skip
+@click.option("--replay", type=_Time(0, 1), default="100ms", show_default=True,
+              help="How long a standby takes to replay one write of its log; the client writes once a second.")  # fmt: skip
+@click.option("--failures", "kills", type=click.IntRange(10, 100_000), metavar="N", default=200, show_default=True,
+              help="How many failures are simulated; four times as many halve the error.")  # fmt: skip
+@click.option("--seed", type=click.IntRange(min=0), metavar="N", default=1, show_default=True,
+              help="Decides which failures are drawn.")  # fmt: skip
+@click.option("--verify", type=_Time(1, 7 * 86_400),
+              help="Test the method instead: simulate so long a period whole, and compare. Takes minutes a day.")  # fmt: skip
+@click.option("--picture", metavar="FILE", type=click.Path(dir_okay=False, path_type=Path),
+              default="results/availability.svg", show_default=True, help="Where the picture is written.")  # fmt: skip
+@click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
+@jobs_option
+def availability_command(
+    mttf: float,
+    mttr: float,
+    systems: Sequence[str],
+    replicas: int,
+    replay: float,
+    kills: int,
+    seed: int,
+    verify: float | None,
+    picture: Path,
+    as_json: bool,
+    jobs: int | None,
+) -> None:
+    """Estimate for how long each protocol answers no write, if its replicas fail and are repaired at random.
+
+    \b
+    rashomon availability --mttf 30d --mttr 60s              all protocols: a table and a picture
+    rashomon availability --system raft --replicas 5
+    rashomon availability --system raft --mttf 2h --verify 1d    does a whole simulated day agree?
+
+    All protocols get the same failures. Only the time around each failure is simulated, and the rest is added up. Times have a
+    unit: ms, s, min, h, d or y.
+
+    Exit codes: 0 done, 2 --verify found a difference of more than 10 %, 3 bad input, 4 a protocol could not be simulated.
+    """
+    if mttf < mttr:
+        raise BadInput(
+            f"--mttf {_format_time(mttf)} is shorter than --mttr {_format_time(mttr)}, so replicas would be down most of the "
+            "time: give the time between failures as --mttf, and the time that a repair takes as --mttr"
+        )
+    variants, failures = variants_of(systems), Failures(mttf, mttr, replicas, seed)
+    title = f"{counted(replicas, 'replica')}, each with MTTF {_format_time(mttf)} and MTTR {_format_time(mttr)}"
+    out, code = console(log_columns=120, quiet=as_json), EXIT_AS_EXPECTED
+    rows: list[dict[str, Any]]
+    if verify is None:
+        _prepare_picture(picture)
+        out.print(f"{title}; {kills:,} simulated failures, seed {seed}")
+        call = partial(estimate, failures=failures, kills=kills, replay_seconds=replay)
+        estimates, errors = _simulate(out, call, variants, jobs)
+        estimates.sort(key=lambda one: one.total_seconds)
+        rows = [asdict(one) for one in estimates]
+        if estimates:
+            _print_estimates(out, estimates, replay)
+            out.print(f"picture: {write_atomically(picture, draw(title, estimates))}", markup=False)
+    else:
+        kills = sum(stretch.is_kill for stretch in failures.draw_period(verify))
+        out.print(f"{title}; {counted(kills, 'failure')} in {_format_time(verify)}, seed {seed}")
+        check = partial(compare, failures=failures, seconds=verify, replay_seconds=replay)
+        comparisons, errors = _simulate(out, check, variants, jobs)
+        rows = [{**one._asdict(), "difference": one.difference} for one in comparisons]
+        if comparisons and not _print_comparisons(out, comparisons):
+            code = EXIT_UNKNOWN
+    if as_json:
+        click.echo(json.dumps({**asdict(failures), "protocols": rows, "errors": errors}, indent=2))
+    for name, sentence in errors.items():
+        out.print(f"{name} could not be simulated: {sentence}", markup=False, style="red")
+    sys.exit(EXIT_RUN_FAILED if errors else code)
+
+
+def _prepare_picture(path: Path) -> None:
+    """Refuse a wrong place before minutes are spent."""
+    if path.suffix != ".svg":
+        raise BadInput(f"--picture {path}: the picture is an SVG file: end its name with .svg")
+    try:
+        path.parent.mkdir(parents=True, exist_ok=True)
+    except OSError as error:
+        raise BadInput(f"--picture {path}: its folder can't be made ({error.strerror}): name another one") from error
+
+
+def _simulate(
+    out: Console, call: Callable[[Variant], T], variants: Sequence[Variant], jobs: int | None
+) -> tuple[list[T], Mapping[str, str]]:
+    """Return the results of the calls, and by title why the others have none."""
+    with LocalExecutor(min(jobs or usable_cores(), len(variants)), _TIME_LIMIT_SECONDS, estimate) as executor:
+        futures = {variant.title: executor.submit(call, variant) for variant in variants}
+
+        def progress() -> str:
+            waiting = [title for title, future in futures.items() if not future.done()]
+            return f"{len(futures) - len(waiting)} of {len(futures)} done; simulating {next(iter(waiting), 'nothing')}"
+
+        with LiveDisplay(out, lambda: Text(progress()), progress) as display:
+            while wait(futures.values(), POLL_SECONDS).not_done:
+                display.update()
+    errors = {
+        title: str(as_rashomon_error(error)) for title, future in futures.items() if (error := future.exception())
+    }
+    return [future.result() for title, future in futures.items() if title not in errors], errors
+
+
+def _print_estimates(out: Console, estimates: Sequence[Estimate], replay_seconds: float) -> None:
+    table = plain_table()
+    table.add_column("protocol", overflow="fold")
+    for heading in ("nines", "half\nMTTR", "twice\nMTTF", "lost s\na year", "±", *CAUSES):
+        table.add_column(heading, justify="right")
+    for one in estimates:
+        if one.nines is None:
+            table.add_row(Text(one.title), "?", "", "", "0")
+            continue
+        table.add_row(
+            Text(one.title),
+            f"{one.nines:.1f}",
+            *(
+                "?" if nines is None else f"{nines - one.nines:+z.1f}"
+                for nines in (one.nines_with_half_mttr, one.nines_with_double_mttf)
+            ),
+            format_seconds(one.total_seconds),
+            f"{one.error:.0%}",
+            *(format_seconds(seconds) if seconds else "" for seconds in one.seconds_a_year.values()),
+        )
+    out.print()
+    out.print(table)
+    out.print()
+    nines = "5: writes are answered 99.999 % of the time; then what half the MTTR and twice the MTTF add"
+    for word, meaning in {"nines": nines, **CAUSES}.items():
+        out.print(f"{word:<11}{meaning}")
+    if any(one.nines is None for one in estimates):
+        out.print(f"{'?':<11}no outage was seen: simulate more --failures")
+    seconds = {one.title: format_seconds(one.total_seconds) for one in estimates}
+    if HOT_STANDBY.title in seconds and COLD_STANDBY.title in seconds:
+        out.print(
+            f"\nA hot standby loses {seconds[HOT_STANDBY.title]} s a year, a cold one {seconds[COLD_STANDBY.title]} s: "
+            f"it first replays up to {CHECKPOINT_EVERY} writes, each in {replay_seconds:g} s (--replay)."
+        )
+
+
+def _print_comparisons(out: Console, comparisons: Sequence[Comparison]) -> bool:
+    """Return whether all agree."""
+    table = plain_table()
+    table.add_column("seconds without an answer", overflow="fold")
+    for heading in ("added up", "simulated whole", "difference"):
+        table.add_column(heading, justify="right")
+    for one in comparisons:
+        table.add_row(
+            Text(one.title), f"{one.added_up_seconds:,.2f}", f"{one.whole_seconds:,.2f}", f"{one.difference:+z.1%}"
+        )
+    out.print()
+    out.print(table)
+    differing = [one.title for one in comparisons if abs(one.difference) > _TOLERANCE]
+    sentence = (
+        f"More than {_TOLERANCE * 100:g} % apart: {'; '.join(differing)}."
+        if differing
+        else f"All agree within {_TOLERANCE * 100:g} %."
+    )
+    out.print(f"\n{sentence}", markup=False)
+    return not differing

@@ -1,0 +1,93 @@
+"""Random failures of replicas. Each is up and down in turn, for exponentially distributed times, whatever the others do.
+
+    n1          ------          ------------------------------------------
+    n2          -----------        ---------------------      ------------
+    stretches         |    |    |  |                    |     |
+    episodes          |                                 |
+
+A stretch lasts from one kill or restart to the next. An episode begins with a kill while all replicas are up, and lasts until
+the next such kill.
+
+With an MTTF of 30 days and an MTTR of a minute, one failure in 20,000 overlaps with another. For some protocols only these
+failures matter. So `draw_episodes` draws overlaps far too often, and `estimate` makes up for it with weights.
+"""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from rashomon.faults.randomness import rng_for
+
+_DRAWN_SHARE_OF_OVERLAPS = 0.4  # how often one more replica fails before the first repair of an episode, at least
+
+
+class Stretch(NamedTuple):
+    """A kill or a restart, and the time until the next one."""
+
+    replica: str
+    is_kill: bool
+    seconds: float
+    down: int
+    """How many replicas are down meanwhile."""
+    drawn_share: float = 1.0
+    """The probability with which a kill, or a restart, was drawn here."""
+
+
+Episode = list[Stretch]
+
+
+@dataclass(frozen=True)
+class Failures:
+    """How the replicas of a cluster fail."""
+
+    mttf_seconds: float
+    mttr_seconds: float
+    replicas: int
+    seed: int
+
+    @property
+    def episodes_per_second(self) -> float:
+        share_all_up = (self.mttf_seconds / (self.mttf_seconds + self.mttr_seconds)) ** self.replicas
+        return share_all_up * self.replicas / self.mttf_seconds
+
+    def rates(self, down: int) -> tuple[float, float]:
+        """Return the kills and the restarts per second while so many replicas are down."""
+        return (self.replicas - down) / self.mttf_seconds, down / self.mttr_seconds
+
+    def draw_episodes(self, kills: int) -> list[Episode]:
+        """Return two episodes or more, with at least so many kills in all. Too many have overlaps."""
+        episodes: list[Episode] = []
+        while kills > 0 or len(episodes) < 2:
+            episodes.append(list(self._draw_episode(len(episodes), _DRAWN_SHARE_OF_OVERLAPS)))
+            kills -= sum(stretch.is_kill for stretch in episodes[-1])
+        return episodes
+
+    def draw_period(self, seconds: float) -> list[Stretch]:
+        """Return the stretches of a period that begins with a kill, with as many overlaps as there really are."""
+        stretches = []
+        for stretch in itertools.chain.from_iterable(self._draw_episode(number, 0.0) for number in itertools.count()):
+            stretches.append(stretch._replace(seconds=min(stretch.seconds, seconds)))
+            seconds -= stretch.seconds
+            if seconds <= 0:
+                break
+        return stretches
+
+    def _draw_episode(self, number: int, least_share_of_kills: float) -> Iterator[Stretch]:
+        rng = rng_for(self.seed, "failures", number)
+        up, down = [f"n{index + 1}" for index in range(self.replicas)], list[str]()
+        is_kill, drawn_share = True, 1.0
+        while True:
+            source, target = (up, down) if is_kill else (down, up)
+            target.append(source.pop(rng.randrange(len(source))))
+            kill_rate, restart_rate = self.rates(len(down))
+            yield Stretch(target[-1], is_kill, rng.expovariate(kill_rate + restart_rate), len(down), drawn_share)
+            if not down:
+                return
+            if not is_kill or not up:
+                least_share_of_kills = 0.0
+            share_of_kills = max(kill_rate / (kill_rate + restart_rate), least_share_of_kills)
+            is_kill = rng.random() < share_of_kills
+            drawn_share = share_of_kills if is_kill else 1 - share_of_kills
