@@ -40,6 +40,10 @@ answer, these two included. They are measured without faults; [`rashomon cost`](
 
 A new primary doesn't wait until all clients have signed off on their open operations. It has the last request of each
 client with its result, so a client just sends its request again. The bug `no-idempotence` shows what happens without both.
+
+Two campaigns play small protocols of [`node/examples/`](../node/examples). `rashomon run consensus` builds total order
+multicast from single-decree Paxos, and consensus from total order. `rashomon run one-value` stops two bad approaches to
+choosing a value: one acceptor, and acceptors that keep the first value.
 """
 
 RESULTS = """\

@@ -17,12 +17,15 @@ from tests.support import ROOT
 
 CAMPAIGNS = (
     "causal",
+    "consensus",
+    "consistency",
     "leased-primary",
     "log-shipping",
     "members",
     "multi-paxos",
     "naive-two-phase",
     "nearest-copy",
+    "one-value",
     "paxos",
     "quorum",
     "raft",

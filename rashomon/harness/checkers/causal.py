@@ -226,9 +226,14 @@ class Causal(Checker):
 
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
         try:
-            graph = CausalGraph(pair_events(history), _final_reads_position(history))
+            record = pair_events(history)
         except BadHistory as error:
             return CheckResult(self.name, "unknown", f"this is no history that can be judged: {error}")
+        return self.check_record(record, options.limits, final_reads_position(history))
+
+    def check_record(self, record: PairedOperations, limits: Limits, final_from: float) -> CheckResult:
+        """Check operations. The final reads begin at the position `final_from`."""
+        graph = CausalGraph(record, final_from)
         statistics = {
             "operations": len(graph.nodes),
             "sessions": graph.sessions,
@@ -240,7 +245,7 @@ class Causal(Checker):
             sentence = "there is nothing to judge: no read of a key whose values are each written once"
             return CheckResult(self.name, "unknown", sentence, statistics={**statistics, "broken": 0})
         try:
-            self._check_graph(graph, Budget(options.limits))
+            self._check_graph(graph, Budget(limits))
         except Stopped as stopped:
             if not self._findings:
                 return CheckResult(self.name, "unknown", f"{stopped.sentence}: {stopped.remedy}", statistics=statistics)
@@ -387,7 +392,7 @@ class Convergent(Causal):
 # ---- operations
 
 
-def _final_reads_position(history: Sequence[Event]) -> float:
+def final_reads_position(history: Sequence[Event]) -> float:
     for position, event in enumerate(history):
         if event.get("process") == HARNESS and event.get("value") == FINAL_READS:
             return position

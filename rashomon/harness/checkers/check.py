@@ -22,7 +22,7 @@ from dataclasses import replace
 from itertools import filterfalse
 from os import PathLike
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from msgspec import structs
 
@@ -43,6 +43,9 @@ from rashomon.harness.history.formats.jepsen import JEPSEN_FORMATS, is_read_of_n
 from rashomon.harness.history.formats.python import record_from
 from rashomon.harness.history.formats.rows import interpret_results
 from rashomon.harness.history.operations import Operation, PairedOperations
+
+if TYPE_CHECKING:
+    from rashomon.harness.checkers.consistency import Consistency
 
 __all__ = ["AUTO", "Finding", "History", "Result", "check"]
 
@@ -71,6 +74,7 @@ def check(
     linearization: bool = False,
     nil_is_unknown: bool = False,
     verdict_only: bool = False,
+    consistency: str | None = None,
 ) -> Result:
     """Return the verdict on a history: `valid` if one order of its operations explains what every client saw.
 
@@ -88,11 +92,24 @@ def check(
     `linearization`: whether the result of a valid history has the order that explains it, as `result.linearization`.
     `nil_is_unknown`: in Jepsen's formats, leave out reads that returned `nil`, as Knossos does. They may be lost data.
     `verdict_only`: leave out the findings of a violation, which take about as long as the verdict.
+    `consistency`: "linearizable", "sequential" or "causal": the verdict is on this model, and `statistics["strongest"]` names
+    the strongest of them that holds. Not for transactions.
 
     Raises `BadInput` if the history can't be read or isn't one, or if the model is broken or doesn't fit the history.
     """
     limits = limits or Limits()
     limits = replace(limits, jobs=jobs or limits.jobs, progress=progress or limits.progress)
+    checker: Linearizable | Consistency = Linearizable(linearization, verdict_only)
+    if consistency is not None:
+        from rashomon.harness.checkers import consistency as strongest  # slow to import
+
+        checker = strongest.Consistency(consistency)
+
+    def refuse_consistency() -> None:
+        if consistency is not None:
+            raise BadInput(
+                "--consistency is for single operations: for transactions name an isolation level with --model"
+            )
 
     def judge(record: PairedOperations, name: str, locate: _Locate, usual_initial: Any = None) -> Result:
         if _is_built_in(model):
@@ -100,7 +117,7 @@ def check(
             if record.is_of_rows:
                 interpret_results(record, initial, getattr(model, "name", model) == "write-once")
         chosen = _choose_model(model, record, initial, usual_initial, locate)
-        result = _judge(record, name, locate, chosen, Linearizable(linearization, verdict_only), limits)
+        result = _judge(record, name, locate, chosen, checker, limits)
         if (
             model == AUTO
             and type(chosen) is Lock
@@ -118,6 +135,7 @@ def check(
             level = STRONGEST if found else None
             history = history if isinstance(history, PairedOperations) else items
         if level is not None:
+            refuse_consistency()
             return check_list(history, level, limits, initial)
         record = history if isinstance(history, PairedOperations) else record_from(_iterable(history))
         return judge(record, "the history", _locate_event)
@@ -125,6 +143,7 @@ def check(
     try:
         reader = open_history(Path(history), format, progress_of_reading.report_bytes)
         if level is not None or (model == AUTO and file_has_transactions(reader)):
+            refuse_consistency()
             return check_file(reader, level or STRONGEST, limits, progress_of_reading.report_operations, initial)
         if nil_is_unknown and reader.format not in JEPSEN_FORMATS:
             raise BadInput(f"{history}: nil can only be unknown in Jepsen's formats, and this is {reader.format}")
@@ -182,7 +201,12 @@ def _judge_cut_file(reader: HistoryReader, judge: Callable[[bool], Result]) -> R
 
 
 def _judge(
-    record: PairedOperations, name: str, locate: _Locate, model: Model, checker: Linearizable, limits: Limits
+    record: PairedOperations,
+    name: str,
+    locate: _Locate,
+    model: Model,
+    checker: Linearizable | Consistency,
+    limits: Limits,
 ) -> Result:
     """Check the operations of the history `name` against the model."""
     chosen = guard_model(model)
@@ -193,7 +217,7 @@ def _judge(
     except BadInput:
         raise
     except Exception as error:
-        result = crashed(Linearizable.name, error)
+        result = crashed(checker.name, error)
     if not any(operation.type == "ok" for operation in record.operations):
         result.statistics["warning"] = f"{name} holds no operation that was answered: there is nothing to judge"
     elif record.warning:

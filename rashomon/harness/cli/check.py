@@ -57,6 +57,8 @@ codecs.register_error(_ESCAPED, _escape)
               help="The model to check against: one of `rashomon list models`, or your own as package.module:Class or "
               "file.py:Class. `auto`: the model that has the functions of the history. For transactions: `isolation`, or the "
               "level that they must fit, such as `serializable`.")  # fmt: skip
+@click.option("--consistency", metavar="NAME",
+              help="Demand this model, and name the strongest that holds: linearizable, sequential or causal.")  # fmt: skip
 @click.option("--format", default=AUTO, show_default=True, metavar="NAME",
               help="jsonl, edn, edn-keyed, jepsen-log, porcupine or csv. `auto`: detected.")  # fmt: skip
 @click.option("--initial", metavar="JSON", help="The initial value of a register or key; default: null. "
@@ -79,6 +81,7 @@ codecs.register_error(_ESCAPED, _escape)
 def check_command(
     history: Path,
     model: str,
+    consistency: str | None,
     format: str,
     initial: str | None,
     gaps: bool,
@@ -102,6 +105,7 @@ def check_command(
     rashomon check results/latest
     rashomon check history.edn --model register --initial 0 --explain
     rashomon check operations.csv --model queue --time-limit 300 --json
+    rashomon check results/latest --consistency sequential
     rashomon check transactions.edn --model snapshot-isolation
     rashomon check history.jsonl --model mypackage.models:Ledger
     zcat history.edn.gz | rashomon check -
@@ -112,6 +116,8 @@ def check_command(
     """
     if isinstance(sys.stdout, TextIOWrapper):
         sys.stdout.reconfigure(errors=_ESCAPED)
+    if consistency is not None and linearization:
+        raise BadInput("--consistency prints no order of the operations: leave out --linearization")
     first = _parse_initial(initial)
     chosen = _revisions_with_gaps(model, first) if gaps else model
     with interruptible() as interrupt, show_progress(Console(stderr=True, highlight=False)) as progress:
@@ -120,7 +126,7 @@ def check_command(
         if _is_of_run(file) and (chosen, format, initial, nil_is_unknown) == (AUTO, AUTO, None, False):
             from rashomon.harness.runs.recheck import check_run  # needs all parts of a run
 
-            results = check_run(file, limits, linearization, trust, verdict_only)
+            results = check_run(file, limits, linearization, trust, verdict_only, consistency)
         else:
             result = check(
                 file,
@@ -131,6 +137,7 @@ def check_command(
                 linearization=linearization,
                 nil_is_unknown=nil_is_unknown,
                 verdict_only=verdict_only,
+                consistency=consistency,
             )
             results = [result]
     results = [_unknown_if_nothing_was_judged(result) for result in results]

@@ -102,7 +102,7 @@ def report_page(run: RunFolder, most_operations: int = MOST_OPERATIONS) -> tuple
         run=summary,
         why=summary.kept or (why_lost(findings[0], read_steps(run.path) or ()) if findings else ""),
         accidents=causes.accidents(),
-        figures=_figures(summary),
+        figures=[*_strongest_model(run.results), *_figures(summary)],
         setup=_setup({**run.spec, **run.results}, faults),
         warnings=_warnings(run, summary),
         findings=findings,
@@ -210,6 +210,15 @@ def _checks(results: dict[str, Any]) -> list[_Check]:
         )
         for check in checks(results)
     ]
+
+
+def _strongest_model(results: dict[str, Any]) -> list[_Figure]:
+    """What the checker `consistency` has found, if it judged the run."""
+    strongest = statistics(results, "consistency").get("strongest")
+    if strongest is None:
+        return []
+    name = " and ".join(as_sentences(strongest)) or "none"
+    return [_Figure("Strongest model", name, "proved to hold, of linearizable, sequential and causal")]
 
 
 def _figures(run: Summary) -> list[_Figure]:

@@ -7,6 +7,8 @@ from pathlib import Path
 
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import Checker, Limits
+from rashomon.harness.checkers.client_errors import ClientErrors
+from rashomon.harness.checkers.consistency import Consistency
 from rashomon.harness.checkers.linearizable import Linearizable
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.errors import BadInput
@@ -22,14 +24,19 @@ from rashomon.node.registry import Registry, UnknownName, imported_class
 
 
 def check_run(
-    history: Path, limits: Limits, linearization: bool = False, trust: bool = False, verdict_only: bool = False
+    history: Path,
+    limits: Limits,
+    linearization: bool = False,
+    trust: bool = False,
+    verdict_only: bool = False,
+    consistency: str | None = None,
 ) -> list[CheckResult]:
     """Check the `history.jsonl` of a run by all checkers of that run.
 
     With `linearization`, the result of a valid history has an order of its operations that explains it. With `trust`, workloads
     and checkers that aren't part of Rashomon are imported also if they have changed since the run. With `verdict_only`, a
-    history that isn't linearizable gets no findings. Raises `BadInput` if the history isn't valid, or the folder isn't that of
-    a run.
+    history that isn't linearizable gets no findings. With `consistency` only this model is asked for, as in `check`. Raises
+    `BadInput` if the history isn't valid, or the folder isn't that of a run.
     """
     events: Sequence[Event]
     try:
@@ -53,6 +60,8 @@ def check_run(
         raise BadInput(f"{history.parent / 'run.yaml'}: {error}") from error
     linearizable = Linearizable(linearization, verdict_only)
     checkers = [linearizable if type(checker) is Linearizable else checker for checker in checkers]
+    if consistency is not None:
+        checkers = [Consistency(consistency), *(checker for checker in checkers if isinstance(checker, ClientErrors))]
     results = run_checkers(checkers, events, options)
     if missing:
         results[0].statistics["warning"] = (

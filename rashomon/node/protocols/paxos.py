@@ -231,7 +231,7 @@ class Paxos(RecordCountingProtocol):
     # ---- clients
 
     def on_request(self, request: Request) -> None:
-        key = request.operation["key"]
+        key = self._key_of(request)
         if key in self.decided:
             self._answer(request)
             return
@@ -243,6 +243,10 @@ class Paxos(RecordCountingProtocol):
         if agreement.proposal is None and not agreement.is_due:
             self._prepare(key)
             self._compact_if_due()
+
+    def _key_of(self, request: Request) -> str:
+        """The agreement that decides the request."""
+        return request.operation["key"]
 
     def _is_query(self, request: Request) -> bool:
         return self.machine.is_query(request.operation)

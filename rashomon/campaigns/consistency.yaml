@@ -1,0 +1,63 @@
+name: consistency
+description: "Linearizable, sequential, causal, or none of them: a scenario for each, with the examples of causal consistency."
+
+cluster: simulated
+replicas: 4
+workloads: {register: {cas: 0}}
+clients: {attempts: 1, mode: pinned}
+duration_seconds: 6
+checks: {checkers: [consistency, scenario]}
+# Messages between n1 and n3, and between n2 and n4, take a second; all others 10 ms. Heartbeats are rare, so that no
+# replica passes on the updates of another one.
+simulation:
+  places: {a: [n1], b: [n2], c: [n3], d: [n4]}
+  between_places_ms: {a-b: 10, a-c: 1000, a-d: 10, b-c: 10, b-d: 1000, c-d: 10}
+systems: {causal: {heartbeat_seconds: 30}}
+
+cases:
+  - scenario:
+      name: "linearizable: a read after the write has arrived"
+      operations:
+        - {at_seconds: 1, process: 1, replica: n1, f: write, key: x, value: a}
+        - {at_seconds: 3, process: 3, replica: n3, f: read, key: x, outcome: ok, results: [a]}
+
+  # A single server could have executed the read first.
+  - scenario:
+      name: "sequential: a stale read"
+      operations:
+        - {at_seconds: 1, process: 1, replica: n1, f: write, key: x, value: a}
+        - {at_seconds: 1.5, process: 3, replica: n3, f: read, key: x, outcome: ok, results: [null]}
+
+  # The positive example. Neither write is a cause of the other one, so p3 and p4 may see them in opposite orders.
+  - scenario:
+      name: "causal: concurrent writes in two orders"
+      operations:
+        - {at_seconds: 1, process: 1, replica: n1, f: write, key: x, value: a}
+        - {at_seconds: 1, process: 2, replica: n2, f: write, key: y, value: b}
+        - {at_seconds: 1.5, process: 3, replica: n3, f: read, key: y, outcome: ok, results: [b]}
+        - {at_seconds: 1.6, process: 3, replica: n3, f: read, key: x, outcome: ok, results: [null]}
+        - {at_seconds: 1.5, process: 4, replica: n4, f: read, key: x, outcome: ok, results: [a]}
+        - {at_seconds: 1.6, process: 4, replica: n4, f: read, key: y, outcome: ok, results: [null]}
+
+  # The negative example. p2 reads a before it writes b, so a is a cause of b. With this bug n3 shows b without a.
+  - systems: {causal: {heartbeat_seconds: 30, bugs: [ignores-causes]}}
+    expect: violation
+    scenario:
+      name: "not causal: an effect before its cause"
+      operations:
+        - {at_seconds: 1, process: 1, replica: n1, f: write, key: x, value: a}
+        - {at_seconds: 1.15, process: 2, replica: n2, f: read, key: x, outcome: ok, results: [a]}
+        - {at_seconds: 1.2, process: 2, replica: n2, f: write, key: y, value: b}
+        - {at_seconds: 1.5, process: 3, replica: n3, f: read, key: y, outcome: ok, results: [b]}
+        - {at_seconds: 1.6, process: 3, replica: n3, f: read, key: x, outcome: ok, results: [null]}
+
+  # The same without the bug: n3 has b, and hides it until a is there.
+  - scenario:
+      name: "sequential: the effect waits for its cause"
+      operations:
+        - {at_seconds: 1, process: 1, replica: n1, f: write, key: x, value: a}
+        - {at_seconds: 1.15, process: 2, replica: n2, f: read, key: x, outcome: ok, results: [a]}
+        - {at_seconds: 1.2, process: 2, replica: n2, f: write, key: y, value: b}
+        - {at_seconds: 1.5, process: 3, replica: n3, f: read, key: y, outcome: ok, results: [null]}
+        - {at_seconds: 2.5, process: 3, replica: n3, f: read, key: y, outcome: ok, results: [b]}
+        - {at_seconds: 2.6, process: 3, replica: n3, f: read, key: x, outcome: ok, results: [a]}

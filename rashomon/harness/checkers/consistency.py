@@ -1,0 +1,101 @@
+"""The checker `consistency`: which is the strongest model that a history of single operations fits?
+
+    linearizable    one order of all operations, which keeps the order of time
+    sequential      one order of all operations, which keeps the order of each process
+    causal          each read is explained by its causes; processes may disagree on the order of other writes
+
+It asks the checkers of these names in turn, until one says `valid`. The verdict is that on the model `at_least`.
+
+Statistics: `strongest`, a list with the strongest model that is proved to hold, or an empty one; `models`, the verdict on
+each model that was judged.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Literal, get_args
+
+from pydantic import Field
+
+from rashomon.harness.checkers.causal import Causal
+from rashomon.harness.checkers.checker import Limits
+from rashomon.harness.checkers.limits import Budget
+from rashomon.harness.checkers.linearizable import Linearizable
+from rashomon.harness.checkers.models.model import Model
+from rashomon.harness.checkers.options import CheckerOptions
+from rashomon.harness.checkers.result import CheckResult
+from rashomon.harness.checkers.sequential import OperationsChecker, Sequential
+from rashomon.harness.errors import BadInput
+from rashomon.harness.history.operations import NEVER, PairedOperations
+from rashomon.node.registry import unknown_name
+
+Level = Literal["linearizable", "sequential", "causal"]
+LEVELS: tuple[Level, ...] = get_args(Level)
+
+_WORDS = {"valid": "{}", "violation": "not {}", "unknown": "not proved {} ({})"}
+
+
+class ConsistencyOptions(CheckerOptions):
+    at_least: Level = Field(default="causal", description="the model that the history has to fit")
+
+
+class Consistency(OperationsChecker):
+    name = "consistency"
+    question = "Which is the strongest model that holds: linearizable, sequential or causal?"
+    Options = ConsistencyOptions
+
+    def __init__(self, at_least: str = "causal") -> None:
+        if at_least not in LEVELS:
+            raise BadInput(f"--consistency: {unknown_name('model', at_least, LEVELS)}")
+        self.options = ConsistencyOptions(at_least=at_least)
+
+    def check_validated_record(
+        self, record: PairedOperations, model: Model, limits: Limits, final_from: float = NEVER
+    ) -> CheckResult:
+        results = self._judge_in_turn(record, model, limits, final_from)
+        strongest = [level for level, result in results.items() if result.verdict == "valid"]
+        told = [_WORDS[result.verdict].format(level, result.sentence) for level, result in results.items()]
+        if strongest and len(told) > 1:
+            told[-1] = f"but {told[-1]}"
+        demanded = results.get(self.options.at_least)  # None: a stronger one holds
+        statistics = {
+            "ok": sum(one.type == "ok" for one in record.operations),
+            "strongest": strongest,
+            "models": {level: result.verdict for level, result in results.items()},
+        }
+        verdict, findings = ("valid", []) if demanded is None else (demanded.verdict, demanded.findings)
+        return CheckResult(self.name, verdict, f"the history is {', '.join(told)}", findings, statistics)
+
+    def _judge_in_turn(
+        self, record: PairedOperations, model: Model, limits: Limits, final_from: float
+    ) -> dict[Level, CheckResult]:
+        budget = Budget(limits)
+
+        def share(parts: int) -> Limits:
+            """So that a model that is hard to decide leaves time for the weaker ones."""
+            return replace(limits, time_seconds=max(0.001, round(budget.seconds_left / parts, 3)))
+
+        linearizable = Linearizable(verdict_only=self.options.at_least != "linearizable")
+        results: dict[Level, CheckResult] = {
+            "linearizable": linearizable.check_validated_record(record, model, share(2))
+        }
+        if results["linearizable"].verdict == "valid":
+            return results
+        results["sequential"] = Sequential().check_validated_record(record, model, share(2), final_from)
+        if results["sequential"].verdict == "valid":
+            return results
+        causal = results["causal"] = _judge_causal(record, model, share(1), final_from)
+        # Sequential consistency knows no time between processes, so it allows a value from the future.
+        proofs = [finding for finding in causal.findings if finding.anomaly != "value from the future"]
+        if proofs and results["sequential"].verdict == "unknown":
+            results["sequential"] = replace(causal, findings=proofs)
+        return results
+
+
+def _judge_causal(record: PairedOperations, model: Model, limits: Limits, final_from: float) -> CheckResult:
+    if model.name not in ("register", "kv") or model.initial() is not None:
+        return CheckResult(Causal.name, "unknown", "that is judged only for registers that hold null at first")
+    result = Causal().check_record(record, limits, final_from)
+    if result.verdict == "valid" and result.statistics["skipped"]:
+        return replace(result, verdict="unknown", sentence="that is judged only where each value is written once")
+    return result

@@ -1,0 +1,253 @@
+"""The checker `sequential`: is there one order of all operations that keeps the order of each process?
+
+The lectures' definition: if client a executes the operations a1, a2, a3, ... and client b executes b1, b2, b3, ..., then you
+could create some serialized version, a1, b1, b2, a2, ..., as if the operations had been performed through a single server.
+Only the order within each client is kept; what happened before what between clients is not (Lamport, "How to make a
+multiprocessor computer that correctly executes multiprocess programs", 1979).
+
+    p1  |write x=1|                                          not linearizable, but sequential: p2's read comes first
+    p2                |read x: nothing|
+
+    p1  |write x=1|  |read y: nothing|                       not sequential, although each key alone is
+    p2  |write y=1|  |read x: nothing|
+
+So keys can't be judged one by one, and the question is NP-complete. The checker searches, and beyond `MAX_OPERATIONS` or
+`MAX_STEPS` its verdict is `unknown`.
+
+An operation of unknown outcome may take effect at any place after the earlier operations of its process, or never. Each of the
+final reads of a run is a process of its own, since they ask all replicas on purpose.
+
+Statistics: `operations`, `ok`, `steps` (of the model, in the search for the verdict).
+"""
+
+from __future__ import annotations
+
+from abc import abstractmethod
+from collections.abc import Collection, Hashable, Iterator, Sequence
+from contextlib import suppress
+from itertools import combinations_with_replacement
+from typing import NamedTuple
+
+from msgspec import structs
+
+from rashomon.harness.checkers.causal import final_reads_position
+from rashomon.harness.checkers.checker import Checker, CheckOptions, Limits
+from rashomon.harness.checkers.describe import did, who
+from rashomon.harness.checkers.limits import Budget, Stopped
+from rashomon.harness.checkers.models.model import Model, State
+from rashomon.harness.checkers.models.user_model import guard_model
+from rashomon.harness.checkers.result import CheckResult, Finding
+from rashomon.harness.checkers.written_values import NO_VALUE, READS, written_value
+from rashomon.harness.history.events import BadHistory, Event
+from rashomon.harness.history.operations import NEVER, Operation, PairedOperations, pair_events
+from rashomon.harness.history.values import canonical
+
+MAX_OPERATIONS = 300
+MAX_STEPS = 100_000  # a few seconds; for each of: all keys, few keys, and the few operations that prove a violation
+_MOST_TOLD = 12  # operations in a sentence
+
+_States = tuple[State, ...]
+"""The state of each part of the model."""
+
+
+class _Position(NamedTuple):
+    """The beginning of an order."""
+
+    done: int
+    states: _States
+    part: int | None
+    """After an optional operation: its part, which the next one must have too. Else it could as well have come later."""
+
+
+class OperationsChecker(Checker):
+    """A checker that judges operations by a model: those of a run, or those that `check` has read from a file."""
+
+    def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
+        if options.model is None:
+            return CheckResult(
+                self.name, "unknown", "the workload has no model of single operations: leave this checker out"
+            )
+        try:
+            record = pair_events(history)
+        except BadHistory as error:
+            return CheckResult(self.name, "unknown", f"this is no history that can be judged: {error}")
+        model = guard_model(options.model)
+        if problem := next(filter(None, map(model.problem, record.operations)), None):
+            return CheckResult(self.name, "unknown", f"the history doesn't fit the model: {problem}")
+        return self.check_validated_record(record, model, options.limits, final_reads_position(history))
+
+    @abstractmethod
+    def check_validated_record(
+        self, record: PairedOperations, model: Model, limits: Limits, final_from: float = NEVER
+    ) -> CheckResult:
+        """Check operations of which none has a `model.problem`. The final reads begin at the position `final_from`."""
+
+
+class Sequential(OperationsChecker):
+    name = "sequential"
+    question = "Does one order of all operations, which keeps that of each process, explain every result?"
+
+    def check_validated_record(
+        self, record: PairedOperations, model: Model, limits: Limits, final_from: float = NEVER
+    ) -> CheckResult:
+        operations = record.operations
+        answered = [one for one in operations if one.type == "ok"]
+        statistics = {"operations": len(operations), "ok": len(answered)}
+        if len(operations) > MAX_OPERATIONS:
+            sentence = f"{len(operations):,} operations are too many: shorten the history to {MAX_OPERATIONS} at most"
+            return CheckResult(self.name, "unknown", sentence, statistics=statistics)
+        search = _Search(operations, model, Budget(limits), final_from)
+        try:
+            without_order = _find_without_order(search, answered)
+        except Stopped as stopped:
+            return CheckResult(self.name, "unknown", f"{stopped.sentence}: {stopped.remedy}", statistics=statistics)
+        statistics["steps"] = search.steps
+        if without_order is None:
+            sentence = f"one order that keeps that of each process explains all {len(answered)} operations"
+            return CheckResult(self.name, "valid", sentence, statistics=statistics)
+        sentence = "no order that keeps that of each process explains what the clients saw"
+        return CheckResult(self.name, "violation", sentence, [self._explain(search, without_order)], statistics)
+
+    def _explain(self, search: _Search, needed: list[Operation]) -> Finding:
+        """Find a few operations that have no order, whichever of the others happened and whatever these returned."""
+        search.steps, is_minimal = 0, False
+        with suppress(Stopped):
+            for key in dict.fromkeys(one.key for one in needed):  # whole keys first: that makes later searches small
+                fewer = [one for one in needed if one.key != key]
+                if not search.has_order(fewer):
+                    needed = fewer
+            size = len(needed)
+            while size > 1:
+                size = (size + 1) // 2
+                for end in range(len(needed), 0, -size):
+                    fewer = needed[: max(0, end - size)] + needed[end:]
+                    if not search.has_order(fewer):
+                        needed = fewer
+            is_minimal = True
+        read = {(one.key, canonical(one.result)) for one in needed if one.f in READS}
+        shown = [
+            one
+            for one in search.operations
+            if one in needed or ((value := written_value(one)) is not NO_VALUE and (one.key, canonical(value)) in read)
+        ]
+        sentence = (
+            f"{_describe(shown)}: no order of all operations keeps the order of each process and gives these results"
+        )
+        if not is_minimal:
+            sentence += "; a limit was reached, so not all of these operations may be needed"
+        keys = {one.key for one in shown}
+        end_ns = max(one.return_ns or 0 for one in needed)
+        proof = [one.as_json() for one in shown]
+        return Finding(
+            self.name, "no order", sentence, keys.pop() if len(keys) == 1 else None, proof, end_ns, is_minimal
+        )
+
+
+def _find_without_order(search: _Search, answered: list[Operation]) -> list[Operation] | None:
+    """Return operations that have no order; None if all have one. Raises `Stopped`.
+
+    If the search of all keys reaches its limit, one or two keys alone may still prove a violation.
+    """
+    try:
+        return None if search.has_order(answered) else answered
+    except Stopped:
+        search.steps = 0
+        for keys in combinations_with_replacement(dict.fromkeys(one.key for one in answered), 2):
+            few = [one for one in answered if one.key in keys]
+            if not search.has_order(few):
+                return few
+        raise
+
+
+class _Search:
+    """A depth-first search for an order. Sets of operations are numbers: bit i stands for `operations[i]`."""
+
+    def __init__(self, operations: Sequence[Operation], model: Model, budget: Budget, final_from: float) -> None:
+        self.operations = operations
+        self.steps = 0
+        self._model = model
+        self._budget = budget
+        parts: dict[str, int] = {}
+        self._part = [parts.setdefault(model.partition(one), len(parts)) for one in operations]
+        self._initial = (model.initial(),) * len(parts)
+        self._unanswered = [structs.replace(one, type="info", result=None) for one in operations]
+        self._earlier = [
+            sum(1 << i for i, other in enumerate(operations) if _is_earlier(other, one))
+            if one.began < final_from
+            else 0
+            for one in operations
+        ]
+        """For each operation, those of its process that come before it."""
+
+    def has_order(self, answered: Collection[Operation]) -> bool:
+        """Whether an order explains these operations. All others count as of unknown outcome. Raises `Stopped`."""
+        chosen = set(answered)
+        required = [i for i, one in enumerate(self.operations) if one in chosen]
+        parts = {self._part[i] for i in required}
+        optional = [
+            i
+            for i, one in enumerate(self._unanswered)
+            if self.operations[i] not in chosen and self._part[i] in parts and not self._model.pure(one)
+        ]
+        all_required = sum(1 << i for i in required)
+        visited: dict[Hashable, list[int]] = {}
+        stack = [_Position(0, self._initial, None)]
+        while stack:
+            position = stack.pop()
+            left = all_required & ~position.done
+            if not left:
+                return True
+            for following in reversed(self._next(required, optional, position, left)):
+                # The same state with fewer optional operations used up can do all that this one can.
+                known = visited.setdefault((following.done & all_required, following.states, following.part), [])
+                if all(other & ~following.done for other in known):
+                    known.append(following.done)
+                    stack.append(following)
+        return False
+
+    def _next(
+        self, required: Sequence[int], optional: Sequence[int], position: _Position, left: int
+    ) -> list[_Position]:
+        """Return what may follow, in the order of the invocations: that is mostly right."""
+        self._budget.check()
+        if self.steps > MAX_STEPS:
+            raise Stopped("steps", f"no verdict after {MAX_STEPS:,} steps", "use fewer processes or operations")
+        done, states, part = position
+        found = []
+        for candidates, operations in ((required, self.operations), (optional, self._unanswered)):
+            for i in candidates:
+                if done >> i & 1 or self._earlier[i] & left or part not in (None, self._part[i]):
+                    continue
+                next_part = None if candidates is required else self._part[i]
+                following = [
+                    _Position(done | 1 << i, after, next_part) for after in self._step(states, i, operations[i])
+                ]
+                if following and candidates is required and self._model.pure(operations[i]):
+                    return following  # it changes nothing, so nothing is gained by taking it later
+                found += following
+        return found
+
+    def _step(self, states: _States, i: int, operation: Operation) -> Iterator[_States]:
+        self.steps += 1
+        part = self._part[i]
+        after = self._model.step(states[part], operation)
+        for state in () if isinstance(after, str) else after:
+            yield (*states[:part], state, *states[part + 1 :])
+
+
+def _is_earlier(first: Operation, second: Operation) -> bool:
+    """Whether one process did both, in this order. In a table it may call the second at the time when the first returns."""
+    if first.process != second.process or first.return_ns is None:
+        return False
+    return first.began < second.began and first.return_ns <= second.call_ns
+
+
+def _describe(operations: Sequence[Operation]) -> str:
+    """`p1 wrote 1 (n1) in x, then read null (n1) in y; p2 ...`"""
+    if len(operations) > _MOST_TOLD:
+        return f"{len(operations)} operations"
+    by_process: dict[str, list[str]] = {}
+    for one in operations:
+        deed = did(one).removeprefix(f"{who(one)} ")
+        by_process.setdefault(who(one), []).append(f"{deed} in {one.key}" if one.key else deed)
+    return "; ".join(f"{process} {', then '.join(deeds)}" for process, deeds in by_process.items())

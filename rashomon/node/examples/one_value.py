@@ -1,0 +1,141 @@
+"""Two bad approaches to choosing one value. Neither ever chooses two; both may choose none, where Paxos would.
+
+The first value wins
+    Every replica accepts the first value that reaches it, and never another one. A value is chosen when a majority has
+    accepted it. If three proposers each reach one of three acceptors first, no value has a majority, and none ever will.
+    So an acceptor has to be able to change its mind: that is what the proposal numbers of Paxos are for.
+
+One acceptor
+    The same with n1 as the only acceptor. Votes can't be split, but while n1 is down nothing is chosen, and nobody can
+    find out what was chosen.
+
+Messages
+    propose  id, key, v    accept v unless you have a value; a read proposes null, which is never accepted
+    holds    id, key, v    the value that I have accepted, or null
+
+`rashomon run one-value` plays the scenario that breaks each, and the same on Paxos.
+
+Source: the lectures on basic Paxos ("bad approaches").
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+
+from rashomon.node.machine import Machine
+from rashomon.node.protocol import Io, Message, Outcome, Protocol, ProtocolOptions, Record, Request, Status
+from rashomon.node.protocols.paxos import Command
+
+RETRY_SECONDS = 0.25
+ANSWER_SECONDS = 10.0
+
+
+@dataclass
+class Proposal:
+    """A client's request that isn't answered yet."""
+
+    request: Request
+    since: float
+    value: Command | None
+    held: dict[str, Command | None] = field(default_factory=dict)
+    """By acceptor: what it has answered."""
+
+
+class FirstValueWins(Protocol):
+    name = "first-value-wins"
+    promises = "never two values for one key; but none at all if the votes are split"
+    tolerates = "none for certain"
+    machines = {"write-once": frozenset({"read", "write"})}
+    machines_reason = "each key is one decision, once and for ever"
+
+    def __init__(self, io: Io, machine: Machine, options: ProtocolOptions) -> None:
+        super().__init__(io, machine, options)
+        self.accepted: dict[str, Command] = {}
+        """By key. Durable."""
+        self.proposals: dict[int, Proposal] = {}
+        self.next_id = 0
+
+    @property
+    def acceptors(self) -> Sequence[str]:
+        return self.io.replicas
+
+    def recover(self, records: Sequence[Record]) -> None:
+        self.accepted = {record["key"]: record["v"] for record in records}
+        self.next_id = self.io.random.getrandbits(40)  # so that answers to an earlier incarnation fit no proposal
+        self.io.set_timer("retry", RETRY_SECONDS)
+
+    def status(self) -> Status:
+        # Replicas don't learn what is chosen: they ask the acceptors each time.
+        accepted, digest = len(self.accepted), self.machine.digest()
+        return {
+            "role": "replica",
+            "leader": None,
+            "term": None,
+            "log_index": accepted,
+            "commit_index": 0,
+            "digest": digest,
+        }
+
+    def on_request(self, request: Request) -> None:
+        value = (
+            None if self.machine.is_query(request.operation) else [request.client, request.sequence, request.operation]
+        )
+        self.next_id += 1
+        self.proposals[self.next_id] = Proposal(request, self.io.now(), value)
+        self._propose(self.next_id)
+
+    def on_timer(self, name: str) -> None:
+        self.io.set_timer("retry", RETRY_SECONDS)
+        for id, proposal in list(self.proposals.items()):
+            if proposal.since < self.io.now() - ANSWER_SECONDS:
+                self.io.reply(self.proposals.pop(id).request, Outcome.info("no value has a majority of the acceptors"))
+            else:
+                self._propose(id)
+
+    def on_message(self, sender: str, message: Message) -> None:
+        key, value = message["key"], message["v"]
+        if message["type"] == "holds":
+            self._on_holds(sender, message["id"], value)
+            return
+        if value is not None and key not in self.accepted:
+            self.accepted[key] = value
+            self.io.append({"type": "accepted", "key": key, "v": value})
+        self._send(sender, {"type": "holds", "id": message["id"], "key": key, "v": self.accepted.get(key)})
+
+    def _propose(self, id: int) -> None:
+        proposal = self.proposals[id]
+        message = {"type": "propose", "id": id, "key": proposal.request.operation["key"], "v": proposal.value}
+        for acceptor in self.acceptors:
+            if proposal.held.get(acceptor) is None:
+                self._send(acceptor, message)
+
+    def _on_holds(self, acceptor: str, id: int, value: Command | None) -> None:
+        proposal = self.proposals.get(id)
+        if proposal is None:
+            return
+        proposal.held[acceptor] = value
+        proposal.value = proposal.value or value  # a read helps a value along: its proposer may be dead
+        if 2 * list(proposal.held.values()).count(value) <= len(self.acceptors):
+            return
+        request = self.proposals.pop(id).request
+        if self.machine.is_query(request.operation):
+            self.io.reply(request, Outcome.ok(None if value is None else value[2]["value"]))
+        else:
+            self.io.reply(request, Outcome.ok(value is not None and value[:2] == [request.client, request.sequence]))
+
+    def _send(self, replica: str, message: Message) -> None:
+        if replica == self.io.id:
+            self.on_message(replica, message)
+        else:
+            self.io.send(replica, message)
+
+
+class OneAcceptor(FirstValueWins):
+    name = "one-acceptor"
+    promises = "never two values for one key; but no answer while n1 is down"
+    tolerates = "all but n1"
+
+    @property
+    def acceptors(self) -> Sequence[str]:
+        return self.io.replicas[:1]
