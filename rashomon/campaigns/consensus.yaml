@@ -34,3 +34,17 @@ cases:
         - {at_seconds: 2, process: 1, replica: n1, f: read, key: l, outcome: ok, results: [[b, a]]}
         - {at_seconds: 3, process: 2, replica: n2, f: read, key: l, outcome: ok, results: [[b, a]]}
         - {at_seconds: 4, process: 3, replica: n3, f: read, key: l, outcome: ok, results: [[b, a]]}
+
+  # Why the order matters. n2 gets `open` before `register`, and refuses to open an auction that is open on n1.
+  - systems: {primary-backup: {ship: operations, reads: any, bugs: [applies-out-of-order]}}
+    workloads: auction
+    cluster: simulated
+    checks: {checkers: [linearizable, scenario]}
+    expect: violation
+    scenario:
+      name: replicas in different orders diverge
+      messages: {n1->n2 update 1: late 50}
+      operations:
+        - {at_seconds: 1, process: 1, replica: n1, f: register, key: h, value: ann}
+        - {at_seconds: 1.02, process: 2, replica: n1, f: open, key: h, value: [ann, vase], outcome: ok, results: [true]}
+        - {at_seconds: 5, process: 3, replica: n2, f: look, key: h, value: vase}
