@@ -3,7 +3,8 @@
     python -m docs.tools.gallery                                            from the protocols and docs/gallery.json
     python -m docs.tools.gallery results/selftest/<folder>/selftest.json    the same, with the rows of this self-test
 
-docs/gallery.json has the results of the last self-test. Those of a part (`--system`, `--bug`) replace the rows of this part.
+docs/gallery.json has the results of the last self-test. Those of a part (`--system`, `--bug`, `--only`) replace the rows of
+this part. A row has a size only if it was run with `--shrink`.
 """
 
 from __future__ import annotations
@@ -47,8 +48,9 @@ choosing a value: one acceptor, and acceptors that keep the first value.
 """
 
 RESULTS = """\
-`rashomon selftest --shrink` on {date}: {summary}, in {minutes:.0f} minutes of one processor.{shrunk}
+`rashomon selftest` on {date}: {summary}, in {minutes:.0f} minutes of one processor.{shrunk}
 Most [seeded bugs](bugs.md) were found in the first run, the others in the one whose number is behind them.
+A † marks those for which the search had a [hint](bugs.md#hints).
 """
 
 
@@ -97,7 +99,7 @@ def _describe_sizes(summary: Summary) -> str:
     if not shrunk:
         return ""
     most, median = shrunk[len(shrunk) * 9 // 10], shrunk[len(shrunk) // 2]
-    return f" Half of the runs with a finding were shrunk to {median} operations or less, nine of ten to {most}."
+    return f" Of {len(shrunk)} runs that were shrunk, half have {median} operations or less, nine of ten {most}."
 
 
 def _result_table(rows: Iterable[Row]) -> str:
@@ -124,12 +126,16 @@ def _cells(rows: Sequence[Row]) -> Iterator[str]:
 
 def _bug(row: Row) -> str:
     runs = f" {row.runs:,}" if row.runs > 1 else ""
-    return f"`{row.name}`{runs}" + ("" if row.outcome == FOUND else f" (**{row.outcome}**)")
+    return f"`{row.name}`{runs}{_marks(row)}"
 
 
 def _limit(row: Row) -> str:
     options = row.form.removeprefix(row.protocol)
-    return row.name + (f" `{options}`" if options else "") + ("" if row.outcome == FOUND else f" (**{row.outcome}**)")
+    return row.name + (f" `{options}`" if options else "") + _marks(row)
+
+
+def _marks(row: Row) -> str:
+    return (" †" if row.hinted else "") + ("" if row.outcome == FOUND else f" (**{row.outcome}**)")
 
 
 def merge_rows(kept: Sequence[Row], new: Sequence[Row]) -> tuple[Row, ...]:

@@ -133,8 +133,12 @@ def test_one_more_fault_changes_nothing_else() -> None:
         )
         assert few.clients == more.clients
         assert few.simulation == more.simulation
-        options = [[choice.options for choice in choices_of(spec) if choice.fault != "reset"] for spec in (few, more)]
-        assert options[0] == options[1] or not options[1] or len(choices_of(few)) == 1
+        choices = [  # without those of a staggered crash
+            [choice for stream in spec.nemesis.streams if not stream.at_seconds for choice in stream.choices]
+            for spec in (few, more)
+        ]
+        options = [[choice.options for choice in drawn if choice.fault != "reset"] for drawn in choices]
+        assert options[0] == options[1] or not options[1] or len(choices[0]) == 1
 
 
 def test_a_run_has_two_replicas_up_to_the_number_of_the_case() -> None:

@@ -83,13 +83,13 @@ def test_what_was_not_as_expected_stands_out() -> None:
     rows = (
         Row("raft", "raft", "bug", "votes-twice", "valid", 1000, 81.0),
         Row("raft", "raft", "bug", "stale-reads", "violation", 5, 0.5, 5, ("linearizable",)),
-        Row("raft", "raft", "bug", "sync-skipped", "violation", 3, 0.5, 3, ("invariants",)),
+        Row("raft", "raft", "bug", "sync-skipped", "violation", 3, 0.5, 3, ("invariants",), hinted=True),
         Row("raft", "raft", "correct", "", "violation", 9, 0.5, 9, ("linearizable",)),
     )
     page = gallery.page(Summary("2020-01-01T00:00:00+00:00", 2, False, 12.5, rows))
     saw, inside, runs = (
         "`votes-twice` 1,000 (**not found**), `stale-reads` 5",
-        "`sync-skipped` 3",
+        "`sync-skipped` 3 †",
         "9; **raft: false alarm**",
     )
     assert f"| `raft` | {saw} | {inside} |  | {runs} |" in page

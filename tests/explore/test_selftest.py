@@ -25,7 +25,6 @@ from rashomon.harness.explore.selftest.cases import (
     Case,
     cases,
     focus_faults,
-    only_relevant_faults,
     promised_cases,
     tolerated_faults,
 )
@@ -83,19 +82,46 @@ def test_a_bug_is_explored_under_the_faults_that_the_protocol_promises_to_surviv
     assert with_bug.title == "primary-backup no-idempotence"
 
 
-def test_runs_with_an_odd_seed_have_only_the_faults_that_bring_out_the_bug() -> None:
+def test_the_search_for_a_bug_without_a_hint_is_that_for_the_correct_protocol() -> None:
+    case, correct = case_of("raft", "no-log-matching"), case_of("raft", "")
+    assert not case.has_hint and case.spec.system.options == correct.spec.system.options
+    assert all(focus_faults(case.spec, seed) == case.spec for seed in range(4))
+
+
+def test_each_hint_has_its_reason() -> None:
+    assert [name for _, name, bug in all_bugs() if bug.has_hint() and not bug.hint_reason] == []
+
+
+def test_options_that_a_bug_needs_and_faults_that_change_members_are_no_hint() -> None:
+    pulling, joining = case_of("read-only-replicas", "time-to-live-never-ends"), case_of("raft", "two-changes-at-once")
+    assert pulling.spec.system.options["spread"] == "pull" and joining.spec.nemesis.name == "members change"
+    assert not pulling.has_hint and not joining.has_hint
+
+
+def test_with_a_hint_odd_seeds_have_only_the_faults_that_bring_out_the_bug(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(bugs_of("raft")["no-log-matching"], "hint_reason", "it is rare")
     case = case_of("raft", "no-log-matching").spec
     faults = [choice.fault for stream in focus_faults(case, 7).nemesis.streams for choice in stream.choices]
     assert sorted(faults) == ["kill", "partition"]
     assert focus_faults(case, 8) == case
-    without_faults = case_of("paxos", "local-reads").spec
-    assert only_relevant_faults(without_faults) == without_faults, "no fault is known to bring it out"
-    correct = case_of("raft", "").spec
-    assert focus_faults(correct, 7) == correct
 
 
-def test_options_that_bring_out_a_bug_are_set_and_its_timeouts_are_not_drawn() -> None:
+def test_what_was_found_with_a_hint_is_marked() -> None:
+    chosen = [
+        case_of("raft", "retries-applied-twice"),
+        case_of("leased-primary", "clocks beyond the bound"),
+        case_of("raft", "votes-twice"),
+    ]
+    selftest, _ = run_selftest(fake_runs.stale_from_12_on, chosen, runs=20)
+    page = as_markdown(summary_of(make_rows(selftest)))
+    assert "3 of 3 found (2 with a hint)" in page
+    assert "| raft retries-applied-twice | found with a hint |" in page and "| raft votes-twice | found |" in page
+
+
+def test_options_that_bring_out_a_bug_are_set_and_its_timeouts_are_not_drawn(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(bugs_of("raft")["votes-twice"], "shows_with", {"election_seconds": 0.11})
     case = case_of("raft", "votes-twice")
+    assert case.has_hint
     assert case.spec.system.options["election_seconds"] == 0.11
     assert case.spec.explore is not None and not case.spec.explore.timeouts
     for seed in range(30):
@@ -113,6 +139,7 @@ def test_a_bug_that_correct_protocols_survive_expects_no_finding() -> None:
 def test_protocols_and_bugs_can_be_chosen() -> None:
     few = cases(["raft", "paxos"], ["majority-off-by-one"])
     assert [case.title for case in few] == ["raft majority-off-by-one", "paxos majority-off-by-one"]
+    assert [case.title for case in cases(["paxos"], sorts=["correct", "limit"])] == ["paxos: a wiped disk", "paxos"]
 
 
 @pytest.mark.parametrize(
@@ -121,6 +148,7 @@ def test_protocols_and_bugs_can_be_chosen() -> None:
         (["--system", "raaft"], "unknown system 'raaft': did you mean 'raft'?"),
         (["--bug", "votes-twise"], "unknown bug 'votes-twise': did you mean 'votes-twice'?"),
         (["--system", "paxos", "--bug", "votes-twice"], "unknown bug of paxos 'votes-twice'"),
+        (["--bug", "votes-twice", "--only", "limit"], "--only limit: no case is left"),
         (["--runs", "0"], "0 is not in the range"),
         (["--minutes", "nan"], "nan is not a number of minutes"),
     ],

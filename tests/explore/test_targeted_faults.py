@@ -7,7 +7,8 @@ from typing import Any
 import pytest
 from pydantic import ValidationError
 
-from rashomon.harness.explore.draw_run import draw_run
+from rashomon.faults.schedule import PlannedInjection, plan_injections
+from rashomon.harness.explore.draw_run import MIN_SECONDS, draw_run
 from rashomon.harness.explore.option_values import MESSAGE_TYPES, ONLY_EXPLICIT_TRIGGERS, RECORD_TYPES
 from rashomon.harness.explore.selftest.cases import promised_cases
 from rashomon.harness.explore.targeted_faults import possible_triggers
@@ -68,6 +69,23 @@ def test_no_other_partition_overlaps_the_isolation_of_the_leader() -> None:
             assert isolation.every_seconds * 0.8 >= isolation.choices[0].for_seconds
             found += 1
     assert 0.05 * len(SEEDS) < found < 0.45 * len(SEEDS), "other isolations are in one direction, or of any replica"
+
+
+def staggered_crashes(*faults: Any) -> list[list[PlannedInjection]]:
+    """Of each run that has them: the kills at fixed times."""
+    runs = [draw_run(case_with(*faults), seed) for seed in SEEDS]
+    fixed = [[stream for stream in run.nemesis.streams if stream.at_seconds] for run in runs]
+    return [plan_injections(streams, MIN_SECONDS, 0) for streams in fixed if streams]
+
+
+def test_without_partitions_some_runs_kill_the_leader_and_then_all_and_restart_them_together() -> None:
+    crashes = staggered_crashes("kill", "latency")
+    assert 0.03 * len(SEEDS) < len(crashes) < 0.2 * len(SEEDS)
+    for leader, everyone in crashes:
+        assert (leader.options["target"], everyone.options["target"]) == ("leader", "all")
+        assert everyone.at_seconds - leader.at_seconds > 0.99
+        assert everyone.until_seconds == pytest.approx(leader.until_seconds, abs=0.003)
+    assert not staggered_crashes("kill", "partition") and not staggered_crashes(("kill", {"target": "follower"}))
 
 
 def is_isolated_leader(stream: FaultStream) -> bool:

@@ -35,7 +35,7 @@ from rashomon.harness.errors import RunFailed
 from rashomon.harness.explore.exploration import Budget, CaseResult, DistinctFinding
 from rashomon.harness.explore.save import SAVE_SECONDS, at_most_every, replay_command, save_run, shrink_command
 from rashomon.harness.explore.selftest.attribution import Attribution
-from rashomon.harness.explore.selftest.cases import Case, cases, focus_faults
+from rashomon.harness.explore.selftest.cases import SORTS, Case, cases, focus_faults
 from rashomon.harness.explore.selftest.selftest import Selftest
 from rashomon.harness.explore.selftest.table import (
     FALSE_ALARM,
@@ -66,6 +66,7 @@ _STYLES = {FOUND: "green", NO_FALSE_ALARM: "green", FALSE_ALARM: "bold red"}
 @click.command("selftest")
 @click.option("--system", "systems", multiple=True, metavar="NAME", help="Only this system; may be repeated.")
 @click.option("--bug", "bugs", multiple=True, metavar="NAME", help="Only this bug; may be repeated.")
+@click.option("--only", "sorts", multiple=True, type=click.Choice(SORTS), help="Only such cases; may be repeated.")
 @click.option("--runs", type=click.IntRange(1, 100_000_000), metavar="N",
               help=f"At most N runs of each case; default: {RUNS}.")  # fmt: skip
 @click.option("--minutes", type=MINUTES_UP_TO_A_WEEK, metavar="M", help="At most M minutes for all cases together.")
@@ -78,6 +79,7 @@ _STYLES = {FOUND: "green", NO_FALSE_ALARM: "green", FALSE_ALARM: "bold red"}
 def selftest_command(
     systems: tuple[str, ...],
     bugs: tuple[str, ...],
+    sorts: tuple[str, ...],
     runs: int | None,
     minutes: float | None,
     jobs: int | None,
@@ -97,13 +99,14 @@ def selftest_command(
     rashomon selftest                                        everything: some twenty minutes on two cores
     rashomon selftest --system raft --shrink                 one protocol, with the smallest run of each finding
     rashomon selftest --system paxos --bug local-reads
+    rashomon selftest --only bug --only limit --runs 200     what has to be found, without the correct protocols
     rashomon selftest --minutes 2
     rashomon run bugs --cluster local                        one bug of each protocol, on real replicas
 
     Exit codes: 0 all found and no false alarm, 1 a false alarm or a bug that wasn't found, 2 unknown, 3 bad input, 4 a run
     failed, 130 interrupted (the table is written all the same).
     """
-    chosen = cases(systems, bugs)
+    chosen = cases(systems, bugs, sorts)
     if dry_run:
         for case in chosen:
             click.echo(f"{case.sort:<9} {case.title}")

@@ -1,9 +1,11 @@
 """Draws targeted faults for a run: faults at the moment when they do harm, instead of at a random time.
 
-At a random time most replicas are idle, and a fault changes little. There are two kinds of targeted faults:
+At a random time most replicas are idle, and a fault changes little. There are three kinds of targeted faults:
 
     isolated leader     the leader is cut off for seconds, again and again, while the other replicas elect a new one;
                         sometimes it only isn't heard, or hears nobody, or another replica is cut off
+    staggered crash     the leader dies, the other replicas go on without it, then they die too, and all return together.
+                        Only without partitions: with them, an isolated leader falls behind in the same way
     triggered fault     a replica is hit just after it sent or received a message, or wrote a record to its journal
 
 Only faults of the campaign are used, and only if it doesn't state their target (nor the shape of a partition).
@@ -37,12 +39,14 @@ ISOLATE_LEADER = "isolate-leader"
 SHARE_WITH_ISOLATED_LEADER = 0.3  # if the campaign has partitions
 SHARE_WITH_TRIGGERED_FAULTS = 0.4
 SHARE_IF_REQUESTED = 0.9  # instead of these two, if the campaign's `explore.triggers` asks for such faults
+SHARE_WITH_STAGGERED_CRASH = 0.1  # if the campaign has kills and no partitions
 SHARE_WITHOUT_RANDOM_FAULTS = 0.67  # of the runs with targeted faults: some bugs need a quiet cluster
 SHARE_WITH_CRASHES = 0.5  # of the runs with an isolated leader, if the campaign has kills
 
 _ISOLATION_SECONDS = (3.0, 6.0)
 _CRASH_INTERVAL_SECONDS = (0.25, 3.0)
 _CRASH_SECONDS = (0.01, 0.3)
+_STAGGER_SECONDS = (1.0, 3.0)  # from the first crash to that of all: mostly longer than it takes to replace a leader
 _MIN_TRIGGER_DELAY_MS = 0.001  # from the event to the fault
 _MAX_TRIGGER_DELAY_MS = 30.0
 _COOLDOWN_SECONDS = (0.02, 3.0)
@@ -80,10 +84,11 @@ def add_targeted_faults(
         isolation = _draw_leader_isolation(faults, context, is_isolation_requested, run_rng(seed, "siege"))
     if triggers_draw < (SHARE_IF_REQUESTED if triggers else SHARE_WITH_TRIGGERED_FAULTS):
         triggered = list(_draw_triggered_faults(faults, triggers, context, run_rng(seed, "strikes")))
-    kept = [] if without_random_faults and (triggered or len(isolation) > 1) else list(random_faults)
+    crashes = _draw_staggered_crash(faults, context, run_rng(seed, "staggered crash"))
+    kept = [] if without_random_faults and (triggered or crashes or len(isolation) > 1) else list(random_faults)
     if isolation:  # another partition at the same time would hide the isolated leader
         kept = [rest for stream in kept if (rest := without_fault(stream, "partition")) is not None]
-    return [*kept, *isolation, *triggered]
+    return [*kept, *isolation, *crashes, *triggered]
 
 
 def _draw_leader_isolation(
@@ -131,6 +136,33 @@ def _draw_crashes_of_others(
     choice = FaultChoice(fault="kill", options=options, for_seconds=for_seconds)
     interval = round(log_uniform(rng, *_CRASH_INTERVAL_SECONDS), 2)
     return [FaultStream(choices=[choice], every_seconds=interval, first_seconds=1.0)]
+
+
+def _draw_staggered_crash(faults: Sequence[FaultChoice], context: RunContext, rng: random.Random) -> list[FaultStream]:
+    """In some runs, two streams after which all replicas restart, one of them with an old disk.
+
+    Random kills don't bring that about: each is healed before the next one.
+
+        leader  |==============|
+        all               |====|
+    """
+    kill = next((fault for fault in faults if fault.fault == "kill" and _has_free_target(fault)), None)
+    has_partitions = any(fault.fault == "partition" for fault in faults)
+    if kill is None or has_partitions or rng.random() >= SHARE_WITH_STAGGERED_CRASH:
+        return []
+    first = rng.uniform(0.3, 1.0)
+    second = first + rng.uniform(*_STAGGER_SECONDS)
+    end = second + log_uniform(rng, *_CRASH_SECONDS)
+    return [
+        FaultStream(
+            choices=[
+                FaultChoice(fault="kill", options={**kill.options, "target": target}, for_seconds=round(end - at, 3))
+            ],
+            every_seconds=None,
+            at_seconds=[round(at, 3)],
+        )
+        for target, at in ((context.leader_role or "one", first), ("all", second))
+    ]
 
 
 def _draw_triggered_faults(

@@ -33,13 +33,22 @@ class Bug(Protocol):
     """One sentence: the rule that it breaks."""
     shows_under: ClassVar[tuple[str, ...]] = ()
     """Faults under which the bug has an effect, as a campaign names them. Empty: it has one under load alone."""
+    needs_options: ClassVar[dict[str, Any]] = {}
+    """Options of the protocol without which the wrong code doesn't run at all."""
     shows_at: ClassVar[dict[str, tuple[str, ...]]] = {}
-    """By fault: the triggers with which it shows the bug soonest, as an exploration's options name them. For example
+    """A hint. By fault: the triggers with which it shows the bug soonest, as an exploration's options name them. For example
     `{"kill": ("send voted",)}`, if a replica has to die right after it has sent such a message."""
     shows_with: ClassVar[dict[str, Any]] = {}
-    """Options of the protocol with which the bug shows sooner, if the defaults make it rare."""
+    """A hint: options of the protocol with which the bug shows sooner, if the defaults make it rare."""
+    hint_reason: ClassVar[str | None] = None
+    """Why the self-test needs a hint to find the bug in 200 runs. With this alone, the hint is `shows_under`."""
     harmless: ClassVar[str | None] = None
     """Why a correct protocol survives the bug, for the few where it does. Checkers must not report these."""
+
+    @classmethod
+    def has_hint(cls) -> bool:
+        """Whether the self-test steers its search for this bug."""
+        return bool(cls.hint_reason or cls.shows_at or cls.shows_with)
 
     @classmethod
     def summary(cls) -> str:
@@ -51,13 +60,20 @@ class Bug(Protocol):
             lines.append(
                 f"Shows under {' and '.join(cls.shows_under)}." if cls.shows_under else "Shows without faults."
             )
+        if cls.needs_options:
+            lines.append(f"Needs {_describe_options(cls.needs_options)}.")
         if cls.shows_at:
             triggers = [f"{fault} at {trigger!r}" for fault, triggers in cls.shows_at.items() for trigger in triggers]
             lines.append(f"Shows best under {' and '.join(triggers)}, simulated.")
         if cls.shows_with:
-            options = ", ".join(f"{name}: {value}" for name, value in cls.shows_with.items())
-            lines.append(f"Shows sooner with {options}.")
+            lines.append(f"Shows sooner with {_describe_options(cls.shows_with)}.")
+        if cls.hint_reason:
+            lines.append(f"The self-test needs a hint: {cls.hint_reason}.")
         return "\n".join(lines)
+
+
+def _describe_options(options: dict[str, Any]) -> str:
+    return ", ".join(f"{name}: {value}" for name, value in options.items())
 
 
 HOST_BUGS = {

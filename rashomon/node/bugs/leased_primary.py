@@ -13,7 +13,6 @@ class DoesNotWait(Bug, LeasedPrimary):
     mistake = "A replica that believes the primary dead votes for another one, although it has granted a lease."
     rule = "No primary is elected before every granted lease has certainly ended."
     shows_under = ("partition",)
-    shows_with = {"lease_seconds": 3.0}
 
     def _bound_seconds(self) -> float:
         return 0.0
@@ -23,8 +22,6 @@ class IgnoresDrift(Bug, LeasedPrimary):
     mistake = "A replica that granted a lease waits exactly as long as the lease lasts, by its own clock."
     rule = "Clocks run at different speeds: a replica that granted a lease waits longer, by the most that two clocks differ."
     shows_under = ("partition", "clock")
-    shows_at = {"partition": ("isolate-leader",)}
-    shows_with = {"lease_seconds": 3.0}
 
     def _grant_seconds(self) -> float:
         return self.options.lease_seconds
@@ -46,8 +43,6 @@ class NoFencing(Bug, LeasedPrimary):
     mistake = "A backup takes entries from every sender, also from a primary of an earlier term."
     rule = "A backup refuses messages of an earlier term than the latest that it knows."
     shows_under = ("partition", "pause")
-    shows_at = {"pause": ("append entries",)}
-    shows_with = {"lease_seconds": 0.3, "election_seconds": 0.2}
 
     def on_message(self, sender: str, message: Message) -> None:
         if message["type"] != "append" or message["term"] >= self.term or self.leading:
@@ -62,8 +57,6 @@ class ForgetsGrants(Bug, LeasedPrimary):
     mistake = "A replica that was restarted votes at once, as if it had granted no lease."
     rule = "A replica that can't remember whether it granted a lease waits until any such lease has ended."
     shows_under = ("kill", "partition")
-    shows_at = {"partition": ("isolate-leader",)}
-    shows_with = {"lease_seconds": 6.0}
 
     def recover(self, records: Sequence[Record]) -> None:
         super().recover(records)

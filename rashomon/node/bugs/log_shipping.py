@@ -10,7 +10,6 @@ class PromotedWithoutReplay(Bug, LogShipping):
     mistake = "A backup that becomes primary answers at once, from the part of its log that it has executed so far."
     rule = "A backup that becomes primary replays its log to the end before it answers any client."
     shows_under = ("kill",)
-    shows_with = {"passive": True}
 
     def _prepare_to_lead(self) -> None:
         self.unapplied.clear()
@@ -20,7 +19,6 @@ class LogCutTooEarly(Bug, LogShipping):
     mistake = "When a backup replaces its log by a checkpoint, it drops updates that it has not executed yet."
     rule = "A checkpoint replaces only the part of the log that it contains."
     shows_under = ("kill",)
-    shows_with = {"apply_seconds": 1.0, "compact_every": 30}
 
     def _compact(self) -> None:
         if not self.options.passive:

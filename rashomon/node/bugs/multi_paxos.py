@@ -52,7 +52,6 @@ class LowestBallotWins(Bug, MultiPaxos):
     mistake = "Of several decrees that were accepted in a slot, a new leader proposes the one of the lowest ballot."
     rule = "Of the decrees that were accepted in a slot, only the one of the highest ballot can have been chosen."
     shows_under = ("kill", "partition")
-    shows_at = {"partition": ("send accept", "deliver accepted")}
 
     def _decrees_to_propose(self, promises: Iterable[Message]) -> list[tuple[int, Decree]]:
         reversed_ballots = [
@@ -97,7 +96,6 @@ class LeaderReadsLocally(Bug, MultiPaxos):
     mistake = "A replica that believes it is the leader answers reads from its own copy."
     rule = "A leader that was deposed without knowing it answers nothing stale."
     shows_under = ("partition", "pause")
-    shows_at = {"partition": ("isolate-leader",)}
 
     def on_request(self, request: Request) -> None:
         if self.leading and self.machine.is_query(request.operation):
@@ -131,7 +129,6 @@ class SnapshotWithoutClients(Bug, MultiPaxos):
     mistake = "A snapshot contains the machine's state, but not the table of the clients' last requests."
     rule = "The client table is part of the replicated state."
     shows_under = ("kill", "partition")
-    shows_with = {"snapshot_every": 20}
 
     def _snapshot(self) -> Message:
         return {**super()._snapshot(), "clients": {}}

@@ -116,7 +116,6 @@ class MovedWhilePrepared(Bug, Partitioned):
     mistake = "A group gives a range of keys to another group while a transaction in doubt has locks on them."
     rule = "A range moves when no transaction in doubt has a lock on it: else its changes would be made where the keys were."
     shows_under = ()
-    shows_with = {"move_seconds": 0.2}
     group_state = _GivesWhatIsLocked
 
 
@@ -129,6 +128,8 @@ class NamedTooEarly(Bug, Partitioned):
     mistake = "The map names another primary as soon as it doesn't hear the old one, whose lease isn't over."
     rule = "Until its lease is over, a primary answers reads from its own state, and nobody else may change anything."
     shows_under = ("partition",)
+    needs_options = {"groups": "primary-backup"}
     shows_at = {"partition": ("isolate-leader",)}
-    shows_with = {"groups": "primary-backup", "group_options": {"lease_seconds": 4}}
+    shows_with = {"group_options": {"lease_seconds": 4}}
+    hint_reason = "by default the two primaries overlap for about 0.3 s, and the options of groups are not drawn"
     map_commands = _ImpatientMap

@@ -24,7 +24,6 @@ class AcceptedNotPersisted(Bug, Paxos):
     mistake = "A replica doesn't write the value that it accepted to disk, and forgets it in a restart."
     rule = "n_a and v_a are on disk before the answer: a majority that forgets has chosen nothing."
     shows_under = ("kill", "partition")
-    shows_at = {"partition": ("deliver accept-ok",), "kill": ("send accept-ok",)}
 
     def _accept(self, key: str, agreement: Agreement, n: Number, value: Command) -> None:
         writing, self._append = self._append, _nothing  # type: ignore[method-assign]
@@ -45,7 +44,6 @@ class MajorityOffByOne(Bug, Paxos):
 class IgnoresAccepted(Bug, Paxos):
     mistake = "A proposer proposes its own value, whatever values the acceptors have accepted."
     rule = "The value accepted under the highest number may be chosen already: it must be proposed again."
-    shows_at = {"partition": ("deliver accept-ok",)}
 
     def _accepted_value(self, proposal: Proposal) -> Command | None:
         return None
@@ -55,7 +53,6 @@ class LowestAcceptedWins(Bug, Paxos):
     mistake = "Of several accepted values a proposer takes the one with the lowest number."
     rule = "Only the value with the highest number can have been chosen."
     shows_under = ("partition", "kill")
-    shows_at = {"partition": ("send accept", "deliver accept-ok")}
 
     def _accepted_value(self, proposal: Proposal) -> Command | None:
         accepted = [(n, value) for n, value in proposal.promises.values() if value is not None]

@@ -13,7 +13,6 @@ class NoWriteBack(Bug, Quorum):
     mistake = "A read returns the newest copy that it finds, and doesn't store it on other replicas."
     rule = "A read stores its value on a write quorum before it returns it. Otherwise the next read may return an older one."
     shows_under = ("latency", "partition")
-    shows_at = {"partition": ("send store",)}
 
     def _store_newest(self, task: Task) -> None:
         super()._store_newest(task)

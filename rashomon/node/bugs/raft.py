@@ -14,8 +14,6 @@ class VotesTwice(Bug, Raft):
     mistake = "A replica writes its term to disk but not its vote, so that it votes again after a restart."
     rule = "A replica votes once in a term, also if it is restarted: the vote is on disk before it is sent."
     shows_under = ("kill",)
-    shows_at = {"kill": ("send voted", "send heartbeat")}
-    shows_with = {"election_seconds": 0.11}
 
     def _term_record(self) -> Record:
         return {**super()._term_record(), "voted": None}
@@ -27,8 +25,6 @@ class CommitsByCounting(Bug, Raft):
     )
     rule = "Only entries of the leader's own term are committed by counting, and earlier ones along with them."
     shows_under = ("kill", "partition")
-    shows_at = {"partition": ("send append", "deliver appended")}
-    shows_with = {"election_seconds": 0.11, "batch": 1}
 
     def _may_commit(self, index: int) -> bool:
         return True
@@ -68,7 +64,6 @@ class ReadsBeforeItsFirstCommit(Bug, Raft):
     mistake = "A new leader answers reads from what it has applied, before an entry of its own term is committed."
     rule = "Until its no-op is committed, a leader can't know how much earlier leaders had committed."
     shows_under = ("kill", "message-loss")
-    shows_at = {"kill": ("deliver appended",), "message-loss": ("append term",)}
 
     def _read_index(self) -> int:
         return self.applied
@@ -78,8 +73,6 @@ class CutsWhatMatches(Bug, Raft):
     mistake = "A follower drops all entries after those that it was just sent, even if they are of the same leader."
     rule = "A follower drops only entries that differ: a late message must not remove entries that were acknowledged since."
     shows_under = ("partition", "duplicate")
-    shows_at = {"partition": ("send append", "deliver append"), "duplicate": ("append entries",)}
-    shows_with = {"election_seconds": 0.2, "batch": 1, "window": 16}
 
     def _merge_entries(self, first: int, entries: Sequence[Entry]) -> None:
         new = max(first, self.applied + 1)
@@ -111,6 +104,9 @@ class RetriesAppliedTwice(Bug, Raft):
     rule = "A request is executed once, and a client that sends it again gets the first result."
     shows_under = ("kill", "partition")
     shows_at = {"kill": ("send append",), "partition": ("send append",)}
+    hint_reason = (
+        "the repetition must reach a new leader that has the first entry, in the moment before it commits that"
+    )
 
     def _is_repeated(self, client: str, sequence: int) -> bool:
         return False

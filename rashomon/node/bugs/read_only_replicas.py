@@ -11,7 +11,7 @@ class TimeToLiveNeverEnds(Bug, ReadOnlyReplicas):
     mistake = "A copy uses an answer that it has fetched for ever, however old it is."
     rule = "A fetched answer is used for its time to live, counted from when the origin was asked."
     shows_under = ()
-    shows_with = {"spread": "pull"}
+    needs_options = {"spread": "pull"}
 
     def _is_fresh(self, cached: Cached, at: float | None = None) -> bool:
         return True

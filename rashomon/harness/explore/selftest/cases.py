@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import Any, Literal
+from typing import Any, Literal, get_args
 
 import yaml
 
@@ -39,14 +39,15 @@ FEW_REPLICAS = [3, 3, 3]  # added to the sizes to draw from: in small clusters t
 
 LARGEST_CLUSTER = 7  # of an exploration, if the campaign doesn't say how many replicas there are
 
-Sort = Literal["bug", "limit", "correct", "harmless"]
+Sort = Literal["bug", "limit", "harmless", "correct"]
 """What is switched on in a case, and whether a finding is expected:
 
     bug        a seeded bug                                               a finding
     limit      a correct protocol, and faults that it doesn't survive     a finding
+    harmless   a seeded bug that the protocol survives                    no finding
     correct    a correct protocol, and faults that it survives            no finding
-    harmless   the same with a seeded bug that the protocol survives      no finding
 """
+SORTS: tuple[Sort, ...] = get_args(Sort)
 
 
 @dataclass(frozen=True)
@@ -79,6 +80,11 @@ class Case:
     @property
     def expects_finding(self) -> bool:
         return self.sort in ("bug", "limit")
+
+    @property
+    def has_hint(self) -> bool:
+        """Whether the search is steered: by a hint of the bug, or by triggers that the case names."""
+        return bool(_hinted_bugs(self.spec) or (self.spec.explore and self.spec.explore.triggers))
 
 
 def promised_cases(protocol: str | None = None) -> list[RunSpec]:
@@ -116,17 +122,18 @@ def tolerated_faults(protocol: str) -> tuple[str, ...]:
     return tuple(dict.fromkeys([*(fault.fault for spec in promised[:1] for fault in _faults(spec)), *changes]))
 
 
-def cases(protocols: Sequence[str] = (), bugs: Sequence[str] = ()) -> list[Case]:
-    """All cases, or those of some protocols and bugs. Seeded bugs come first, correct protocols last.
+def cases(protocols: Sequence[str] = (), bugs: Sequence[str] = (), sorts: Sequence[str] = ()) -> list[Case]:
+    """All cases, or those of some protocols, bugs and sorts. Seeded bugs come first, correct protocols last.
 
-    Raises `BadInput` for an unknown name.
+    Raises `BadInput` for an unknown name, and if no case is left.
     """
     check_names(protocols, bugs)
     chosen = [case for case in _all_cases() if not protocols or case.protocol in protocols]
     if bugs:
         chosen = [case for case in chosen if case.name in bugs and case.sort in ("bug", "harmless")]
-    order = ("bug", "limit", "harmless", "correct")
-    return sorted(chosen, key=lambda case: order.index(case.sort))
+    if sorts and not (chosen := [case for case in chosen if case.sort in sorts]):
+        raise BadInput(f"--only {', '.join(sorts)}: no case is left: `--dry-run` without `--only` lists the cases")
+    return sorted(chosen, key=lambda case: SORTS.index(case.sort))
 
 
 def check_names(protocols: Sequence[str], bugs: Sequence[str]) -> None:
@@ -154,14 +161,15 @@ def _all_cases() -> Iterator[Case]:
             yield Case(spec.system.name, "correct", spec.nemesis.name if is_another else "", spec)
     for protocol, specs in promised.items():
         for name, bug in bugs_of(protocol).items():
-            options = {**bug.shows_with, **OPTIONS_FOR_BUG.get((protocol, name), {})}
+            options = {**bug.needs_options, **OPTIONS_FOR_BUG.get((protocol, name), {})}
             fitting = [spec for spec in specs if options.items() <= spec.system.options.items()]
             yield _add_bug(max(fitting or specs, key=partial(_count_faults, bug.shows_under)), name, bug)
 
 
 def _add_bug(spec: RunSpec, name: str, bug: type[Bug]) -> Case:
     """The case of a correct protocol, with the bug switched on."""
-    protocol = spec.system.model_copy(update={"bugs": [name], "options": {**spec.system.options, **bug.shows_with}})
+    options = {**spec.system.options, **bug.needs_options, **bug.shows_with}
+    protocol = spec.system.model_copy(update={"bugs": [name], "options": options})
     is_harmless = bug.harmless or (spec.system.name, name) in HARMLESS_IN
     changes: dict[str, object] = {
         "system": protocol,
@@ -176,20 +184,23 @@ def _add_bug(spec: RunSpec, name: str, bug: type[Bug]) -> Case:
 
 
 def focus_faults(spec: RunSpec, seed: int) -> RunSpec:
-    """Return the case for this seed: for most seeds with only those faults and triggers that bring out its bug.
+    """Return the case for this seed. It is unchanged, unless its bug has a hint (`Bug.has_hint`).
 
-    Some bugs need several faults at once, and unrelated faults would hide others. Every second seed gets the unchanged case;
-    every fourth, if triggers are known that bring out the bug.
+    Then every second seed gets only the faults that bring out the bug; three of four do, if the hint names triggers.
     """
-    focused = only_relevant_triggers(only_relevant_faults(spec))
+    focused = _only_relevant_triggers(_only_relevant_faults(spec))
     has_triggers = focused.explore is not None and bool(focused.explore.triggers)
     return focused if seed % (4 if has_triggers else 2) else spec
 
 
-def only_relevant_faults(spec: RunSpec) -> RunSpec:
-    """Leave out all faults but those that bring out the bug, if any are known."""
+def _hinted_bugs(spec: RunSpec) -> list[type[Bug]]:
     known = bugs_of(spec.system.name)
-    names = {fault for bug in spec.system.bugs for fault in known[bug].shows_under}
+    return [known[name] for name in spec.system.bugs if known[name].has_hint()]
+
+
+def _only_relevant_faults(spec: RunSpec) -> RunSpec:
+    """Leave out all faults but those that bring out the bug, if any are known."""
+    names = {fault for bug in _hinted_bugs(spec) for fault in bug.shows_under}
     faults = [fault for fault in _faults(spec) if fault.fault in names]
     if not faults:
         return spec
@@ -197,12 +208,11 @@ def only_relevant_faults(spec: RunSpec) -> RunSpec:
     return spec.model_copy(update={"nemesis": NemesisSpec(name=spec.nemesis.name, streams=[stream])})
 
 
-def only_relevant_triggers(spec: RunSpec) -> RunSpec:
+def _only_relevant_triggers(spec: RunSpec) -> RunSpec:
     """Trigger faults by the events that bring out the bug, if any are known."""
-    known = bugs_of(spec.system.name)
     triggers: dict[str, list[str]] = {}
-    for bug in spec.system.bugs:
-        for fault, events in known[bug].shows_at.items():
+    for bug in _hinted_bugs(spec):
+        for fault, events in bug.shows_at.items():
             triggers.setdefault(fault, []).extend(events)
     if not triggers:
         return spec

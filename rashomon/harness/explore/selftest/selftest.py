@@ -26,7 +26,7 @@ ATTRIBUTION_TIMEOUT_SECONDS = 600.0  # real time, shrinking not included; a find
 
 
 def selftest_run(case: RunSpec, seed: int) -> RunResult:
-    """Like `explore_run`, often with only the faults that bring out the bug. `seconds` is processor time."""
+    """Like `explore_run`, but it follows the hint of a bug that has one. `seconds` is processor time."""
     began = time.process_time()
     result = explore_run(focus_faults(case, seed), seed)
     return dataclasses.replace(result, seconds=time.process_time() - began)

@@ -78,6 +78,8 @@ class Row:
     """Why the row can't be trusted; None if it can."""
     false: bool = False
     """Whether the same run also has a finding when the bug is switched off."""
+    hinted: bool = False
+    """Whether the search was steered by a hint."""
 
     @property
     def expects_finding(self) -> bool:
@@ -129,7 +131,7 @@ class Summary:
 
 
 def make_row(case: Case, **fields: Any) -> Row:
-    return Row(protocol=case.protocol, form=case.protocol_with_options, sort=case.sort, name=case.name, **fields)
+    return Row(case.protocol, case.protocol_with_options, case.sort, case.name, hinted=case.has_hint, **fields)
 
 
 def exit_code(summary: Summary) -> int:
@@ -154,7 +156,9 @@ def summarize(rows: Sequence[Row]) -> str:
     correct = [row for row in rows if not row.expects_finding]
     parts = []
     if with_finding:
-        parts.append(f"{sum(row.outcome == FOUND for row in with_finding)} of {len(with_finding)} found")
+        found = [row for row in with_finding if row.outcome == FOUND]
+        hinted = sum(row.hinted for row in found)
+        parts.append(f"{len(found)} of {len(with_finding)} found" + (f" ({hinted} with a hint)" if hinted else ""))
     count = sum(row.outcome == FALSE_ALARM for row in rows)
     false_alarms = {0: "no false alarm", 1: "1 false alarm"}.get(count, f"{count} false alarms")
     parts.append(f"{false_alarms} in {_count_runs(correct)} of correct protocols" if correct else false_alarms)
@@ -221,7 +225,7 @@ def tables(rows: Iterable[Row]) -> Iterator[ResultTable]:
 
 
 def _cells_with_finding(row: Row) -> Sequence[str]:
-    outcome = row.outcome if row.problem is None else f"{row.outcome} ({row.problem})"
+    outcome = row.outcome + (" with a hint" if row.hinted else "") + (f" ({row.problem})" if row.problem else "")
     figures = (f"{row.runs:,}", f"{row.seconds:.1f}")
     return row.title, outcome, describe_findings(row), *figures, describe_needed_faults(row), describe_size(row)
 

@@ -235,6 +235,7 @@ cases:
     faults: {quorums that don't overlap: [latency, partition]}
     expect: violation
 
+  # The triggers are a hint, without which 200 runs miss it: no trigger that is drawn changes a clock.
   - systems: {leased-primary: {max_drift: 0.0}}
     faults: {clocks beyond the bound: [partition, clock]}
     explore: {triggers: {partition: [isolate-leader], clock: [send heartbeat]}}
