@@ -95,7 +95,7 @@ class Kill(ProcessFault):
         if self.options.power and (run.cluster == "docker" or not run.records_syncs):
             return (
                 f"{self.name}: it isn't known what {run.system} has synced in a {run.cluster} cluster: leave out `power`, "
-                "or use a shipped protocol with `cluster: local`"
+                "or use `cluster: local` with a shipped protocol, or a system that is described with `run`"
             )
         return super().unsupported_reason(run)
 
@@ -103,9 +103,13 @@ class Kill(ProcessFault):
         injection = super().inject(context, number, random)
         if not self.options.power:
             return injection
-        lost = in_parallel(context.cluster.lose_unsynced, injection.targets)
-        details = {**injection.details, "lost_bytes": dict(zip(injection.targets, lost, strict=True))}
-        return replace(injection, description=f"{injection.description}, power fails", details=details)
+        return replace(injection, description=f"{injection.description}, power fails")
+
+    def finish_injecting(self, context: FaultContext, injection: Injection) -> Iterator[float]:
+        if self.options.power:
+            lost = in_parallel(context.cluster.lose_unsynced, injection.targets)
+            injection.details["lost_bytes"] = dict(zip(injection.targets, lost, strict=True))
+        yield from ()
 
     def verify(self, context: FaultContext, injection: Injection) -> Evidence:
         evidence = self._measure(context, injection, "down", silent=False).evidence("{} replicas are down")

@@ -27,6 +27,7 @@ def everything_works(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(doctor, "_ports", lambda: "enough")
     monkeypatch.setattr(doctor, "_docker", lambda: "the engine answers")
     monkeypatch.setattr(wire_process, "why_no_networks", lambda: None)
+    monkeypatch.setattr("rashomon.harness.clusters.power.why_no_tracing", lambda: None)
 
 
 def fail(sentence: str) -> Any:
@@ -77,5 +78,5 @@ def test_few_open_files_and_forbidden_networks(monkeypatch: pytest.MonkeyPatch) 
 def test_this_machine_can_be_examined(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.undo()
     names = [one.name for one in doctor.examine("local", tmp_path / "results")]
-    assert names == ["memory", "disk", "open files", "ports", "docker", "networks"]
+    assert names == ["memory", "disk", "open files", "ports", "docker", "networks", "strace"]
     assert not (tmp_path / "results").exists()

@@ -437,6 +437,7 @@ def test_a_loss_of_power_says_what_was_lost() -> None:
     trial = Trial("kill", target="n2", power=True)
     trial.cluster.unsynced_bytes["n2"] = 214
     assert trial.inject().description == "n2, power fails"
+    assert list(trial.fault.finish_injecting(trial.context, trial.injection)) == []
     assert trial.cluster.actions == ["kill n2", "lose n2"]
     assert trial.verify().detail == "1 of 1 replicas are down; n2 lost 214 bytes that were not synced"
 
@@ -450,8 +451,8 @@ def test_a_kill_alone_loses_nothing_that_was_written() -> None:
 @pytest.mark.parametrize("run", [replace(SETTING, cluster="docker"), replace(SETTING, records_syncs=False)])
 def test_power_fails_only_where_it_is_known_what_was_synced(run: RunContext) -> None:
     assert fault_problem("kill", {"power": True}, run) == (
-        f"kill: it isn't known what multi-paxos has synced in a {run.cluster} cluster: leave out `power`, or use a shipped "
-        "protocol with `cluster: local`"
+        f"kill: it isn't known what multi-paxos has synced in a {run.cluster} cluster: leave out `power`, or use "
+        "`cluster: local` with a shipped protocol, or a system that is described with `run`"
     )
     assert fault_problem("kill", {}, run) is None
     assert fault_problem("kill", {"power": True}, SIMULATED) is None

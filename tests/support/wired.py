@@ -9,6 +9,8 @@ from functools import cache
 
 import pytest
 
+from rashomon.harness.clusters.power import why_no_tracing
+
 _CODE = "from rashomon.harness.clusters.networks.wire_process import why_no_networks; print(why_no_networks() or '')"
 
 
@@ -21,6 +23,12 @@ def require_networks(*prefix: str) -> None:
         )
     if reason:
         pytest.skip(f"NETWORKS OF REPLICAS NOT TESTED: {reason}")
+
+
+def require_strace() -> None:
+    """Skip the test where programs can't be traced; fail in CI."""
+    if reason := why_no_tracing():
+        (pytest.fail if os.environ.get("CI") == "true" else pytest.skip)(f"LOSS OF POWER NOT TESTED: {reason}")
 
 
 @cache

@@ -71,6 +71,7 @@ def examine(cluster: str, results: Path) -> Iterator[Ability]:
     yield _attempt("ports", _ports, needed=cluster == "local")
     yield _attempt("docker", _docker, needed=cluster == "docker")
     yield _networks()
+    yield _tracing()
 
 
 def _processors_and_memory() -> Ability:
@@ -151,6 +152,16 @@ def _networks() -> Ability:
         return Ability("networks", True, "each local replica can have a network of its own", needed=False)
     lost = "without them proxies connect the replicas, and systems that are described in a file can't run"
     return Ability("networks", False, f"{problem}: {_network_remedy(problem)}; {lost}", needed=False)
+
+
+def _tracing() -> Ability:
+    from rashomon.harness.clusters.power import why_no_tracing
+
+    problem = why_no_tracing()
+    detail = (
+        f"{problem}; without it described systems can't lose power" if problem else "described systems can lose power"
+    )
+    return Ability("strace", problem is None, detail, needed=False)
 
 
 def _network_remedy(problem: str) -> str:

@@ -346,7 +346,7 @@ def print_verdict(out: Console, result: Mapping[str, Any], folder: Path) -> None
         print_indented(
             out, f"    {escape(fault['fault'])} {escape(fault['description'])}: {escape(fault['packets'])}", "      "
         )
-    for fault in [fault for fault in _injections(result) if TOOK_EFFECT in fault["detail"]][:3]:
+    for fault in [fault for fault in _injections(result) if _has_figures(fault)][:3]:
         print_indented(
             out, f"    {escape(fault['fault'])} {escape(fault['description'])}: {escape(fault['detail'])}", "      "
         )
@@ -384,6 +384,11 @@ def _print_errors(out: Console, result: Mapping[str, Any]) -> None:
         named = ", ".join(f"{count:,} {kind}" for kind, count in kinds.most_common(4))
         more = f" and {len(kinds) - 4} more kinds" if len(kinds) > 4 else ""
         print_indented(out, f"    [dim]operations ended with errors: {escape(named)}{more}[/]", "      ")
+
+
+def _has_figures(fault: Mapping[str, Any]) -> bool:
+    """Whether the evidence says how soon a triggered fault came, or what a loss of power took."""
+    return TOOK_EFFECT in fault["detail"] or "not synced" in fault["detail"]
 
 
 def _injections(result: Mapping[str, Any]) -> list[Mapping[str, Any]]:

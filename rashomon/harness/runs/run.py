@@ -45,6 +45,7 @@ from rashomon.harness.checkers.result import worst
 from rashomon.harness.clusters.cluster import Cluster
 from rashomon.harness.clusters.process_ids import allow_open_files
 from rashomon.harness.clusters.systems.by_name import make_system
+from rashomon.harness.clusters.systems.described import DescribedSystem
 from rashomon.harness.clusters.systems.shipped_replicas import ShippedReplicas
 from rashomon.harness.clusters.systems.system import System
 from rashomon.harness.errors import BadInput, RashomonError, RunFailed
@@ -324,6 +325,8 @@ class _Run:
         is_judged = spec.cluster == "local" and "invariants" in checker_names(spec)
         if is_judged and isinstance(system, ShippedReplicas):
             system.writes_acts = True
+        if isinstance(system, DescribedSystem) and _loses_power(spec):
+            system.trace()
         allow_open_files(_most_open_files(spec.replicas, spec.clients.concurrency))
         with self._create(spec.cluster, spec.replicas, system) as cluster:
             if cluster.restriction:
@@ -336,6 +339,8 @@ class _Run:
                     history.append(shared_state(shared))
                 if is_described(spec.system.name):
                     self._note_leaders()
+                for note in cluster.host.notes():
+                    self._note(note)
             finally:
                 show_phase(self.progress, "stopping")
                 until_ns = time.monotonic_ns()
@@ -496,6 +501,12 @@ class _Run:
 
     def _elapsed(self) -> float:
         return round(time.monotonic() - self._began, 3)
+
+
+def _loses_power(spec: RunSpec) -> bool:
+    options = [choice.options for stream in spec.nemesis.streams for choice in stream.choices]
+    options += [fault.options for fault in (spec.scenario.faults if spec.scenario else ())]
+    return any(one.get("power") for one in options)
 
 
 def _must_follow_leader(spec: RunSpec, cluster: Cluster) -> bool:

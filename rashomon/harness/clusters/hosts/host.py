@@ -97,6 +97,10 @@ class Host(ABC):
         """See `rashomon.faults.cluster.Cluster`. The replica is down."""
         raise ClusterError("this cluster doesn't know what its replicas have synced: use a local one")
 
+    def notes(self) -> list[str]:
+        """Return what the reader of a verdict should know about the work of the host, as sentences."""
+        return []
+
     # What replicas say
 
     def exit_code(self, replica: str) -> int | None:

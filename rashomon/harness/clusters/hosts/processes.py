@@ -12,16 +12,17 @@ from pathlib import Path
 from typing import Any
 
 from rashomon.faults.cluster import ClusterError, ReplicaState, WipeResult
-from rashomon.harness.clusters import failed_starts
+from rashomon.harness.clusters import failed_starts, power
 from rashomon.harness.clusters.children import Children
 from rashomon.harness.clusters.death import last_words_of
 from rashomon.harness.clusters.hosts.host import Host, LogTimes
 from rashomon.harness.clusters.programs.wire import ECHO_PORT
-from rashomon.harness.clusters.redact import copy_redacted
+from rashomon.harness.clusters.redact import copy_redacted, redact
 from rashomon.harness.clusters.systems.system import Place, Programs, System
 from rashomon.node.synced import lose_unsynced
 
 _ASSEMBLE = "assemble"
+_MOST_NAMED = 3
 _REPLICA = re.compile(r"n\d+")
 
 Enter = Callable[[str, Programs], list[str]]
@@ -34,6 +35,10 @@ class Processes(Host):
     def __init__(self, children: Children, enter: Enter | None = None) -> None:
         self._children = children
         self._enter = enter
+        self._records: dict[str, Path] = {}
+        """Of the replicas that are traced."""
+        self._kept: dict[str, str] = {}
+        """The files that a loss of power has left as they were, with the reason."""
 
     def open(self) -> None:
         self._children.open()
@@ -53,6 +58,11 @@ class Processes(Host):
         programs = system.programs_at(place)
         if not (folder := self._children.folder / place.replica).exists():
             folder.mkdir()
+        if programs.record is not None:
+            if problem := power.why_no_tracing():
+                raise ClusterError(f"`power: true` needs strace for this system, but {problem}")
+            shutil.rmtree(programs.record, ignore_errors=True)
+            self._records[place.replica] = programs.record
         self._spawn(place.replica, place.replica, programs)
 
     def _spawn(self, name: str, replica: str, programs: Programs) -> subprocess.Popen[bytes]:
@@ -88,13 +98,28 @@ class Processes(Host):
         before = _size_bytes(folder)
         shutil.rmtree(folder, ignore_errors=True)
         shutil.rmtree(folder.with_name(f"{replica}.tmp"), ignore_errors=True)  # `Place.temporary`
+        if replica in self._records:
+            shutil.rmtree(self._records[replica], ignore_errors=True)
         return WipeResult(before, _size_bytes(folder))
 
     def lose_unsynced(self, replica: str) -> int:
+        folder = self._children.folder / replica
         try:
-            return lose_unsynced(self._children.folder / replica)
-        except OSError as error:
+            if replica not in self._records:
+                return lose_unsynced(folder)
+            loss = power.lose_unsynced(folder, self._records[replica])
+        except (OSError, ClusterError) as error:
             raise ClusterError(f"{replica} can't lose what it has not synced: {error}") from error
+        self._kept |= {f"{replica}/{name}": reason for name, reason in loss.kept.items()}
+        return loss.lost_bytes
+
+    def notes(self) -> list[str]:
+        if not self._kept:
+            return []
+        files = [f"{name} ({reason})" for name, reason in sorted(self._kept.items())]
+        more = f" and {len(files) - _MOST_NAMED} more" if len(files) > _MOST_NAMED else ""
+        named = redact(", ".join(files[:_MOST_NAMED]))
+        return [f"the loss of power took nothing from files that can't be followed: {named}{more}"]
 
     def exit_code(self, replica: str) -> int | None:
         child = self._children.get(replica)

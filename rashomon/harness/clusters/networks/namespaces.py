@@ -150,6 +150,7 @@ class Namespaces(Network):
             prepare=programs.prepare,
             temporary=programs.temporary,
             variables=programs.environment,
+            record=programs.record,
         )
 
     def run_clients(self, member: str, command: Sequence[str], variables: Mapping[str, str]) -> Path:

@@ -69,6 +69,7 @@ def inside_command(
     temporary: Path | None = None,
     variables: Iterable[str] = (),
     interactive: bool = False,
+    record: Path | None = None,
 ) -> list[str]:
     """Return the command that runs programs in a network namespace: see `inside.py`. `network` is the pid of `wire.py`."""
     wish = {
@@ -81,6 +82,7 @@ def inside_command(
         "temporary": str(temporary or ""),
         "variables": list(variables),
         "run": run,
+        "record": str(record or ""),
         "interactive": interactive,
     }
     return [sys.executable, "-I", str(FOLDER / "inside.py"), json.dumps(wish)]

@@ -25,6 +25,7 @@ The process is started as a script, and imports only the standard library. Its a
                     If empty, they see those of the machine
     variables       the names of the environment variables that are meant for the programs. The others are the caller's, and
                     some of them make no sense here: see `suitable_environment`
+    record          a new folder for what `rashomon.harness.clusters.power` needs: the programs run under `strace`. May be empty
     interactive     whether the program uses this process's standard input, and the keys of its terminal
 """
 
@@ -44,7 +45,7 @@ import socket
 import struct
 import subprocess
 import sys
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, NoReturn
 
@@ -74,6 +75,18 @@ _SPLIT = re.compile(r"[\s*?[]")
 """What a shell splits or replaces in a variable without quotes."""
 _JAVA_OPTIONS = ("JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "_JAVA_OPTIONS")
 _JAVA_PROXY = re.compile(r"""(["']?)-D(?:(?:https?|ftp)\.proxy|socksProxy)Host=[^\s"']*\1""")
+
+_TRACED = (
+    "open openat openat2 creat write writev pwrite64 pwritev pwritev2 lseek truncate ftruncate fallocate fsync fdatasync sync "
+    "syncfs msync rename renameat renameat2 link linkat unlink unlinkat mmap sendfile copy_file_range splice io_setup "
+    "io_uring_setup"
+)
+STRACE = [
+    *("strace", "-f", "--seccomp-bpf", "-qq", "-y", "-ttt", "-s", "33554432", "-e", "signal=none"),
+    *("-e", "trace=" + ",".join(f"?{call}" for call in _TRACED.split())),  # `?`: not every processor has each
+]
+_END_STRACE = '"$@"; echo $? > "$0"; kill -KILL $PPID'
+"""A replica is down as soon as its program has ended, but strace would wait for all of the program's children."""
 
 _libc = ctypes.CDLL(None, use_errno=True)
 
@@ -206,7 +219,9 @@ def _exit_code(status: int) -> int:
 
 def run_programs(wish: dict[str, Any], lifeline: int) -> NoReturn:
     """Be process 1: run the programs until one of them ends."""
-    _libc.mount(b"proc", b"/proc", b"proc", 0, None)  # refused in some containers, where most programs do without
+    # Refused in some containers, where most programs do without.
+    if _libc.mount(b"proc", b"/proc", b"proc", 0, None) and wish["record"]:
+        sys.exit("strace needs a /proc of the replica's own, which can't be mounted here: leave out `power`")
     user: Callable[[], None] = _user_switch(wish["user"])
     folder = "/mnt" if wish["user"] else wish["folder"]
     environment = suitable_environment(os.environ, wish)
@@ -217,7 +232,7 @@ def run_programs(wish: dict[str, Any], lifeline: int) -> NoReturn:
 
     started = []  # a Popen object that is forgotten would take the exit code of its process with it
 
-    def start(command: list[str]) -> int:
+    def start(command: list[str], files: Sequence[int] = ()) -> int:
         try:
             process = subprocess.Popen(
                 command,
@@ -226,6 +241,7 @@ def run_programs(wish: dict[str, Any], lifeline: int) -> NoReturn:
                 stdin=None if wish["interactive"] else subprocess.DEVNULL,
                 start_new_session=not wish["interactive"],
                 preexec_fn=user,
+                pass_fds=files,
             )
         except OSError as error:
             print(f"{command[0]} cannot be started: {error.strerror}", file=sys.stderr, flush=True)
@@ -242,7 +258,18 @@ def run_programs(wish: dict[str, Any], lifeline: int) -> NoReturn:
             print(f"`prepare` ended with exit code {_exit_code(status)}", file=sys.stderr, flush=True)
             os._exit(PREPARE_FAILED)
         unfinished.unlink()
-    names = {start(command): name for name, command in wish["run"].items()}
+    names: dict[int, str] = {}
+    exit_files: dict[int, int] = {}
+    if wish["record"]:
+        _begin_record(Path(wish["record"]), folder)
+    for number, (name, command) in enumerate(wish["run"].items()):
+        if wish["record"]:
+            calls, code = (_open_for_all(Path(wish["record"], f"{number}.{suffix}")) for suffix in ("calls", "exit"))
+            tracing = [*STRACE, "-o", f"/proc/self/fd/{calls}", "sh", "-c", _END_STRACE, f"/proc/self/fd/{code}"]
+            exit_files[pid := start([*tracing, *command], (calls, code))] = code
+        else:
+            pid = start(command)
+        names[pid] = name
     while True:
         match signal.sigwait(_SIGNALS):
             case signal.SIGTSTP:
@@ -259,9 +286,33 @@ def run_programs(wish: dict[str, Any], lifeline: int) -> NoReturn:
                     if not pid:
                         break
                     if pid in names:
+                        code = int((pid in exit_files and os.pread(exit_files[pid], 9, 0)) or _exit_code(status))
                         if len(names) > 1:
-                            print(f"{names[pid]} ended: exit code {_exit_code(status)}", file=sys.stderr, flush=True)
-                        os._exit(_exit_code(status))
+                            print(f"{names[pid]} ended: exit code {code}", file=sys.stderr, flush=True)
+                        os._exit(code)
+
+
+def _begin_record(record: Path, folder: str) -> None:
+    record.mkdir()
+    (record / "root").write_bytes(os.fsencode(os.path.realpath(folder)))
+    copy = [
+        "cp",
+        "-R",
+        "--sparse=always",
+        "--reflink=auto",
+        "--no-preserve=mode",
+        f"{folder}/.",
+        str(record / "synced"),
+    ]
+    if subprocess.run(copy, check=False).returncode:
+        sys.exit("for a loss of power the replica's folder has to be copied, which has failed")
+
+
+def _open_for_all(path: Path) -> int:
+    """Return the descriptor of a new file that another user can open again by it."""
+    descriptor = os.open(path, os.O_RDWR | os.O_CREAT)
+    os.fchmod(descriptor, 0o666)
+    return descriptor
 
 
 def _empty(folder: Path) -> None:

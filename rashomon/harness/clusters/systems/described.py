@@ -73,6 +73,7 @@ from rashomon.node.registry import UnknownName, unknown_name
 _PROGRAMS = Path(__file__).parents[1] / "programs"
 SHIPPED_SYSTEMS = Path(rashomon.__file__).parent / "systems"
 _ADDRESS = re.compile(r"([\w.-]+|\[[\w.:%]+\])(:\d{1,5})?")
+_SLOWER_IF_TRACED = 4
 _GRACE_SECONDS = 0.2
 _PATIENCE = 1.5
 """How many times its own limit a library may take, but at least the grace: its own error says more than the harness's."""
@@ -298,6 +299,7 @@ class DescribedSystem(System):
     """Where `programs/clients.py` listens for clients; set by the cluster."""
     status_socket_path: Path | None = None
     """The same for the harness itself, whose links no fault touches."""
+    _is_traced = False
     quoted_lines = 3
     needs_others = True
     key_prefix: str = ""
@@ -309,6 +311,11 @@ class DescribedSystem(System):
         """By replica that has joined or left: the members since then, or none."""
         self.ready_seconds = self.description.ready_seconds
         self.assemble_command = ["sh", "-euc", self.description.assemble] if self.description.assemble else []
+
+    def trace(self) -> None:
+        """Let the writes and syncs of its replicas be noted, for a loss of power. To be called before they start."""
+        self._is_traced = True
+        self.ready_seconds = self.description.ready_seconds * _SLOWER_IF_TRACED
 
     @property
     def title_for_people(self) -> str:
@@ -418,6 +425,7 @@ class DescribedSystem(System):
             description.user,
             "" if is_idle else description.prepare,
             place.temporary,
+            place.folder.with_name(f"{place.replica}.record") if self._is_traced else None,
         )
 
     @property
@@ -665,6 +673,7 @@ def _read(path: Path, changed: int) -> type[DescribedSystem]:
     members["client_class"] = client
     members["replicas"] = len(description.replicas or description.addresses) or None
     members["changes_members"] = bool(description.run) and {"members", "join", "leave"} <= (methods or frozenset())
+    members["records_syncs"] = bool(description.run)
     if description.addresses:
         members |= {"is_attached": True, "begin_run_erases": True}
     return type(path.stem, (DescribedSystem,), {**members, "leader_role": description.leader_role})

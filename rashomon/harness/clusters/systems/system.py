@@ -83,6 +83,8 @@ class Programs:
     """A shell script for the folder while it is empty."""
     temporary: Path | None = None
     """The folder that they see as `/tmp`, if they have one of their own."""
+    record: Path | None = None
+    """The folder in which their writes and syncs are noted, if they are: see `rashomon.harness.clusters.power`."""
 
 
 class ProgramEnded(ClusterError):
@@ -126,8 +128,8 @@ class System(ABC):
     has_clocks: ClassVar[bool] = False
     """Whether `set_clock` and `clock` work."""
     records_syncs: ClassVar[bool] = False
-    """Whether each replica on this machine calls `rashomon.node.synced.record_syncs` for its folder when it starts. The fault
-    `kill` with `power: true` needs that."""
+    """Whether each replica on this machine calls `rashomon.node.synced.record_syncs` for its folder when it starts, or can be
+    traced. The fault `kill` with `power: true` needs that."""
     is_attached: ClassVar[bool] = False
     """Whether its replicas run already, started by somebody else. Then only their links with clients can be impaired."""
     harmless_exit_codes: ClassVar[Mapping[int, str]] = {}

@@ -1,0 +1,58 @@
+"""A described system whose power fails: it runs under strace, and loses what it had not synced."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from rashomon.harness.errors import RunFailed
+from rashomon.harness.history.events import Event
+from tests.support.file_store_runs import STORE, completed, run_until
+from tests.support.wired import require_strace
+
+pytestmark = pytest.mark.slow
+
+POWER = {"kill": {"power": True, "trigger": {"log": "snapshot written", "cooldown_seconds": 2}, "for_seconds": 0.1}}
+
+
+@pytest.fixture(autouse=True)
+def strace() -> None:
+    require_strace()
+
+
+def has_read_after_restart(history: list[Event]) -> bool:
+    restarts = [event for event in completed(history, "heal") if event["fault"] == "kill"]
+    reads = completed(history[restarts[0]["index"] :], "read") if restarts else []
+    return sum(read["type"] == "ok" for read in reads) > 30
+
+
+def test_a_store_that_forgets_one_sync_loses_writes(tmp_path: Path) -> None:
+    forgetful = {"systems": {"store.yaml": {"forgets": True}}, "expect": "violation", "until_violation": True}
+    results, history = run_until(tmp_path, lambda history: False, faults=POWER, **forgetful)
+    assert {check["checker"]: check["verdict"] for check in results["checks"]}["linearizable"] == "violation"
+    assert "n1 lost 0 bytes" not in completed(history, "inject")[0]["evidence"]["detail"]
+
+
+def test_a_store_that_syncs_holds_also_after_a_pause_and_a_mapped_file_is_named(tmp_path: Path) -> None:
+    mapper = "import mmap, time; f = open('table', 'w+b'); f.truncate(9); mmap.mmap(f.fileno(), 0); open('mapped', 'w')"
+    script = {
+        "store": f"until [ -e mapped ]; do sleep 0.1; done; exec {STORE}",
+        "mapper": f'exec $PYTHON -ISc "{mapper}; time.sleep(999)"',
+    }
+    faults = {"both": [POWER, {"pause": {"at_seconds": [0], "for_seconds": 0.1}}]}
+    results, history = run_until(tmp_path, has_read_after_restart, script, faults=faults)
+    assert results["verdict"] == "valid", results["reason"]
+    assert "bytes that were not synced" in str(completed(history, "inject"))
+    assert any("can't be followed: n1/table (mapped into memory)" in note for note in results["notes"])
+
+
+def test_a_traced_replica_that_dies_has_its_exit_code_though_its_child_lives(tmp_path: Path) -> None:
+    with pytest.raises(RunFailed, match=r"n1 .*exit code 5.*no such table"):
+        run_until(tmp_path, bool, "sleep 999 & echo no such table; exit 5", faults=POWER)
+
+
+def test_without_strace_no_replica_starts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("rashomon.harness.clusters.power.why_no_tracing", lambda: "strace is not installed")
+    with pytest.raises(RunFailed, match="`power: true` needs strace for this system, but strace is not installed"):
+        run_until(tmp_path, bool, faults=POWER)
