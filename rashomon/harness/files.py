@@ -25,6 +25,10 @@ def atomic_file(path: Path) -> Iterator[TextIO]:
         unfinished.unlink(missing_ok=True)
 
 
+LEAST_FREE_BYTES = 1_000_000
+"""With less, a disk counts as full."""
+
+
 def write_atomically(path: Path, text: str) -> Path:
     """Write the text, so that readers find the old file or the new one. Characters that UTF-8 can't hold become `?`."""
     with atomic_file(path) as file:

@@ -64,6 +64,7 @@ def test_a_service_that_hangs_on_a_quick_machine_is_a_violation(tmp_path: Path) 
     assert results["verdict"] == "violation"
     assert results["reason"].startswith("No operation succeeded within 1.5 s after everything was healed; each of ")
     assert "ended with: no answer within 1 s; the harness's own pings took" in results["reason"]
+    assert "what was acknowledged can't be read: 0 of " in results["reason"]
     assert verdict_of_stored_run(tmp_path) == "violation"
 
 

@@ -360,11 +360,11 @@ def run_that_does_not_recover(folder: Path, down: tuple[str, ...] = (), **change
     return execute(folder, spec, cluster, BreaksDown())
 
 
-def test_a_cluster_that_does_not_recover_is_a_violation_and_not_read(tmp_path: Path) -> None:
+def test_a_cluster_that_does_not_recover_is_a_violation_and_read_briefly(tmp_path: Path) -> None:
     results = run_that_does_not_recover(tmp_path / "run")
     assert results["verdict"] == "violation"
     assert results["reason"].startswith("No operation succeeded within 0.5 s after everything was healed; each of ")
-    assert FINAL_READS not in (tmp_path / "run" / "history.jsonl").read_text("utf-8")
+    assert "what was acknowledged can't be read: 0 of " in results["reason"]
     assert results["seconds"]["recovery"] is None
 
 

@@ -12,6 +12,8 @@ A death or a standstill is a violation, unless its event has a `doubt`: a senten
 such as `SIGKILL came from outside`, or that the harness's own pings took longer than clients wait. Then the verdict is
 `unknown`.
 
+What the logs say of a standstill comes later, as `stall in logs`, and may have a `doubt` too.
+
 Simulated runs ask for more than real ones: that a majority which is left alone answers.
 """
 
@@ -26,6 +28,7 @@ from rashomon.harness.history.events import HARNESS, NEMESIS, Event
 
 DIED = "died"
 STALLED = "stalled"
+STALL_IN_LOGS = "stall in logs"
 PROGRESS = "progress"
 CRASHED = "replica crashed"
 NO_PROGRESS = "no progress"
@@ -38,12 +41,10 @@ class Liveness(Checker):
 
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
         findings, doubts, progress, wiped = list[Finding](), list[str](), list[str](), False
-        for event in history:
+        for event in _with_logs(history):
             f = event.get("f")
             if event.get("process") == NEMESIS:
                 wiped = wiped or (f == "inject" and event.get("fault") == Wipe.name)
-            elif event.get("process") != HARNESS:
-                continue
             elif f in (DIED, STALLED):
                 doubt = event.get("doubt") or (_AFTER_WIPE if wiped else None)
                 if doubt is None:
@@ -58,6 +59,19 @@ class Liveness(Checker):
             return CheckResult(self.name, "unknown", "; ".join(doubts))
         untested = "no replica crashed; the run ended before a test of its recovery"
         return CheckResult(self.name, "valid", progress[0] if progress else untested)
+
+
+def _with_logs(history: Sequence[Event]) -> list[Event]:
+    """Return the events of nemesis and harness, in which a standstill has what the logs say of it."""
+    events = [event for event in history if event.get("process") in (NEMESIS, HARNESS)]
+    for logs in [event for event in events if event.get("f") == STALL_IN_LOGS]:
+        events = [
+            {**event, "value": f"{event['value']}; {logs['value']}", "doubt": event.get("doubt") or logs.get("doubt")}
+            if event.get("f") == STALLED
+            else event
+            for event in events
+        ]
+    return events
 
 
 def observation(f: str, text: str, replicas: Sequence[str] = (), doubt: str | None = None) -> Event:

@@ -46,6 +46,7 @@ from rashomon.harness.explore.executor import RemoteExecutor
 from rashomon.harness.explore.simulate_ahead import SimulateAhead
 from rashomon.harness.fault_catalogue import PACKET_FAULTS
 from rashomon.harness.report import write_index, write_junit
+from rashomon.harness.report.log_summary import warning_sentences
 from rashomon.harness.report.page import notes_on_client
 from rashomon.harness.runs.campaign import Overrides, load_campaign
 from rashomon.harness.runs.checks import checker_names
@@ -351,6 +352,8 @@ def print_verdict(out: Console, result: Mapping[str, Any], folder: Path) -> None
             out, f"    {escape(fault['fault'])} {escape(fault['description'])}: {escape(fault['detail'])}", "      "
         )
     _print_errors(out, result)
+    for sentence in warning_sentences(dict(result))[:3]:
+        print_indented(out, f"    [dim]{escape(sentence)}[/]", "      ")
     if question := result.get("question"):
         print_indented(out, f"    [yellow]{escape(question)}[/]", "      ")
     for note in notes_on_client(dict(result)):

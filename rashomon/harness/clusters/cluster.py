@@ -24,6 +24,7 @@ from __future__ import annotations
 
 import logging
 import re
+import shutil
 import threading
 import time
 from collections.abc import Iterator, Mapping
@@ -60,6 +61,7 @@ from rashomon.harness.clusters.networks.network import Network
 from rashomon.harness.clusters.systems.client import Client, Connections
 from rashomon.harness.clusters.systems.system import Place, System
 from rashomon.harness.clusters.waiting import POLL_SECONDS, wait_until
+from rashomon.harness.files import LEAST_FREE_BYTES
 from rashomon.node.protocol import SERVER, SPARE
 
 _log = logging.getLogger(__name__)
@@ -364,6 +366,13 @@ class Cluster:
     def log_sizes(self) -> dict[str, int]:
         """Return how many bytes the log of each replica has now; without those of which it can't be known quickly."""
         return self.host.log_sizes()
+
+    def full_folder(self) -> Path | None:
+        """Return the folder with the logs and data of the replicas if its disk is known to be full, else None."""
+        with suppress(OSError, ClusterError):
+            folder = self.host.paths(self.replicas[0])[0].parent
+            return folder if shutil.disk_usage(folder).free < LEAST_FREE_BYTES else None
+        return None
 
     # Links
 

@@ -21,7 +21,7 @@ import os
 import re
 import shutil
 import subprocess
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from contextlib import ExitStack
 from dataclasses import dataclass, field
 from functools import cache
@@ -32,14 +32,13 @@ from typing import NamedTuple
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters.death import last_line
 from rashomon.harness.clusters.programs.inside import STRACE
-
-LEAST_FREE_BYTES = 1_000_000
-"""With less, a disk counts as full."""
+from rashomon.harness.files import LEAST_FREE_BYTES
 
 _LINE = re.compile(rb"(\d+) +\d+\.\d+ (?:<\.\.\. ([\w?]+) resumed>|([\w?]+)\(|[-+]{3} )")
 _RESULT = re.compile(rb'\) += (-?\d+|0x[\da-f]+|\?)(?:(<[^>]*>)(\(deleted\))?| [^"]*)?$')
 _RESULT_BYTES = 20_000
 _ARGUMENT = re.compile(rb'"(?:[^"\\]++|\\.)*+"(?:\.\.\.)?|\w+<[^>]*>(?:\(deleted\))?|[\w|-]+')
+_PLAIN_ARGUMENT = re.compile(rb'"[^"]*"(?:\.\.\.)?|\w+<[^>]*>|[\w|-]+')
 _WRITES = {"write": None, "writev": None, "pwrite64": -1, "pwritev": -1, "pwritev2": -2}
 """With the place of the offset among the arguments."""
 _COPIES = {"sendfile": 0, "copy_file_range": 1, "splice": 1}
@@ -75,13 +74,18 @@ def lose_unsynced(folder: Path, record: Path) -> Loss:
     try:
         if shutil.disk_usage(record).free < LEAST_FREE_BYTES:
             raise ClusterError(f"the disk of {record.parent} is full, so strace may have missed syncs: free some space")
-        files = _Files(record)
-        with ExitStack() as stack:
-            lines = [stack.enter_context(trace.open("rb")) for trace in traces]
-            files.play(heapq.merge(*lines, key=lambda line: line[:40].split()[1:2]))  # by time
-        return files.take_back(folder.resolve())
+        # Twice, since most of the time goes into the written bytes, and few files need them.
+        unsynced = _play(traces, _Files(record, wanted=())).unsynced()
+        return _play(traces, _Files(record, unsynced)).take_back(folder.resolve())
     finally:
         shutil.rmtree(record, ignore_errors=True)
+
+
+def _play(traces: Iterable[Path], files: _Files) -> _Files:
+    with ExitStack() as stack:
+        lines = [stack.enter_context(trace.open("rb", buffering=2**20)) for trace in traces]
+        files.play(heapq.merge(*lines, key=lambda line: line[:40].split()[1:2]))  # by time
+    return files
 
 
 class _Change(NamedTuple):
@@ -102,6 +106,8 @@ class _Opened:
 class _File:
     synced: Path
     """Has its content as of the last sync; need not exist if that is empty."""
+    is_wanted: bool
+    """If not, it is only noted whether it has changes."""
     unsynced: list[_Change] = field(default_factory=list)
     opened: dict[bytes, _Opened] = field(default_factory=dict)
     """For writing, by descriptor, the newest last."""
@@ -115,7 +121,7 @@ class _File:
             self.unsynced.append(change)
 
     def sync(self) -> None:
-        if self.unsynced and not self.unknown:
+        if self.unsynced and self.is_wanted and not self.unknown:
             _apply(self.unsynced, self.synced)
         self.unsynced.clear()
 
@@ -133,12 +139,13 @@ class _Call:
 class _Files:
     """The files in a replica's folder, as its calls show them."""
 
-    def __init__(self, record: Path) -> None:
+    def __init__(self, record: Path, wanted: Collection[Path]) -> None:
+        self._wanted = wanted
         self._record = record
         self._root = os.fsdecode((record / "root").read_bytes()) + "/"
         copy = record / "synced"
         self._files = {
-            self._root + str(path.relative_to(copy)): _File(path)
+            self._root + str(path.relative_to(copy)): _File(path, path in wanted)
             for path in copy.rglob("*")
             if path.is_file() and not path.is_symlink()
         }
@@ -166,7 +173,9 @@ class _Files:
             result = _RESULT.search(call.text, max(0, len(call.text) - _RESULT_BYTES))
             if result is None or result[1] == b"?":
                 self._unfinished[process] = call
-            elif not result[1].startswith(b"-") and (call.files or call.name not in _WRITES):
+            elif call.name in _WRITES and call.files and not result[1].startswith(b"-"):
+                self._write(call, call.text[: result.start()], int(result[1]))
+            elif call.name not in _WRITES and not result[1].startswith(b"-"):
                 opened = _text(result[2][1:-1]) if result[2] and not result[3] else ""
                 self._end(call, _ARGUMENT.findall(call.text, 0, result.start()), result[1], opened)
 
@@ -182,9 +191,7 @@ class _Files:
 
     def _end(self, call: _Call, arguments: list[bytes], result: bytes, opened: str) -> None:
         name = call.name
-        if name in _WRITES:
-            self._write(call, arguments, int(result))
-        elif name in ("open", "openat", "openat2", "creat"):
+        if name in ("open", "openat", "openat2", "creat"):
             flags = b"O_WRONLY|O_TRUNC" if name == "creat" else b"|".join(one for one in arguments if one[:2] == b"O_")
             self._open(opened, result, set(flags.split(b"|")))
         elif name in ("fsync", "fdatasync", "sync", "syncfs", "msync"):
@@ -210,7 +217,8 @@ class _Files:
         if not path.startswith(self._root) or not flags & {b"O_WRONLY", b"O_RDWR"}:
             return
         if (file := self._files.get(path)) is None:
-            file = self._files[path] = _File(self._record / f"new-{next(self._numbers)}")
+            synced = self._record / f"new-{next(self._numbers)}"
+            file = self._files[path] = _File(synced, synced in self._wanted)
         file.opened.pop(descriptor, None)
         file.opened[descriptor] = _Opened(None if b"O_APPEND" in flags else 0)
         file.syncs_each_write |= bool(flags & {b"O_SYNC", b"O_DSYNC"})
@@ -219,9 +227,15 @@ class _Files:
         if b"O_TRUNC" in flags:
             file.change(_Change(0))
 
-    def _write(self, call: _Call, arguments: list[bytes], size: int | None) -> None:
-        """`size` is None if the call has not ended."""
-        (file,), strings = call.files, [one for one in arguments if one.startswith(b'"')]
+    def _write(self, call: _Call, text: bytes, size: int | None) -> None:
+        """`text` has the arguments; `size` is None if the call has not ended."""
+        (file,) = call.files
+        if not file.is_wanted:
+            file.unsynced = [_Change(None, b"")]
+            return
+        # Without escaped quotes a simple pattern finds the end of a string, many times faster.
+        arguments = _PLAIN_ARGUMENT.findall(text.replace(rb"\\", rb"\134").replace(rb"\"", rb"\042"))
+        strings = [one for one in arguments if one.startswith(b'"')]
         if not file.opened or any(string.endswith(b"...") for string in strings):
             file.unknown = file.unknown or _UNSEEN
             return
@@ -293,13 +307,18 @@ class _Files:
             if file := self._files.get(path):
                 file.unknown = reason
 
+    def unsynced(self) -> set[Path]:
+        """Return `_File.synced` of the files that may have changes since their last syncs."""
+        being_written = [file for call in self._unfinished.values() for file in call.files]
+        return {file.synced for file in self._files.values() if file.unsynced or file in being_written}
+
     def take_back(self, folder: Path) -> Loss:
         """Give the real files the content of their last syncs."""
         self._give_up(list(self._being_renamed()), "being renamed at the kill")
         certain = {file: len(file.unsynced) for file in self._files.values()}
         for call in self._unfinished.values():  # each may have been done, or not
             if call.name in _WRITES and call.files:
-                self._write(call, _ARGUMENT.findall(call.text), None)
+                self._write(call, call.text, None)
         lost, kept = 0, {}
         for path, file in self._files.items():
             name = path.removeprefix(self._root)

@@ -12,7 +12,7 @@ from __future__ import annotations
 import json
 import re
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -26,7 +26,7 @@ MOST_LINES = 400
 _MOST_UNFOLDED = 60
 _FEWEST_FOLDED = 3
 _MOST_CHARACTERS = 400
-_MOST_BYTES = 4_000_000
+MOST_BYTES = 4_000_000
 """Of each log; the rest is not read."""
 _SOON_NS = 3_000_000_000
 """How long after the begin or the end of a fault a line may be its consequence."""
@@ -101,6 +101,19 @@ def chronicle(lines: Sequence[LogLine], events: Iterable[Entry]) -> list[Entry]:
 def read_log_lines(run: Path, faults: Sequence[RecordedInjection], most: int = MOST_LINES) -> LogLines:
     """Return the lines of all replicas whose times are known; none if no times were recorded."""
     found = LogLines()
+    lines: list[LogLine] = []
+    for file, samples in logs_with_times(run):
+        lines += timed_lines(file, samples)
+        if file.stat().st_size > samples[0][0] + MOST_BYTES:
+            found.unread.append(file.stem)
+    chosen = _most_informative(lines, faults, most)
+    found.left_out = len(lines) - len(chosen)
+    found.lines = sorted(chosen, key=lambda line: line.time)  # lines of one time stay in their order
+    return found
+
+
+def logs_with_times(run: Path) -> list[tuple[Path, list[tuple[int, int]]]]:
+    """Return each log whose times were recorded, with its samples for `timed_lines`."""
     times: dict[str, list[tuple[int, int]]] = {}
     try:
         for sample in SavedHistory(run / "log-times.jsonl"):
@@ -108,33 +121,26 @@ def read_log_lines(run: Path, faults: Sequence[RecordedInjection], most: int = M
             if time is not None and size is not None:
                 times.setdefault(str(sample.get("replica")), []).append((size, time))
     except OSError:
-        return found
-    lines: list[LogLine] = []
-    for file in sorted((run / "logs").glob("*.log")):
-        samples = sorted(times.get(file.stem, []))
-        if samples and not file.is_symlink():
-            lines += _timed_lines(file, samples)
-            if file.stat().st_size > samples[0][0] + _MOST_BYTES:
-                found.unread.append(file.stem)
-    chosen = _most_informative(lines, faults, most)
-    found.left_out = len(lines) - len(chosen)
-    found.lines = sorted(chosen, key=lambda line: line.time)  # lines of one time stay in their order
-    return found
+        return []
+    files = sorted((run / "logs").glob("*.log"))
+    return [(file, sorted(times[file.stem])) for file in files if file.stem in times and not file.is_symlink()]
 
 
-def _timed_lines(file: Path, samples: Sequence[tuple[int, int]]) -> Iterator[LogLine]:
+def timed_lines(
+    file: Path, samples: Sequence[tuple[int, int]], is_wanted: Callable[[str], bool] = bool
+) -> Iterator[LogLine]:
     """Yield the lines that the log got after the first sample. `samples` are sizes with their times."""
     place = 1
     try:
         with file.open("rb") as log:
             end = log.seek(samples[0][0])
-            for line in log.read(_MOST_BYTES).splitlines(keepends=True):
+            for line in log.read(MOST_BYTES).splitlines(keepends=True):
                 end += len(line)
                 while place < len(samples) and samples[place][0] < end:
                     place += 1
                 if place == len(samples):
                     return  # written when the run was over
-                if text := readable(line.decode("utf-8", "replace")):
+                if is_wanted(whole := line.decode("utf-8", "replace")) and (text := readable(whole)):
                     yield LogLine(samples[place][1], file.stem, text)
     except OSError:
         return  # what could be read is enough

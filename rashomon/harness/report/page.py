@@ -16,6 +16,7 @@ from rashomon.harness.report.fault_timeline import read_notes, replica_order
 from rashomon.harness.report.finding_picture import FindingView, read_findings
 from rashomon.harness.report.headline import headline, read_causes, why_lost
 from rashomon.harness.report.log_lines import Entry, chronicle, read_log_lines
+from rashomon.harness.report.log_summary import warning_sentences
 from rashomon.harness.report.operations import Operation, read_operations
 from rashomon.harness.report.page_data import page_data, script_json
 from rashomon.harness.report.render import policy, render, scripts, style
@@ -105,6 +106,7 @@ def report_page(run: RunFolder, most_operations: int = MOST_OPERATIONS) -> tuple
         figures=[*_strongest_model(run.results), *_figures(summary)],
         setup=_setup({**run.spec, **run.results}, faults),
         warnings=_warnings(run, summary),
+        log_warnings=warning_sentences(run.results),
         findings=findings,
         faults=faults,
         keys=_key_counts(data),

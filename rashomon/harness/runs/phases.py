@@ -5,8 +5,8 @@
     recovering     until an operation succeeds that was sent after the healing
     final reads    the clients have stopped, and new ones read what the cluster has kept
 
-A run that is interrupted, or has seen enough, ends after the healing. So does the run of a scenario, which names all of its
-reads itself.
+After a standstill the final reads are only tried briefly. A run that is interrupted, or has seen enough, ends after the
+healing. So does the run of a scenario, which names all of its reads itself.
 """
 
 from __future__ import annotations
@@ -155,6 +155,8 @@ class Phases:
         """
         self.seconds: dict[str, float | None] = {"work": None, "recovery": None}
         """How long these phases took."""
+        self.stalled_since: int | None = None
+        """When the last operation succeeded, if none did in time after the healing."""
         self._spec = spec
         self._history = history
         self._runtime = runtime
@@ -207,9 +209,9 @@ class Phases:
         recovered = self._spec.scenario is None and not self._must_end() and self._await_recovery()
         for name in self.clients.stop():
             self._history.note(f"the thread {name} did not end in time")
+        self._history.note(WORK_OVER)
         if self._stall is not None:
             self._record_stall(*self._stall)
-        self._history.note(WORK_OVER)
         if recovered and not self._must_end():
             self._read_finally()
         self._stop_monitoring()
@@ -274,6 +276,7 @@ class Phases:
             self._history.note(f"no recovery: {self._stall_sentence}")
         else:
             self._stall = healed_at, pings
+            self.stalled_since = self.clients.outcomes.last_ok_at
         return recovered_at is not None
 
     def _record_stall(self, healed_at: int, pings: LinkPings) -> None:
@@ -282,7 +285,22 @@ class Phases:
         parts = [self._stall_sentence, self.clients.outcomes.commonest_error()]
         if doubt is None:
             parts.append(f"the harness's own pings took {pings.slowest_seconds * 1000:.0f} ms at most")
+            parts.append(self._try_final_reads())
         self._history.append(observation(STALLED, "; ".join(filter(None, parts)), self._cluster.replicas, doubt))
+
+    def _try_final_reads(self) -> str | None:
+        """Say whether new clients can read after a standstill. Checkers judge what they get. None if nothing was tried."""
+        if self._must_end():
+            return None
+        show_phase(self._progress, "final reads")
+        self._history.note(FINAL_READS)
+        before = self.clients.outcomes.counts()
+        self.clients.read_finally(self._spec.clients.timeout_seconds)
+        after = self.clients.outcomes.counts()
+        succeeded, tried = after["ok"] - before["ok"], sum(after.values()) - sum(before.values())
+        if succeeded:
+            return f"new clients can still read: {succeeded} of {tried} final reads succeeded"
+        return f"what was acknowledged can't be read: 0 of {tried} final reads succeeded" if tried else None
 
     @property
     def _stall_sentence(self) -> str:

@@ -27,6 +27,9 @@ The file is one JSON object::
                                [{"f": "read", "error": "IndexError", "place": "client.py:14",
                                  "text": "IndexError (client.py:14): list index out of range",
                                  "is_mistake": true, "count": 771, "without_fault": 702}],
+     "log_warnings":           the 10 most frequent kinds of warnings and errors that replicas logged only during the run:
+                               [{"text": the first one, "count": 14, "may_be_more": whether a log was too long to be read,
+                                 "replicas": ["n1"], "first_seconds": 3.2, "faults": those before that, as "kill n3"}],
      "checks":                 the result of each checker, see rashomon.harness.checkers.result.CheckResult,
      "findings_total":         how many findings they have,
      "faults":                 {"injected", "verified", "ineffective", "unverified"},
@@ -48,6 +51,7 @@ import shlex
 from array import array
 from collections import Counter
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import datetime
 from importlib.metadata import PackageNotFoundError, version
@@ -62,6 +66,7 @@ from rashomon.harness.files import write_atomically
 from rashomon.harness.history.events import FINAL_READS, HARNESS, NEMESIS, WORK_OVER, Event
 from rashomon.harness.history.faults import find_injections
 from rashomon.harness.history.operations import count_operations
+from rashomon.harness.report.log_summary import new_warnings
 from rashomon.harness.runs.checked_clients import has_passed
 from rashomon.harness.runs.rests_on import CRASH, LEADER, NETWORK, caveats, rests_on
 from rashomon.harness.spec import RunSpec
@@ -84,6 +89,7 @@ class RunRecord:
     operations: dict[str, Any] = field(default_factory=lambda: count_operations(()))
     errors: list[ErrorCount] = field(default_factory=list)
     """The kinds of errors that operations ended with, the most frequent first."""
+    log_warnings: list[dict[str, Any]] = field(default_factory=list)
     faults: dict[str, int] = field(default_factory=lambda: count_faults(()))
     rests_on: str | None = None
     """What the verdict rests on, if it is `valid`."""
@@ -114,6 +120,8 @@ class RunRecord:
         self.rests_on = self._rests_on(successes, others)
         self.caveats = caveats(history)
         self.faults = count_faults(others)
+        with suppress(OSError):
+            self.log_warnings = new_warnings(self.folder, find_injections(others))
         self.notes = [*notes_in(others), *self.notes]
 
     def results(self) -> dict[str, Any]:
@@ -149,6 +157,7 @@ class RunRecord:
             "seconds": self.seconds,
             "operations": self.operations,
             "client_errors": [error.as_json() for error in self.errors[:_MOST_ERRORS]],
+            "log_warnings": self.log_warnings,
             "checks": [check.as_json() for check in self.checks],
             "findings_total": sum(len(check.findings) for check in self.checks),
             "faults": self.faults,

@@ -41,6 +41,7 @@ from rashomon.faults.cluster import ClusterError, NetworkError
 from rashomon.harness.checkers.checker import Checker, CheckOptions
 from rashomon.harness.checkers.client_errors import requests_sent, shared_state
 from rashomon.harness.checkers.invariants import BROKEN_INVARIANT, INVARIANTS_KEPT
+from rashomon.harness.checkers.liveness import STALL_IN_LOGS, observation
 from rashomon.harness.checkers.result import worst
 from rashomon.harness.clusters.cluster import Cluster
 from rashomon.harness.clusters.process_ids import allow_open_files
@@ -51,6 +52,7 @@ from rashomon.harness.clusters.systems.system import System
 from rashomon.harness.errors import BadInput, RashomonError, RunFailed
 from rashomon.harness.history.events import HARNESS, Event, HistoryWriter, SavedHistory
 from rashomon.harness.history.validate import validate
+from rashomon.harness.report.log_summary import line_of_stall
 from rashomon.harness.runs.checks import check_options, checker_names, make_checkers, run_checkers
 from rashomon.harness.runs.complete_case import functions_of
 from rashomon.harness.runs.judge_acts import judge_acts
@@ -219,6 +221,7 @@ class _Run:
         self._history: HistoryWriter | None = None
         self._last_operation: float | None = None
         """When the last operation returned, in seconds since the start of the run."""
+        self._stalled_since: int | None = None
 
     def execute(self) -> None:
         _log.info("case %s, seed %d, folder %s", self.spec.case, self.spec.seed, self.folder)
@@ -339,12 +342,13 @@ class _Run:
                     history.append(shared_state(shared))
                 if is_described(spec.system.name):
                     self._note_leaders()
-                for note in cluster.host.notes():
-                    self._note(note)
+                    for note in cluster.host.notes():
+                        self._note(note)
             finally:
                 show_phase(self.progress, "stopping")
                 until_ns = time.monotonic_ns()
                 self._save_logs(cluster, history)
+                self._explain_stall(cluster, history)
                 if is_judged:
                     self._judge_acts(history, until_ns)
 
@@ -390,6 +394,7 @@ class _Run:
             log_times.join(_STOP_SECONDS)
             if watch.found.is_set():
                 self._note(f"the run ended at its first violation, after {phases.seconds['work']:.1f} s of work")
+            self._stalled_since = phases.stalled_since
             first, last = phases.clients.outcomes.first_ok_at, phases.clients.outcomes.last_return_at
             self._last_operation = None if last is None else setup + last / 1e9
             first_operation = None if first is None else round(setup + first / 1e9, 3)
@@ -421,6 +426,17 @@ class _Run:
                 append_samples(self.folder / "log-times.jsonl", log_samples(times, history))
         except (OSError, ClusterError) as error:
             self._note(f"the replicas' logs could not be saved: {error}")
+
+    def _explain_stall(self, cluster: Cluster, history: HistoryWriter) -> None:
+        """Add to a standstill what the replicas logged when it began, and that their disk is full."""
+        if self._stalled_since is None:
+            return
+        with suppress(OSError):
+            if line := line_of_stall(self.folder, cluster.known_members, self._stalled_since):
+                history.append(observation(STALL_IN_LOGS, line))
+            if folder := cluster.full_folder():
+                size = f"the logs have {sum(cluster.log_sizes().values()) / 1e6:,.0f} MB"
+                history.append(observation(STALL_IN_LOGS, size, doubt=f"the disk of {folder} is full: free some space"))
 
     def _judge_acts(self, history: HistoryWriter, until_ns: int) -> None:
         """Judge what the replicas did, and write the result into the history, as a simulation does."""

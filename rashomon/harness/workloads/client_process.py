@@ -258,6 +258,7 @@ class OutcomeCounts:
         self._lock = threading.Lock()
         self._counts: Counter[str] = Counter()
         self.first_ok_at: int | None = None
+        self.last_ok_at = 0
         self.last_return_at: int | None = None
         self.recovered_at: int | None = None
         """When the first operation succeeded that was sent after the time given to `watch_for_recovery`."""
@@ -273,6 +274,7 @@ class OutcomeCounts:
             self.last_return_at = returned
             if outcome.type == "ok":
                 self.first_ok_at = returned if self.first_ok_at is None else self.first_ok_at
+                self.last_ok_at = returned
             if self._healed_at is not None and called > self._healed_at:
                 if outcome.type != "ok":
                     self.last_failure_at = returned

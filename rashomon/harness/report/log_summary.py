@@ -1,0 +1,111 @@
+"""What the logs of the replicas say about a run: their new warnings and errors, and the line with which a standstill began.
+
+Lines that differ only in numbers are of one kind. A kind is new if no replica wrote it before the clients began.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Collection, Iterator, Sequence
+from pathlib import Path
+from typing import Any
+
+from rashomon.harness.clusters.death import COLOUR
+from rashomon.harness.history.faults import RecordedInjection
+from rashomon.harness.report.log_lines import MOST_BYTES, LogLine, kind_of, logs_with_times, readable, timed_lines
+from rashomon.harness.report.summary import as_dictionaries, as_sentences
+from rashomon.harness.report.text import as_integer, as_number, plain_text
+
+_MOST_KINDS = 10
+_MOST_CHARACTERS = 200
+_LEVEL_CHARACTERS = 120
+_BEFORE_STALL_NS = 500_000_000
+"""The cause of a standstill may be logged a little before the last answer arrives."""
+
+_LEVEL = re.compile(
+    r"(?P<minor>\b(?:INFO?|DEBUG|DBG|TRACE|NOTICE|LOG|DETAIL|STATEMENT|HINT)\b|(?i:\[(?:info|note|debug)\])"
+    r'|(?i:(?:level|severity)"?[=:] ?"?(?:info|debug|trace))|"s":"[ID]|^I\d{4} | [IDNV](?: \| |> ))'
+    r"|\b(?:WARN|WARNING|WRN|ERROR|ERR|FATAL|FTL|PANIC|CRITICAL|SEVERE)\b"
+    r'|(?i:(?:^|\[|(?:level|severity)"?[=:] ?"?)(?:warn|warning|error|fatal|panic|critical)\b)'
+    r'|"s":"[WEF]"|^[WEF]\d{4} | [WECF](?: \| |> )|\.\d{3} # '  # MongoDB, glog, etcd and Tarantool, Redis
+    r"|^[\w.]*(?:Error|Exception)\b"
+)
+"""The first level in a line counts: `INFO retrying after ERROR` is no warning."""
+
+
+def is_warning(line: str) -> bool:
+    """Return whether a line has the level of a warning or worse, or names an exception."""
+    level = _LEVEL.search(COLOUR.sub("", line[:_LEVEL_CHARACTERS]))
+    return level is not None and level["minor"] is None
+
+
+def new_warnings(run: Path, faults: Sequence[RecordedInjection]) -> list[dict[str, Any]]:
+    """Return the commonest kinds of new warnings and errors, as `log_warnings` of `results.json` has them."""
+    logs = logs_with_times(run)
+    usual = {kind_of(readable(line)) for line in _lines_before(logs) if is_warning(line)}
+    kinds: dict[str, list[LogLine]] = {}
+    for file, samples in logs:
+        for line in timed_lines(file, samples, is_warning):
+            if (kind := kind_of(line.text)) not in usual:
+                kinds.setdefault(kind, []).append(line)
+    cut = {file.stem for file, samples in logs if samples[-1][0] - samples[0][0] > MOST_BYTES}
+    found = []
+    for lines in sorted(kinds.values(), key=len, reverse=True)[:_MOST_KINDS]:
+        first = min(lines, key=lambda line: line.time)
+        before = [fault for fault in faults if fault.begun_at <= first.time and fault.proof != "failed"]
+        active = [fault for fault in before if fault.ended is None or fault.ended >= first.time]
+        last = sorted(before, key=lambda fault: fault.ended or 0)[-1:]
+        found.append(
+            {
+                "text": plain_text(first.text, _MOST_CHARACTERS),
+                "count": len(lines),
+                "may_be_more": bool(cut),
+                "replicas": sorted({line.replica for line in lines}),
+                "first_seconds": round(first.time / 1e9, 3),
+                "faults": [" ".join([fault.fault, *fault.targets]) for fault in active or last],
+            }
+        )
+    return found
+
+
+def warning_sentences(results: dict[str, Any]) -> list[str]:
+    """Return a sentence for each kind: `n1, n2 logged 14 times, first at 3.2 s, after kill n3: peer is unreachable`."""
+    sentences = []
+    for kind in as_dictionaries(results.get("log_warnings")):
+        count, faults = as_integer(kind.get("count")) or 0, as_sentences(kind.get("faults"))
+        times = "once" if count == 1 else f"{count:,} times"
+        times += " or more" * bool(kind.get("may_be_more")) + (", first" if count != 1 else "")
+        after = f"after {' and '.join(faults)}" if faults else "before any fault"
+        sentences.append(
+            f"{', '.join(as_sentences(kind.get('replicas')))} logged {times} at "
+            f"{as_number(kind.get('first_seconds')) or 0:.1f} s, {after}: {plain_text(kind.get('text'))}"
+        )
+    return sentences
+
+
+def line_of_stall(run: Path, replicas: Collection[str], last_success: int) -> str | None:
+    """Say which line all replicas wrote when operations stopped succeeding, and never before: the first warning, or else
+    the first line. None if there is none."""
+    logs = logs_with_times(run)
+    lines = sorted((line for log in logs for line in timed_lines(*log)), key=lambda line: line.time)
+    usual = {kind_of(readable(line)) for line in _lines_before(logs)}
+    usual |= {kind_of(line.text) for line in lines if line.time < last_success - _BEFORE_STALL_NS}
+    writers = Counter(kind for kind, _ in {(kind_of(line.text), line.replica) for line in lines})
+    common = [line for line in lines if (kind := kind_of(line.text)) not in usual and writers[kind] >= len(replicas)]
+    if not common:
+        return None
+    warnings = {line.text for log in logs for line in timed_lines(*log, is_warning)}
+    line = next((line for line in common if line.text in warnings), common[0])
+    who = "all replicas" if len(replicas) > 1 else line.replica
+    return (
+        f"the last success was at {last_success / 1e9:.1f} s, and from {line.time / 1e9:.1f} s on {who} logged "
+        f'"{plain_text(line.text, _MOST_CHARACTERS)}"'
+    )
+
+
+def _lines_before(logs: Sequence[tuple[Path, Sequence[tuple[int, int]]]]) -> Iterator[str]:
+    """Yield the lines that the logs had when the clients began."""
+    for file, samples in logs:
+        with file.open("rb") as log:
+            yield from log.read(min(samples[0][0], MOST_BYTES)).decode("utf-8", "replace").splitlines()

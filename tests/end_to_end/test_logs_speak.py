@@ -1,0 +1,54 @@
+"""A real replica that stops serving: the verdict has its log's words, and says whether its data can still be read."""
+
+from __future__ import annotations
+
+import shutil
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.support.file_store_runs import STORE, run_until
+
+pytestmark = pytest.mark.slow
+
+
+def results_of(folder: Path) -> dict[str, Any]:
+    """After its restart the store can't write, and clients only write."""
+    read_only = STORE.replace("-IS ", "-IS $HERE/read_only.py ")
+    (folder / "read_only.py").write_text(
+        "import os, runpy, sys\n"
+        "def fail(descriptor): raise OSError('read-only')\n"
+        "os.fsync = fail\n"
+        "print('ERROR journal is locked', flush=True)\n"
+        "sys.argv.pop(0); runpy.run_path(sys.argv[0])\n"
+    )
+    return run_until(
+        folder,
+        lambda history: False,
+        f"[ $START = 1 ] && exec {STORE}; exec {read_only} 2>/dev/null",
+        faults={"kill": {"at_seconds": [0.2], "for_seconds": 0.1}},
+        workloads={"register": {"read": 0, "shared_keys": False}},
+        clients={"concurrency": 2, "rate_per_second": 20, "timeout_seconds": 10},
+        duration_seconds=2,
+        recovery_seconds=8,
+        checks={"checkers": ["liveness"]},
+    )[0]
+
+
+def test_a_standstill_is_told_with_the_log_and_with_what_can_be_read(tmp_path: Path) -> None:
+    results = results_of(tmp_path)
+    assert results["verdict"] == "violation", results["reason"]
+    for words in ("operations ended with: ", "new clients can still read: ", 'n1 logged "ERROR journal is locked"'):
+        assert words in results["reason"]
+    assert [(kind["text"], kind["faults"]) for kind in results["log_warnings"]] == [
+        ("ERROR journal is locked", ["kill n1"])
+    ]
+    assert "after kill n1: ERROR journal is locked" in (tmp_path / "run/report.html").read_text()
+
+
+def test_a_standstill_on_a_full_disk_proves_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(shutil, "disk_usage", lambda path: type("Usage", (), {"free": 0}))
+    results = results_of(tmp_path)
+    assert results["verdict"] == "unknown"
+    assert "the logs have 0 MB" in results["reason"] and "is full: free some space" in results["reason"]

@@ -1,0 +1,85 @@
+"""What logs say about a run: new warnings beside the faults before them, and the line with which a standstill began."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+import pytest
+
+from rashomon.harness.history.faults import RecordedInjection
+from rashomon.harness.report.log_summary import is_warning, line_of_stall, new_warnings, warning_sentences
+
+SECOND = 1_000_000_000
+
+
+def write_logs(run: Path, **logs: list[tuple[float, str]]) -> None:
+    """Lines with their seconds; the first one has 0, and is from before the clients began."""
+    (run / "logs").mkdir()
+    with (run / "log-times.jsonl").open("w") as times:
+        for replica, lines in logs.items():
+            text = ""
+            for seconds, line in lines:
+                text += f"{line}\n"
+                print(json.dumps({"time": int(seconds * SECOND), "replica": replica, "bytes": len(text)}), file=times)
+            (run / f"logs/{replica}.log").write_text(text)
+
+
+@pytest.mark.parametrize(
+    ("line", "expected"),
+    [
+        ("WARNING:pysyncobj.syncobj:raftCommitIndex (52) exceeds journal end", True),
+        ("[7] 2026/12/25 18:58:22.553 [WRN] Filestore is corrupt", True),
+        ("[7] 2026/12/25 18:58:22.553 [INF] Router connection closed: Read ERROR", False),
+        ('{"level":"warn","msg":"slow"}', True),
+        ('{"level":"info","msg":"no ERROR"}', False),
+        ("2026-12-25 18:58:22.553 W | etcdserver: slow", True),
+        ("2026-12-25 18:58:22.553 UTC [39] FATAL:  the database system is starting up", True),
+        ("2026-12-25 18:58:22.553 UTC [39] LOG:  last ERROR", False),
+        ("7:S 25 Dec 2026 18:58:22.553 # Connection with master lost.", True),
+        ("\x1b[31mERROR\x1b[0m no quorum", True),
+        ("panic: index out of range", True),
+        ("pysyncobj.syncobj.SyncObjException: Timeout", True),
+        ("    raise SyncObjException('Timeout')", False),
+        ("finished without error", False),
+    ],
+)
+def test_levels_of_usual_logs(line: str, expected: bool) -> None:
+    assert is_warning(line) == expected
+
+
+def test_new_warnings_come_commonest_first_with_the_faults_before_them(tmp_path: Path) -> None:
+    write_logs(
+        tmp_path,
+        n1=[(0, "WARN no TLS on 1"), (0.5, "WARN slow"), (3, "ERROR lost n3"), (4, "INFO fine"), (9, "ERROR torn")],
+        n2=[(0, "INFO up"), (1, "WARN no TLS on 2"), (2.5, "ERROR lost n3"), (5, "ERROR lost n1")],
+    )
+    kill = RecordedInjection(1, "kill", 2 * SECOND, healed_at=4 * SECOND, targets=["n3"])
+    pause = RecordedInjection(2, "pause", 6 * SECOND, healed_at=7 * SECOND, targets=["n1"])
+    assert warning_sentences({"log_warnings": new_warnings(tmp_path, [kill, pause])}) == [
+        "n1, n2 logged 3 times, first at 2.5 s, after kill n3: ERROR lost n3",
+        "n1 logged once at 0.5 s, before any fault: WARN slow",
+        "n1 logged once at 9.0 s, after pause n1: ERROR torn",
+    ]
+
+
+def test_a_log_that_is_too_long_is_counted_in_part(tmp_path: Path) -> None:
+    write_logs(tmp_path, n1=[(0, "up"), (1, "\n".join(["WARN " + "x" * 994] * 5000))])
+    (sentence,) = warning_sentences({"log_warnings": new_warnings(tmp_path, [])})
+    assert sentence.startswith("n1 logged 4,000 times or more") and len(sentence) < 300
+
+
+def test_the_line_of_a_standstill_is_new_and_common_to_all(tmp_path: Path) -> None:
+    common = [
+        (0, "WARN up"),
+        (1, "WARN slow"),
+        (5, "WARN up"),
+        (5, "WARN slow"),
+        (5.5, "restored"),
+        (6, "WARN stuck at 7"),
+    ]
+    write_logs(tmp_path, n1=[*common[:4], (5.2, "ERROR only here"), *common[4:]], n2=common)
+    assert line_of_stall(tmp_path, ["n1", "n2"], 4 * SECOND) == (
+        'the last success was at 4.0 s, and from 6.0 s on all replicas logged "WARN stuck at 7"'
+    )
+    assert line_of_stall(tmp_path, ["n1", "n2"], 8 * SECOND) is None
