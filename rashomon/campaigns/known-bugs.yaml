@@ -139,15 +139,36 @@ cases:
     faults: *restarts
     duration_seconds: 32
 
-  # Version 0.3.17: a leader that was cut off gets a snapshot, and meanwhile acknowledges what only its own log has. By default
-  # there is a snapshot every 5000 entries, so short runs have none.
+  # Version 0.3.17, found with Rashomon: a leader that was cut off gets a snapshot, and meanwhile acknowledges what only its own
+  # log has. By default there is a snapshot every 5000 entries. The control has none.
   - systems: {pysyncobj: {snapshot_entries: 50}}
-    workloads: {register: {shared_keys: false, processes_per_key: 1}}
-    faults: {the leader is isolated: [partition: {shape: isolate, target: leader, at_seconds: [2, 11], for_seconds: 5}]}
+    workloads: &own_keys {register: {shared_keys: false, processes_per_key: 1}}
+    faults: &twice {the leader is isolated: [partition: {shape: isolate, target: leader, at_seconds: [2, 11], for_seconds: 5}]}
     clients: {concurrency: 40}
     duration_seconds: 20
     expect: violation
     until_violation: true
+  - systems: {pysyncobj: {snapshot_entries: 1000000}}
+    workloads: *own_keys
+    faults: *twice
+    clients: {concurrency: 40}
+    duration_seconds: 20
+
+  # Version 0.3.17, found with Rashomon: a child process writes the snapshot, and the journal is trimmed up to 50 ms later. A
+  # replica that is killed in between clears its journal, with all that it acknowledged while the snapshot was written. Of
+  # several replicas a majority would have to be killed at such a moment. The control is killed before the snapshot is in place.
+  - systems: &snapshots {pysyncobj: {snapshot_entries: 50, state_kb: 500}}
+    replicas: 1
+    workloads: *own_keys
+    faults: {killed after a snapshot: [kill: {trigger: {file: dump, is: replaced}, for_seconds: 0.5}]}
+    duration_seconds: 15
+    expect: violation
+    until_violation: true
+  - systems: *snapshots
+    replicas: 1
+    workloads: *own_keys
+    faults: {killed during a snapshot: [kill: {trigger: {file: dump.tmp, is: created}, for_seconds: 0.5}]}
+    duration_seconds: 15
 
   # Local reads of the same service are as in etcd.
   - systems: {pysyncobj: {local_reads: true}}
