@@ -12,7 +12,6 @@ from typing import Any
 import pytest
 from click.testing import CliRunner, Result
 
-from rashomon.harness.cli import selftest as command
 from rashomon.harness.cli.catalogue import describe_protocol
 from rashomon.harness.cli.main import main
 from rashomon.harness.cli.selftest import make_rows, selftest_simulated
@@ -312,10 +311,7 @@ def first_finding(case: Case) -> tuple[int, FindingKind]:
 
 
 @pytest.mark.slow
-def test_the_command_saves_the_table_and_the_runs_with_findings(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(command, "SHRINK_SECONDS", 4.0)
+def test_the_command_saves_the_table_and_the_runs_with_findings(tmp_path: Path) -> None:
     chosen = ["--system", "paxos", "--bug", "same-number-twice"]
     answer = rashomon("selftest", *chosen, "--runs", 20, "--jobs", 1, "--shrink", "--results", tmp_path)
     assert answer.exit_code == 0, answer.output
