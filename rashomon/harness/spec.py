@@ -543,6 +543,13 @@ class RunSpec(GrownSpec):
         return frozenset(self.nemesis.allowed) | drawn | listed
 
     @property
+    def loses_power(self) -> bool:
+        """Whether a fault of the run has `power: true`."""
+        options = [choice.options for stream in self.nemesis.streams for choice in stream.choices]
+        options += [fault.options for fault in (self.scenario.faults if self.scenario else ())]
+        return any(one.get("power") for one in options)
+
+    @property
     def replica_names(self) -> tuple[str, ...]:
         return tuple(f"n{number}" for number in range(1, self.replicas + 1))
 

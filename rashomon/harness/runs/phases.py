@@ -26,7 +26,7 @@ from rashomon.harness.runs.nemesis import Nemesis
 from rashomon.harness.runs.ordering import StepOrder
 from rashomon.harness.runs.runtime import History, Runtime
 from rashomon.harness.runs.scenario import planned_injections, scenario_clients
-from rashomon.harness.spec import ClientsSpec, RunSpec, ScenarioSpec
+from rashomon.harness.spec import ClientsSpec, RunSpec, ScenarioSpec, is_described
 from rashomon.harness.workloads.client_process import (
     ClientContext,
     ClientProcess,
@@ -41,6 +41,8 @@ from rashomon.harness.workloads.workload import Workload
 _log = logging.getLogger(__name__)
 
 HEALING_SECONDS = 30.0
+_POWER_SECONDS = 90.0
+"""In addition, for a described system that loses power: all that its replicas have written is read first."""
 
 
 class Progress(Protocol):
@@ -245,7 +247,8 @@ class Phases:
         if self._must_end():
             self.clients.end_soon()
         show_phase(self._progress, "healing")
-        problems = self.nemesis.stop(HEALING_SECONDS)
+        is_traced = self._spec.loses_power and is_described(self._spec.system.name)
+        problems = self.nemesis.stop(HEALING_SECONDS + _POWER_SECONDS * is_traced)
         self._after_healing()
         # What was late is healed by this, too: a replica that runs and answers nobody has no excuse.
         self._unhealed = self.nemesis.clear()

@@ -328,7 +328,7 @@ class _Run:
         is_judged = spec.cluster == "local" and "invariants" in checker_names(spec)
         if is_judged and isinstance(system, ShippedReplicas):
             system.writes_acts = True
-        if isinstance(system, DescribedSystem) and _loses_power(spec):
+        if isinstance(system, DescribedSystem) and spec.loses_power:
             system.trace()
         allow_open_files(_most_open_files(spec.replicas, spec.clients.concurrency))
         with self._create(spec.cluster, spec.replicas, system) as cluster:
@@ -517,12 +517,6 @@ class _Run:
 
     def _elapsed(self) -> float:
         return round(time.monotonic() - self._began, 3)
-
-
-def _loses_power(spec: RunSpec) -> bool:
-    options = [choice.options for stream in spec.nemesis.streams for choice in stream.choices]
-    options += [fault.options for fault in (spec.scenario.faults if spec.scenario else ())]
-    return any(one.get("power") for one in options)
 
 
 def _must_follow_leader(spec: RunSpec, cluster: Cluster) -> bool:
