@@ -35,8 +35,8 @@ cases:
   - systems: read-only-replicas
     workloads: list-append
 
-  # It has to know which keys an operation needs.
-  - systems: partitioned
+  # They have to know which keys an operation needs.
+  - systems: [partitioned, cached]
     workloads: list-append
 
   # Causal consistency holds for clients that stay with their replica.

@@ -58,6 +58,8 @@ class RunContext:
     """The part of each replica; without those that are servers, like all others."""
     changes_members: bool = False
     """Whether replicas can join and leave."""
+    roles: tuple[str, ...] = ()
+    """The roles that replicas may report, as far as they are known. Each is a target."""
 
     @property
     def members(self) -> tuple[str, ...]:

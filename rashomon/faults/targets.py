@@ -3,6 +3,7 @@
     n3                     this replica
     minority               a word of `TARGETS`
     cache, group 2         a part of the replicas, as the campaign names them: any one of these
+    owner                  a role of the system: any one replica that has it now
     leader of group 2      a word for this part alone
 
 For words about roles, such as `leader`, the replicas are asked for their roles when the fault is injected. If members can join
@@ -35,7 +36,9 @@ TARGETS = {
     "follower": "any one replica that says it does not lead",
 }
 
-TARGET_DESCRIPTION = "which replicas it hits: a replica's name, a part such as `spare`, or " + ", ".join(TARGETS)
+TARGET_DESCRIPTION = "which replicas it hits: a replica's name, a part such as `spare`, a role, or " + ", ".join(
+    TARGETS
+)
 
 _WORDS_WITHOUT_ROLE = ("one", "minority", "majority", "all")
 
@@ -86,7 +89,7 @@ def target_problem(target: str, run: RunContext) -> str | None:
     if target in replicas or target in parts:
         return None
     word, part = _split(target)
-    words = known_words(run.leader_role)
+    words = known_words(run.leader_role, *run.roles)
     if word not in words or (part and part not in parts):
         names = replicas[0] if len(replicas) == 1 else f"{replicas[0]} to {replicas[-1]}"
         known = f"it is one of {', '.join([*words, *sorted(parts)])} or the name of a replica"
@@ -97,14 +100,14 @@ def target_problem(target: str, run: RunContext) -> str | None:
         return f"target 'minority': of {len(members)} replicas no minority can fail: use 'one', or 3 replicas or more"
     if word == "follower" and len(members) < 2:
         return "target 'follower': a single replica has no followers: use 'one', or 2 replicas or more"
-    if word not in _WORDS_WITHOUT_ROLE and run.leader_role is None:
+    if word not in (*_WORDS_WITHOUT_ROLE, *run.roles) and run.leader_role is None:
         return f"target {target!r}: {run.system} has no leader: use 'one' or a replica's name"
     return None
 
 
-def known_words(leader_role: str | None) -> tuple[str, ...]:
-    """Return the words of `TARGETS`, and the system's own word for its leader."""
-    return tuple(dict.fromkeys([*TARGETS, *filter(None, [leader_role])]))
+def known_words(*roles: str | None) -> tuple[str, ...]:
+    """Return the words of `TARGETS`, and the system's own words for its roles."""
+    return tuple(dict.fromkeys([*TARGETS, *filter(None, roles)]))
 
 
 def names_role(target: str, replicas: Iterable[str], parts: Iterable[str]) -> bool:
@@ -159,11 +162,16 @@ def choose_targets(target: str, cluster: Cluster, rng: random.Random) -> ChosenT
 def candidates_of(target: str, cluster: Cluster, replicas: Sequence[str]) -> list[str]:
     """Return which of these replicas a target for a single replica may stand for now."""
     if names_role(target, cluster.replicas, map(cluster.part, replicas)):
-        roles, leads = _roles(_statuses(cluster, replicas)), target != "follower"
-        return [
-            replica for replica in replicas if replica in roles and (roles[replica] == cluster.leader_role) == leads
-        ]
+        roles = _roles(_statuses(cluster, replicas))
+        return [replica for replica in replicas if _has_role(roles.get(replica), _split(target)[0], cluster)]
     return [replica for replica in replicas if target in ("one", replica, cluster.part(replica))]
+
+
+def _has_role(role: str | None, word: str, cluster: Cluster) -> bool:
+    """Return whether a word stands for a replica that reports this role; None if it reports none."""
+    if word == "follower":
+        return role not in (None, cluster.leader_role)
+    return role is not None and role == (cluster.leader_role if word in ("leader", "primary") else word)
 
 
 def reported_members(cluster: Cluster) -> tuple[str, ...] | None:
@@ -206,15 +214,14 @@ def _choose_by_role(target: str, cluster: Cluster, members: Sequence[str], rng: 
     roles = _roles(statuses)
     # Always one draw, whatever the replicas answer, so that later draws don't depend on the answers.
     order = [replica for replica in rng.sample(cluster.replicas, len(cluster.replicas)) if replica in members]
-    leaders = [replica for replica in order if roles.get(replica) == cluster.leader_role]
-    others = [replica for replica in order if replica not in leaders]
-    candidates = leaders if target != "follower" else [replica for replica in others if replica in roles]
+    others = [replica for replica in order if roles.get(replica) != cluster.leader_role]
+    candidates = [replica for replica in order if _has_role(roles.get(replica), target, cluster)]
     if not candidates and target == "follower" and others:
         chosen, note = others[0], "no follower answers, so any replica that doesn't say it leads"
     elif not candidates:
         found = f"no {target} found" if roles else "no replica said what its role is"
         chosen, note = order[0], f"{found}, so any replica"
-    elif target == "follower":
+    elif candidates[0] in others:
         chosen, note = candidates[0], ""
     else:
         terms = {replica: statuses[replica].get("term") for replica in cluster.replicas if replica in candidates}

@@ -151,6 +151,26 @@ def _steps(value: Any) -> str:
     return _shorten(", ".join(parts) or "nothing")
 
 
+def _modes(value: Any) -> str:
+    """What a cache may do with items, `{"x": "read", "y": ["write", 3, 17], "z": null}`: `x to read, ..., not z`."""
+
+    def mode(key: str, held: Any) -> str:
+        if isinstance(held, list):
+            return f"{key} to {held[0]} ({_json_value(held[2])})"
+        return f"{key} to {held}" if held else f"not {key}"
+
+    return _shorten(", ".join(mode(key, held) for key, held in dict(value).items()) or "nothing")
+
+
+def _versions(value: Any) -> str:
+    """Versions of items, with or without their values, `{"x": 2, "y": [3, 17]}`: `x version 2, y version 3 (17)`."""
+    parts = [
+        f"{key} version {item[0]} ({_json_value(item[1])})" if isinstance(item, list) else f"{key} version {item}"
+        for key, item in dict(value).items()
+    ]
+    return _shorten(", ".join(parts) or "nothing")
+
+
 def _view(value: Any) -> str:
     """A view of primary-backup, `[number, primary, since, members]`: `2 of n1 with n1 n3`."""
     return f"{value[0]} of {value[1]} with {' '.join(value[3])}"
@@ -197,6 +217,8 @@ _FORMATS: Mapping[str, Callable[[Any], str]] = {
     "update": _update,
     "updates": _updates,
     "steps": _steps,
+    "modes": _modes,
+    "versions": _versions,
     "view": _view,
     "view-rank": _view_rank,
     "state-digest": _state_digest,

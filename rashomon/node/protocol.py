@@ -251,7 +251,7 @@ class Protocol(ABC):
                              can have it as their target, and a run begins when a replica has it
     progresses_with          which replicas must be up and connected before clients get answers again: `majority` or `all`. At
                              the end of a simulated run a minority is killed if a majority is enough, else nobody; then an
-                             operation has to succeed within `liveness_seconds`
+                             operation has to succeed within `liveness_seconds`. If it depends on options: see `needs_all`
     recognizes_repetitions   False: it would execute a repeated request again. Then clients never repeat one that may have been
                              executed
     Options                  the class of its options, with which `self.options` is made
@@ -336,6 +336,11 @@ class Protocol(ABC):
         nothing has changed.
         """
         return self.observations.take() if self.observations else ()
+
+    @classmethod
+    def needs_all(cls, options: Any) -> bool:
+        """Return whether with these options clients may get no answers as long as any one replica is down."""
+        return cls.progresses_with == "all"
 
     @classmethod
     def unsupported_reason(cls, machine: type[Machine], functions: Iterable[str] = ()) -> str | None:

@@ -53,8 +53,8 @@ class LocalLogs(Logs):
     is_replicated = False
 
 
-def network(protocol: type[Protocol] = Logs, replicas: int = 5, seed: int = 1) -> FakeNetwork:
-    return FakeNetwork(protocol, replicas, seed)
+def network(protocol: type[Protocol] = Logs, seed: int = 1) -> FakeNetwork:
+    return FakeNetwork(protocol, 5, seed, parts={"server": 1, "cache": 3, "other": 1})
 
 
 def append(net: FakeNetwork, value: int, *keys: str) -> Answer:
@@ -76,10 +76,9 @@ def remains_open(net: FakeNetwork, answer: Answer, seconds: float = 3.0) -> bool
     return not net.run_until(lambda: answer.outcome is not None, seconds)
 
 
-def test_a_log_has_its_owner_and_the_two_replicas_after_it() -> None:
-    assert network()["n4"].log.replicas_of("n4") == ("n4", "n5", "n1")
+def test_a_log_has_the_replicas_of_its_owners_part() -> None:
+    assert network()["n4"].log.replicas_of("n4") == ("n4", "n2", "n3")
     assert network(LocalLogs)["n4"].log.replicas_of("n4") == ("n4",)
-    assert network(replicas=2)["n2"].log.replicas_of("n2") == ("n2", "n1")
 
 
 def test_a_local_log_needs_no_message() -> None:

@@ -248,6 +248,10 @@ class Cluster:
         return self.network.restriction
 
     @property
+    def roles(self) -> tuple[str, ...]:
+        return self.system.roles
+
+    @property
     def leader_role(self) -> str | None:
         """The role of the replica that leads. None if the system has no leader, or if it may be one that isn't used here."""
         return self.system.leader_role if self.system.replicas in (None, len(self.replicas)) else None

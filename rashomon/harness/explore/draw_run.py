@@ -149,6 +149,7 @@ def _draw_nemesis(
         protocol.leader_role,
         parts=drawn.part_of if case.parts else {},
         changes_members=protocol.changes_members,
+        roles=protocol.roles,
     )
     choices = [_draw_fault(pool[number], context, run_rng(seed, "options", number)) for number in chosen]
     streams = _draw_schedule([choice for choice in choices if choice is not None], rng)

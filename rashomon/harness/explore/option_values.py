@@ -75,6 +75,7 @@ ONLY_EXPLICIT_TRIGGERS = frozenset({"clock"})
 """Faults that are triggered only if the campaign says by what: a clock that is set back again and again stands still."""
 
 MESSAGE_TYPES: Mapping[str, Sequence[str]] = {
+    "cached": ("poll", "holds", "grant", "callback", "released", "commit", "committed", "accept", "lease"),
     "causal": ("updates", "heartbeat"),
     "leased-primary": ("prevote", "prevoted", "vote", "voted", "append", "appended", "heartbeat"),
     "log-shipping": ("update", "ok", "state", "heartbeat"),

@@ -304,6 +304,7 @@ def _check_fault(case: RunSpec, system: System, choice: FaultChoice | ScenarioFa
         system.is_attached,
         case.part_of if case.parts else {},
         system.changes_members,
+        system.roles,
     )
     kind = FAULTS[choice.fault]
     if reason := kind(kind.Options.model_validate(choice.options)).unsupported_reason(context):

@@ -63,6 +63,10 @@ class RunCluster(Cluster, Protocol):
         """Whether a replica executes an operation only once if it is sent again with the same id."""
 
     @property
+    def roles(self) -> tuple[str, ...]:
+        """The roles that replicas may report, if they are known."""
+
+    @property
     def known_members(self) -> tuple[str, ...]:
         """What `members` returned last: asking all replicas before each operation would take too long."""
 

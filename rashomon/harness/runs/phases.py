@@ -194,6 +194,7 @@ class Phases:
             cluster.leader_role,
             parts=spec.part_of if spec.parts else {},
             changes_members=cluster.changes_members,
+            roles=cluster.roles,
         )
         self.nemesis = Nemesis(
             spec.nemesis, context, cluster, history, planned_injections(spec), runtime.tasks(), order

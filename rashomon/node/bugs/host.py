@@ -28,6 +28,7 @@ class DelayedJournal(Io):
     def __init__(self, real: Io, write_after_seconds: float | None) -> None:
         self.id = real.id
         self.peers = real.peers
+        self.parts = real.parts
         self.random: random.Random = real.random
         self._real = real
         self._write_after_seconds = write_after_seconds

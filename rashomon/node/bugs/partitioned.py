@@ -6,8 +6,8 @@ from collections.abc import Collection, Iterable
 from typing import Any
 
 from rashomon.node.bugs import Bug
+from rashomon.node.protocols.group import Group
 from rashomon.node.protocols.partitioned.courses import Course
-from rashomon.node.protocols.partitioned.group import Group
 from rashomon.node.protocols.partitioned.group_state import GroupState, Result, Step
 from rashomon.node.protocols.partitioned.named_primary import NamedPrimaryOptions
 from rashomon.node.protocols.partitioned.placement import MAP

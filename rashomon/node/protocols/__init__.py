@@ -7,6 +7,7 @@ from rashomon.node.registry import Registry
 PROTOCOLS = Registry(
     "system",
     {
+        "cached": "rashomon.node.protocols.cached.protocol:Cached",
         "causal": "rashomon.node.protocols.causal:Causal",
         "leased-primary": "rashomon.node.protocols.leased_primary:LeasedPrimary",
         "log-shipping": "rashomon.node.protocols.log_shipping:LogShipping",

@@ -8,6 +8,7 @@ from rashomon.harness.clusters.lemmas.lemmas import Lemmas
 from rashomon.node.protocol import Protocol
 
 _LEMMAS = {
+    "rashomon.node.protocols.cached.protocol:Cached": "cached:CachedLemmas",
     "rashomon.node.protocols.causal:Causal": "causal:CausalLemmas",
     "rashomon.node.protocols.leased_primary:LeasedPrimary": "leased_primary:LeasedPrimaryLemmas",
     "rashomon.node.protocols.multi_paxos:MultiPaxos": "multi_paxos:MultiPaxosLemmas",

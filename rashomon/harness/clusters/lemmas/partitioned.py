@@ -13,9 +13,10 @@ besides.
 from __future__ import annotations
 
 import zlib
-from collections.abc import Callable, Container, Iterable, Mapping, Sequence
+from collections.abc import Container, Mapping, Sequence
 from typing import Any
 
+from rashomon.harness.clusters.lemmas.groups import following, records_of
 from rashomon.harness.clusters.lemmas.lemmas import AddState, Lemmas, Violated
 from rashomon.harness.clusters.lemmas.log_lemmas import ANSWERS, LogLemmas, words
 from rashomon.harness.clusters.lemmas.multi_paxos import MultiPaxosLemmas
@@ -43,9 +44,6 @@ _LEMMAS: Mapping[str, type[LogLemmas]] = {
     "multi-paxos": MultiPaxosLemmas,
     "primary-backup": NamedPrimaryLemmas,
 }
-
-Entry = Callable[[str, dict[str, Any], Any, bool], None]
-"""Called with command, its value, its result, and whether it changed the state."""
 
 
 class PartitionedLemmas(Lemmas):
@@ -98,7 +96,7 @@ class PartitionedLemmas(Lemmas):
             elif f == "name" and is_new and isinstance(lemmas := self.groups[value["group"]], NamedPrimaryLemmas):
                 lemmas.add_view(result[1])
 
-        lemmas = _following(_LEMMAS[self.options.protocol_of(group)], on_entry)
+        lemmas = following(_LEMMAS[self.options.protocol_of(group)], on_entry)
         # What the replicas execute, also if it is wrong: it is judged by what it lets transactions do.
         assert self.protocol is not None
         machine = self.protocol.state_class(group, self.machine, self.owners, groups)  # type: ignore[attr-defined]
@@ -115,7 +113,7 @@ class PartitionedLemmas(Lemmas):
         self.has_started.add(replica)
         for group, members in groups.items():
             if replica in members:
-                self.groups[group].on_start(replica, _records_of(group, records))
+                self.groups[group].on_start(replica, records_of(group, records))
 
     def on_record(self, replica: str, record: Record) -> None:
         if record["type"] != "started":
@@ -126,7 +124,7 @@ class PartitionedLemmas(Lemmas):
     def on_compact(self, replica: str, records: Sequence[Record]) -> None:
         for group, members in records[0]["groups"].items():
             if replica in members:
-                self.groups[group].on_compact(replica, _records_of(group, records))
+                self.groups[group].on_compact(replica, records_of(group, records))
 
     def on_message(self, replica: str, peer: str, kind: str, message: Message) -> None:
         if "group" in message:
@@ -239,26 +237,8 @@ class PartitionedLemmas(Lemmas):
             self.violated(ANSWERS, sentence + executed, replica)
 
 
-def _following(lemmas: type[LogLemmas], on_entry: Entry) -> type[LogLemmas]:
-    """Return lemmas of a log that report each decided command, when it is executed for the first time."""
-
-    class Following(lemmas):  # type: ignore[misc, valid-type]
-        def execute(self, place: int, client: str, sequence: int, operation: Any) -> None:
-            if self.clients.has_executed(client, sequence):
-                return
-            is_new = self.state.execute(operation).effect is not None
-            super().execute(place, client, sequence, operation)
-            on_entry(operation["f"], operation["value"], self.results[client, sequence][1], is_new)
-
-    return Following
-
-
 def share_of(key: str) -> int:
     return zlib.crc32(key.encode("utf-8", "surrogatepass")) % SHARES
-
-
-def _records_of(group: str, records: Iterable[Record]) -> list[Record]:
-    return [record for record in records if record.get("group") == group]
 
 
 def _decision(commit: bool) -> str:

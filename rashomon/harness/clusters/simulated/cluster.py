@@ -69,6 +69,7 @@ class SimulatedCluster:
     def __init__(self, world: World) -> None:
         self.replicas: tuple[str, ...] = tuple(world.replicas)
         self.network: VirtualNetwork = world.network
+        self.roles = world.protocol.roles
         self.leader_role: str | None = world.protocol.leader_role
         self._replicas = world.replicas
         self._sync_ms = world.spec.simulation.sync_ms

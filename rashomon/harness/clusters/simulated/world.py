@@ -46,6 +46,7 @@ class World:
         """When the run began, after the setup. Times in the history and the trace count from here."""
         self.protocol: type[Protocol] = with_bugs(spec.system.name, spec.system.bugs)
         self._options = self.protocol.Options.model_validate(spec.system.options)
+        self.needs_all = self.protocol.needs_all(self._options)
         self._machine = MACHINES[spec.machine]
         self.machine_problem = self._machine().problem
         self.is_query = self._machine.is_query
@@ -62,7 +63,7 @@ class World:
         """The last operations of clients that may change the state."""
         self._tries_reads = (
             # A majority that goes on while the others are cut off may change everything that these could answer.
-            self.protocol.progresses_with == "majority"
+            not self.needs_all
             and self.protocol.consistency.startswith("linearizable")
             and spec.replicas >= MIN_REPLICAS_TO_LOSE_ONE
             and spec.simulation.liveness_seconds > 0

@@ -59,7 +59,7 @@ class ShippedReplicas(System):
         if not (isinstance(self.protocol, type) and issubclass(self.protocol, Protocol)):
             raise UnknownName(f"{protocol!r} is neither a Protocol nor a System")
         self.Options = self.protocol.Options
-        self.leader_role = self.protocol.leader_role
+        self.roles, self.leader_role = self.protocol.roles, self.protocol.leader_role
         self.changes_members = self.protocol.changes_members
         self.known_parts = self.protocol.known_parts
         self.recognizes_repetitions = self.protocol.recognizes_repetitions

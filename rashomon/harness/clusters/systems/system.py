@@ -109,6 +109,8 @@ class System(ABC):
     """The program that all replicas run. Made for one run, with the options of the campaign."""
 
     Options: type[BaseModel] = SystemOptions
+    roles: tuple[str, ...] = ()
+    """The roles that its replicas may report, if they are known."""
     leader_role: str | None = None
     """The `role` in the status of the replica that leads; None if the system has no leader."""
     changes_members: bool = False

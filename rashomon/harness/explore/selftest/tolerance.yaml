@@ -42,7 +42,7 @@ cases:
   - systems: {partitioned: {move_seconds: 0.5, groups: primary-backup}}
     workloads: list-append
     simulation: {liveness_seconds: 0}
-    faults:
+    faults: &without_clocks
       everything but clocks:
         - partition
         - latency
@@ -56,6 +56,30 @@ cases:
         - disk-slow
         - disk-full
         - sync-fails
+
+  # Leases, so clocks may only drift. A request is not sent again, since the next cache wouldn't recognize it.
+  - systems:
+      - cached
+      - cached: {cache: none}
+      - cached: {cache: write-back}
+      - cached: {cache: write-back, client_log: replicated}
+      - cached: {concurrency: locking}
+      - cached: {concurrency: locking, cache: write-back}
+      - cached: {concurrency: locking, cache: write-back, client_log: replicated}
+    replicas: 4
+    workloads: list-append
+    faults: *without_clocks
+
+  # A single server has no leases. Everybody waits while it is down, or a cache.
+  - systems:
+      - cached: {server: single}
+      - cached: {server: single, cache: none}
+      - cached: {server: single, cache: write-back}
+      - cached: {server: single, concurrency: locking, lock_order: true}
+      - cached: {server: single, concurrency: locking, cache: write-back}
+    replicas: 3
+    duration_seconds: 6
+    workloads: list-append
 
   # No clocks that jump: they may only drift, and less than `max_drift`.
   - systems: {leased-primary: {max_drift: 0.3}}

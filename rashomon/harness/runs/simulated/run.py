@@ -338,7 +338,7 @@ class _Simulation:
 
     def _draw_needed(self, replicas: Sequence[str]) -> Collection[str]:
         """Choose replicas with which the protocol has to make progress: all of them, or a majority of each part."""
-        if self.world.protocol.progresses_with == "all":
+        if self.world.needs_all:
             return replicas
         rng, members = rng_for(self.spec.seed, "liveness"), dict[str, list[str]]()
         for replica in replicas:

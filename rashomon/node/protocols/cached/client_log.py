@@ -6,7 +6,7 @@ owner, so it needs no elections:
     owner n2              log      all that has changed since the position that n3 has         -> n3, n4
     n3, n4                logged   n3 has the log up to position 7                             -> n2
 
-An entry is stored when a majority of the log's replicas has it on disk: the owner and the two replicas after it, or the owner
+An entry is stored when a majority of the log's replicas has it on disk: all replicas of the owner's part, or the owner
 alone if logs aren't replicated. Nothing that an entry has changed may leave its cache before that: no answer to a client, also
 to one that only reads, and no item that another cache wants. `when_stored` waits for it.
 
@@ -34,7 +34,6 @@ from rashomon.node.protocol import Io, Message, Record
 Changes = dict[str, list[Any]]
 """By key: version and value."""
 
-LOG_REPLICAS = 3
 _FIRST_COMPACTION = 200  # records
 
 MESSAGE_TEMPLATES = {
@@ -106,9 +105,8 @@ class ClientLog:
         """All replicas that have the log of a cache, the owner first."""
         if not self._is_replicated:
             return (owner,)
-        replicas = self._io.replicas
-        first = replicas.index(owner)
-        return (*replicas[first:], *replicas[:first])[:LOG_REPLICAS]
+        parts = self._io.parts
+        return (owner, *(replica for replica in parts if replica != owner and parts[replica] == parts[owner]))
 
     # ---- the own log
 
@@ -123,6 +121,11 @@ class ClientLog:
         known = sorted((position or 0 for position in self._stored_at.values()), reverse=True)
         others = (len(known) + 1) // 2
         return min(self.own.position, known[others - 1]) if others else self.own.position
+
+    @property
+    def backlog(self) -> int:
+        """How many callers wait until the log is stored."""
+        return len(self._waiting)
 
     def begin(self, life: int) -> None:
         """Begin a new life with an empty log, if this one is older. What waited to be stored never will be."""

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from rashomon.node.protocol import Io, Message, Outcome
-from rashomon.node.protocols.partitioned.group import Group
+from rashomon.node.protocols.group import Group
 from rashomon.node.protocols.partitioned.group_state import Result
 
 REFUSALS = frozenset({"run", "begin"})

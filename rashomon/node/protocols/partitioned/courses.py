@@ -15,8 +15,8 @@ from collections.abc import Sequence
 from typing import Any
 
 from rashomon.node.protocol import Outcome
+from rashomon.node.protocols.group import Group
 from rashomon.node.protocols.partitioned.asks import Asks
-from rashomon.node.protocols.partitioned.group import Group
 from rashomon.node.protocols.partitioned.group_state import Result
 
 

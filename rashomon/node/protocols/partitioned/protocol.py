@@ -65,17 +65,16 @@ Sources: Gray and Lamport, "Consensus on transaction commit", 2006; Baker and ot
 
 from __future__ import annotations
 
-from collections import deque
 from collections.abc import Iterable, Sequence
-from typing import ClassVar
+from typing import Any, ClassVar
 
 from rashomon.node.machine import Machine
 from rashomon.node.observations import Agreed, Observation
-from rashomon.node.protocol import Io, Message, Outcome, Protocol, Record, Request, Status
+from rashomon.node.protocol import Io, Message, Record, Request, Status
+from rashomon.node.protocols.group import Group, GroupHost
 from rashomon.node.protocols.partitioned.asks import Asks
 from rashomon.node.protocols.partitioned.commands import Commands
 from rashomon.node.protocols.partitioned.courses import Course, Courses, Move
-from rashomon.node.protocols.partitioned.group import Group, OnOutcome
 from rashomon.node.protocols.partitioned.group_state import GroupState, make_group_state
 from rashomon.node.protocols.partitioned.map_state import make_map_state
 from rashomon.node.protocols.partitioned.named_primary import NamedPrimary, NamedPrimaryOptions
@@ -121,7 +120,7 @@ def _templates() -> dict[str, Sequence[str]]:
     return {type: tuple(texts) for type, texts in templates.items()}
 
 
-class Partitioned(Protocol):
+class Partitioned(GroupHost):
     name = "partitioned"
     promises = (
         "strictly serializable transactions under crashes, restarts, pauses, partitions and any delay or loss of messages; "
@@ -150,14 +149,6 @@ class Partitioned(Protocol):
         self.owners = first_owners(self.cluster, options.ranges)
         if options.coordinator == "single":
             self.cluster = {**self.cluster, COORDINATOR: self.cluster[MAP][:1]}
-        self.replies: deque[tuple[OnOutcome, Outcome]] = deque()
-        """Answers of the groups' protocols to this replica."""
-        self.own_messages: deque[Message] = deque()
-        """Messages of this replica to itself."""
-        self.journals: dict[str, list[Record]] = {}
-        """By group: its records on disk. If one group replaces its own, those of the others are written again."""
-        self.starts = 0
-        """How often this replica was started."""
         self.groups = {name: self._make_group(name) for name, members in self.cluster.items() if io.id in members}
         self.asks = Asks(io, self.cluster, options.retry_seconds, self.deliver)
         self.requests = ClientRequests(io, self.asks, self.cluster, options.answer_seconds, self.deliver)
@@ -188,6 +179,10 @@ class Partitioned(Protocol):
             return make_map_state(owners, groups)
         return make_group_state(group, service, shares_of(owners, group), cls.group_state)
 
+    @classmethod
+    def needs_all(cls, options: Any) -> bool:
+        return bool(options.coordinator == "single")
+
     def _make_group(self, name: str) -> Group:
         protocol, options = GROUP_PROTOCOLS[self.options.protocol_of(name)], self.options.for_group(name)
         state = self.state_class(name, type(self.machine), self.owners, self.cluster)
@@ -201,13 +196,7 @@ class Partitioned(Protocol):
     # ---- start, timers and status
 
     def recover(self, records: Sequence[Record]) -> None:
-        for record in records:
-            if record["type"] == "started":
-                self.starts = record["number"]
-            else:
-                self.journals.setdefault(record["group"], []).append(record)
-        self.starts += 1
-        self.io.append(self._started())
+        self.read_journal(records)
         self.asks.last_number = self.starts << 32
         for name, group in self.groups.items():
             group.recover(list(self.journals.setdefault(name, [])), self.starts)
@@ -215,9 +204,6 @@ class Partitioned(Protocol):
         if self.move and self.options.move_seconds:
             self.io.set_timer("move", self.options.move_seconds)
         self._settle()
-
-    def _started(self) -> Record:
-        return {"type": "started", "number": self.starts, "groups": self.cluster}
 
     def on_timer(self, name: str) -> None:
         group, _, timer = name.rpartition("/")
@@ -248,31 +234,10 @@ class Partitioned(Protocol):
             "details": {"groups": inner},
         }
 
-    # ---- the groups' journals
-
-    def record(self, group: str, record: Record) -> None:
-        self.journals[group].append(record)
-        self.io.append(record)
-
-    def compact(self, group: str, records: Sequence[Record]) -> None:
-        self.journals[group] = list(records)
-        self.io.compact([self._started(), *(record for journal in self.journals.values() for record in journal)])
-
     # ---- requests and messages
 
     def on_request(self, request: Request) -> None:
         self.requests.add(request, self.machine.is_query(request.operation))
-        self._settle()
-
-    def deliver(self, replica: str, message: Message) -> None:
-        """Send a message, also to this replica itself."""
-        if replica == self.io.id:
-            self.own_messages.append(message)
-        else:
-            self.io.send(replica, message)
-
-    def on_message(self, sender: str, message: Message) -> None:
-        self._handle(sender, message)
         self._settle()
 
     def _handle(self, sender: str, message: Message) -> None:
@@ -289,17 +254,6 @@ class Partitioned(Protocol):
                 self.asks.on_answer(sender, message)
             case _:
                 self.commands[message["for"]].add(sender, message)
-
-    def _settle(self) -> None:
-        """Go on with all that waits, until nothing is left to do now."""
-        while True:
-            if self.replies:
-                on_outcome, outcome = self.replies.popleft()
-                on_outcome(outcome)
-            elif self.own_messages:
-                self._handle(self.io.id, self.own_messages.popleft())
-            elif not self._notice_changes():
-                return
 
     def _notice_changes(self) -> bool:
         """Go on with transactions and moves of groups whose state or leader has changed. Returns whether there were any."""

@@ -9,10 +9,10 @@ Messages and records of the group get a field `group`, and its timers a prefix. 
 
 from __future__ import annotations
 
+from abc import abstractmethod
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
-from typing import Protocol as Interface
 
 from rashomon.node.machine import Machine
 from rashomon.node.protocol import Io, Message, Outcome, Protocol, ProtocolOptions, Record, Request
@@ -20,21 +20,78 @@ from rashomon.node.protocol import Io, Message, Outcome, Protocol, ProtocolOptio
 OnOutcome = Callable[[Outcome], None]
 
 
-class Host(Interface):
-    """What a group needs of its replica."""
+class GroupHost(Protocol):
+    """A protocol that has groups inside. They share its journal, in which a record `started` comes first."""
 
-    io: Io
-    replies: deque[tuple[OnOutcome, Outcome]]
+    def __init__(self, io: Io, machine: Machine, options: ProtocolOptions) -> None:
+        super().__init__(io, machine, options)
+        self.cluster: Mapping[str, Sequence[str]] = {}
+        """By group: its members."""
+        self.replies: deque[tuple[OnOutcome, Outcome]] = deque()
+        """Answers of the groups' protocols to this replica."""
+        self.own_messages: deque[Message] = deque()
+        """Messages of this replica to itself."""
+        self.journals: dict[str, list[Record]] = {}
+        """By group: its records on disk. If one group replaces its own, those of the others are written again."""
+        self.starts = 0
+        """How often this replica was started."""
 
-    def compact(self, group: str, records: Sequence[Record]) -> None: ...
+    def read_journal(self, records: Sequence[Record]) -> None:
+        """Divide the records among the groups, and count this start."""
+        for record in records:
+            if record["type"] == "started":
+                self.starts = record["number"]
+            else:
+                self.journals.setdefault(record["group"], []).append(record)
+        self.starts += 1
+        self.io.append(self._started())
 
-    def record(self, group: str, record: Record) -> None: ...
+    def _started(self) -> Record:
+        return {"type": "started", "number": self.starts, "groups": self.cluster}
+
+    def record(self, group: str, record: Record) -> None:
+        self.journals[group].append(record)
+        self.io.append(record)
+
+    def compact(self, group: str, records: Sequence[Record]) -> None:
+        self.journals[group] = list(records)
+        self.io.compact([self._started(), *(record for journal in self.journals.values() for record in journal)])
+
+    def deliver(self, replica: str, message: Message) -> None:
+        """Send a message, also to this replica itself."""
+        if replica == self.io.id:
+            self.own_messages.append(message)
+        else:
+            self.io.send(replica, message)
+
+    def on_message(self, sender: str, message: Message) -> None:
+        self._handle(sender, message)
+        self._settle()
+
+    @abstractmethod
+    def _handle(self, sender: str, message: Message) -> None:
+        """Handle a message of a peer, or of this replica itself."""
+
+    @abstractmethod
+    def _notice_changes(self) -> bool:
+        """Go on with what depends on the state or the leader of a group. Returns whether any of these has changed."""
+
+    def _settle(self) -> None:
+        """Go on with all that waits, until nothing is left to do now."""
+        while True:
+            if self.replies:
+                on_outcome, outcome = self.replies.popleft()
+                on_outcome(outcome)
+            elif self.own_messages:
+                self._handle(self.io.id, self.own_messages.popleft())
+            elif not self._notice_changes():
+                return
 
 
 class GroupIo(Io):
     """What the protocol of a group has as its world."""
 
-    def __init__(self, host: Host, group: str, members: Sequence[str]) -> None:
+    def __init__(self, host: GroupHost, group: str, members: Sequence[str]) -> None:
         self.id = host.io.id
         self.peers = tuple(member for member in members if member != self.id)
         self.random = host.io.random
@@ -75,7 +132,7 @@ class Group:
 
     def __init__(
         self,
-        host: Host,
+        host: GroupHost,
         name: str,
         members: Sequence[str],
         protocol: type[Protocol],

@@ -1,0 +1,260 @@
+"""The cache of one replica: it runs the transactions of its clients, one after the other, on its copies of items.
+
+It commits without asking the server if it has a lease, and the transaction
+
+    only reads                   and the cache has a copy of every item: the server would have called back an old one
+    writes, with `write-back`    and the cache owns all that is written: the new versions go into the cache's own log
+"""
+
+from __future__ import annotations
+
+import math
+from collections import deque
+from collections.abc import Mapping
+from typing import Any
+
+from rashomon.node.protocol import Message, Outcome, Request
+from rashomon.node.protocols.cached.channel import Channel
+from rashomon.node.protocols.cached.client_log import Changes, ClientLog
+from rashomon.node.protocols.cached.concurrency import Concurrency, Transaction
+from rashomon.node.protocols.cached.items import INVALID, READ_LOCK, READ_ONLY, WRITABLE, WRITE_LOCK, WRITE_ONLY
+from rashomon.node.protocols.cached.options import CachedOptions
+from rashomon.node.protocols.cached.server import READ, WRITE
+from rashomon.node.protocols.group import GroupHost
+
+_MOST_BACKLOG = 200  # messages and commits that wait for an answer: with more, transactions wait until they fail
+
+
+class Cache:
+    def __init__(self, host: GroupHost, log: ClientLog, concurrency: Concurrency, options: CachedOptions) -> None:
+        self.host = host
+        self.io = host.io
+        self.log = log
+        self.concurrency = concurrency
+        self.items = concurrency.items
+        self.options = options
+        self.channel: Channel | None = None
+        self.lease_ends = -math.inf
+        self.requests = 0
+        self.queue: deque[Transaction] = deque()
+        self.running: Transaction | None = None
+        self.result: Any = None
+        """That of the running transaction, if the server commits it."""
+        self.unanswered: dict[int, Transaction] = {}
+        """By token of the request."""
+        self.callbacks: dict[str, str | None] = {}
+        """By key of an item that is called back and locked: the mode in which the cache will keep it."""
+
+    def has_lease(self) -> bool:
+        return not self.log.own.is_sealed and (self.io.now() < self.lease_ends or not self.options.has_leases)
+
+    # ---- transactions
+
+    def on_request(self, request: Request) -> None:
+        transaction = Transaction(request, self.io.now() + self.options.answer_seconds)
+        self.unanswered[request.token] = transaction
+        self.queue.append(transaction)
+        self._run()
+
+    def _run(self) -> None:
+        """Run transactions until one has to wait."""
+        while self.channel and (self.running or self.queue):
+            if not self.running and self.channel.backlog + self.log.backlog > _MOST_BACKLOG:
+                return
+            transaction = self.running = self.running or self.queue.popleft()
+            if transaction.asked:
+                return
+            if missing := self.concurrency.read(transaction):
+                self._ask(transaction, {"type": "want", "items": missing})
+                return
+            result, changes = self._execute(transaction)
+            if changes and not (self.options.writes_back and all(self.items.state(key) in WRITABLE for key in changes)):
+                self._ask_to_commit(transaction, result, changes)
+            elif self.has_lease():
+                self._commit_alone(transaction, result, changes)
+            else:
+                return
+
+    def _execute(self, transaction: Transaction) -> tuple[Any, Changes]:
+        """Return the result of a transaction that has read all its items, and their next versions."""
+        machine = self.host.machine
+        machine.restore({key: value for key, (_, value) in transaction.read.items()})
+        result = machine.apply(transaction.request.operation)
+        values = machine.snapshot()
+        written = [key for key, mode in transaction.steps if mode == WRITE]
+        return result, {key: [self._next_version(transaction.read[key][0]), values.get(key)] for key in written}
+
+    def _next_version(self, version: int) -> int:
+        return version + 1
+
+    def _ask_to_commit(self, transaction: Transaction, result: Any, changes: Changes) -> None:
+        """With `write-back` the server only hears which items change, and answers with a `grant` to write them."""
+        versions = {key: version for key, (version, _) in transaction.read.items()}
+        message = {"type": "commit", "read": versions, "written": list(changes)}
+        transaction.is_validated = True
+        if not self.options.writes_back:
+            message["changes"], self.result, transaction.may_be_committed = changes, result, True
+        self._ask(transaction, message)
+
+    def _commit_alone(self, transaction: Transaction, result: Any, changes: Changes) -> None:
+        transaction.may_be_committed = bool(changes)
+        self.items.copies.update(changes)
+        self.items.changed.update(changes)
+        self.log.append(changes, lambda: self._answer(transaction, Outcome.ok(result)))
+        self._finish(transaction)
+
+    def _answer(self, transaction: Transaction, outcome: Outcome) -> None:
+        if self.unanswered.pop(transaction.request.token, None):
+            self.io.reply(transaction.request, outcome)
+
+    def _end_attempt(self, transaction: Transaction) -> None:
+        self.concurrency.end(transaction)
+        transaction.asked, transaction.is_validated = 0, False
+        callbacks, self.callbacks = self.callbacks, {}
+        self._release(callbacks)
+        if self.options.cache == "none":
+            self.items.clear()
+
+    def _finish(self, transaction: Transaction) -> None:
+        self._end_attempt(transaction)
+        self.running = None
+
+    def _restart(self, transaction: Transaction, why: str) -> None:
+        self._end_attempt(transaction)
+        transaction.restarts += 1
+        transaction.may_be_committed = False
+        if transaction.request.token in self.unanswered:
+            self.io.log(f"the transaction of {transaction.request.client} starts again: {why}")
+        else:
+            self.running = None
+
+    # ---- the session with the server
+
+    def _ask(self, transaction: Transaction, message: Message) -> None:
+        self.requests += 1
+        transaction.asked = self.requests
+        self._send({**message, "request": self.requests})
+
+    def _send(self, message: Message) -> None:
+        """Send a message when all commits so far are stored: it may tell of them."""
+        if channel := self.channel:
+            self.log.when_stored(lambda: channel.send(message))
+
+    def on_poll(self, server: str, term: int, life: int) -> None:
+        """Begin a session with a server, and tell it what this cache holds."""
+        before = self.channel
+        if life < self.log.own.life or (before and [term, life] <= before.session[:2]):
+            return
+        self.channel, self.callbacks = Channel(self.host, server, [term, life, self.host.starts]), {}
+        if self.running and self.running.may_be_committed:
+            self._give_up_commit(self.running)
+        elif self.running:
+            self._restart(self.running, f"a session with {server} begins")
+        if before and before.session[1] < life:
+            self._lose_items()
+        self.log.begin(life)
+        holds = {key: WRITE if state in WRITABLE else READ for key, state in self.items.states.items()}
+        # The whole log: an earlier server may have died with an item that this cache had given back.
+        self._send({"type": "holds", "items": holds, "changes": dict(self.log.own.changes)})
+        self._run()
+
+    def _give_up_commit(self, transaction: Transaction) -> None:
+        """The session has ended without an answer to the commit, so the copies of what it writes may be old."""
+        self._answer(transaction, Outcome.info("the session with the server has ended during the commit"))
+        self._finish(transaction)
+        for key, mode in transaction.steps:
+            if mode == WRITE:
+                self.items.move(key, INVALID)
+
+    def _lose_items(self) -> None:
+        self.io.log(f"its lease had ended: {len(self.items.states)} items are invalid")
+        self.items.clear()
+
+    def on_message(self, message: Message) -> None:
+        if self.channel is None or message["session"] != self.channel.session:
+            return
+        for received in self.channel.receive(message):
+            if received["type"] == "lease":
+                self.lease_ends = max(self.lease_ends, received["since"] + received["seconds"])
+            elif received["type"] == "callback":
+                self._on_callback(received["items"])
+            else:
+                self._on_answer(received)
+            self._run()  # before the next message, which may call back what this one has brought
+
+    def _on_answer(self, message: Message) -> None:
+        transaction = self.running if self.running and self.running.asked == message["request"] else None
+        if transaction or self.options.cache != "none":
+            self._take(message.get("items", {}))
+        if transaction is None:
+            return
+        match message["type"]:
+            case "grant":
+                transaction.asked, transaction.is_validated = 0, False
+            case "committed":
+                self._answer(transaction, Outcome.ok(self.result))
+                self._finish(transaction)
+            case "conflict":
+                self._restart(transaction, f"the server has a newer version of {message['key']}")
+            case "deadlock":
+                self._restart(transaction, "deadlock")
+            case "timeout":
+                self._answer(transaction, Outcome.fail(message["why"]))
+                self._finish(transaction)
+
+    def _take(self, items: Mapping[str, list[Any]]) -> None:
+        for key, (mode, *copy) in items.items():
+            state = self.items.state(key)
+            if not (self.options.writes_back and state in WRITABLE):  # else the server's copy may be the older one
+                self.items.copies[key] = copy
+            if mode == WRITE and state not in WRITABLE:
+                self.items.move(key, WRITE_LOCK if state == READ_LOCK else WRITE_ONLY)
+            elif state == INVALID:
+                self.items.move(key, READ_ONLY)
+
+    def _on_callback(self, items: Mapping[str, str | None]) -> None:
+        locked = {key: keeps for key, keeps in items.items() if self.concurrency.is_locked(key)}
+        if locked:
+            self.callbacks.update(locked)
+            self._send({"type": "locked", "keys": list(locked), "request": self.running and self.running.asked})
+        self._release({key: keeps for key, keeps in items.items() if key not in locked})
+        for key, keeps in items.items():
+            if self.running and keeps is None and self.concurrency.is_aborted(self.running, key):
+                self._restart(self.running, f"its copy of {key} is invalid")
+
+    def _release(self, items: Mapping[str, str | None]) -> None:
+        if not items:
+            return
+        changes = {key: self.items.copies[key] for key in items if key in self.items.changed}
+        kept = {key: keeps if key in self.items.states else None for key, keeps in items.items()}
+        for key, keeps in kept.items():
+            self.items.move(key, READ_ONLY if keeps else INVALID)
+        self._send({"type": "released", "items": kept, "changes": changes})
+
+    # ---- time
+
+    def tick(self) -> None:
+        now = self.io.now()
+        if self.channel and not self.log.own.is_sealed:  # else it is silent, until the server gives it a new life
+            self.channel.send_once({"type": "renew", "at": now})
+            self.channel.repeat(self.options.retry_seconds)
+        while self.unanswered and (transaction := next(iter(self.unanswered.values()))).deadline <= now:
+            self._expire(transaction)
+        self._run()
+
+    def _expire(self, transaction: Transaction) -> None:
+        if transaction.may_be_committed:
+            place = "the log of the cache" if self.options.writes_back else "the server"
+            self._answer(transaction, Outcome.info(f"{place} hasn't confirmed the commit"))
+            return
+        if self.channel is None:
+            why = "no server has asked this cache what it holds"
+        elif not self.has_lease():
+            why = "the cache has no lease"
+        else:
+            why = f"the cache is still waiting for {'its log' if self.log.backlog else self.channel.peer}"
+        self._answer(transaction, Outcome.fail(why))
+        if transaction is self.running:
+            self._finish(transaction)
+        elif self.queue and self.queue[0] is transaction:
+            self.queue.popleft()

@@ -1,0 +1,248 @@
+"""Cached data: the scenarios of its campaign, each also without its mechanism; messages; options; then random faults."""
+
+from __future__ import annotations
+
+import functools
+from collections import Counter
+from typing import Any
+
+import pytest
+from pydantic import ValidationError
+
+from rashomon.harness.checkers import CHECKERS
+from rashomon.harness.runs.campaign import load_campaign, shipped_campaigns
+from rashomon.harness.runs.checks import check_options
+from rashomon.harness.runs.simulated.run import SimulationResult, simulate
+from rashomon.harness.spec import RunSpec
+from rashomon.node.machines.transactions import Transactions
+from rashomon.node.protocol import Outcome
+from rashomon.node.protocols.cached.items import TRANSITIONS
+from rashomon.node.protocols.cached.options import CachedOptions
+from rashomon.node.protocols.cached.protocol import Cached
+from rashomon.node.protocols.cached.server import Server
+from tests.support.fake_network import FakeNetwork
+from tests.support.stress import RandomFaults
+from tests.support.transaction_clients import LIMITS, TransactionClients
+
+# ---- the scenarios of the campaign
+
+
+@functools.cache
+def scenarios() -> dict[str, RunSpec]:
+    return {case.scenario.name: case for case in load_campaign(shipped_campaigns()["cached"]) if case.scenario}
+
+
+def play(name: str, *bugs: str, **options: Any) -> tuple[str, SimulationResult]:
+    """Simulate a scenario, perhaps with bugs or other options. Returns whether it went as it is written, and the run."""
+    case = scenarios()[name]
+    system = case.system.model_copy(update={"bugs": list(bugs), "options": {**case.system.options, **options}})
+    result = simulate(case.model_copy(update={"system": system}))
+    return CHECKERS["scenario"]().check(result.events, check_options(case, LIMITS)).verdict, result
+
+
+def logged(result: SimulationResult, replica: str, text: str) -> list[float]:
+    """The times at which a replica has logged this."""
+    return [float(line.split()[0]) for line in result.logs[replica] if text in line]
+
+
+@pytest.mark.parametrize("name", scenarios())
+def test_scenarios_go_as_they_are_written(name: str) -> None:
+    verdict, result = play(name)
+    assert (verdict, result.invariant_violations) == ("valid", [])
+
+
+def test_a_deadlock_is_broken(monkeypatch: pytest.MonkeyPatch) -> None:
+    assert len(logged(play("a deadlock is broken")[1], "n1", "deadlock: ")) == 1
+    monkeypatch.setattr(Server, "_break_deadlock", lambda self: False)
+    assert play("a deadlock is broken")[0] != "valid"
+
+
+def test_locks_in_one_order_have_no_deadlock() -> None:
+    assert not logged(play("locks in one order")[1], "n1", "deadlock: ")
+    (violation,) = play("locks in one order", "lock-order-ignored")[1].invariant_violations
+    assert "deadlock" in violation.invariant
+
+
+def test_each_transition_between_the_five_states() -> None:
+    net = network(concurrency="locking", cache="write-back", server="single")
+    scenario, names = scenarios()["five states"].scenario, []
+    assert scenario is not None
+    for operation in scenario.operations:
+        before = Counter(net["n2"].status()["details"]["transitions"])
+        assert transact(net, operation.replica, *operation.value).type == "ok"
+        names.append(set(Counter(net["n2"].status()["details"]["transitions"]) - before))
+    assert names == [
+        {"fetch", "read", "end of read"},
+        {"invalidate"},
+        {"fetch to write", "write", "end of write"},
+        {"downgrade"},
+        {"upgrade", "write", "end of write"},
+        {"give up"},
+        {"fetch", "read", "upgrade under lock", "end of write"},
+    ]
+    assert set().union(*names) == set(TRANSITIONS.values())
+
+
+def test_a_transaction_whose_copy_is_called_back_starts_again() -> None:
+    assert len(logged(play("a copy is called back")[1], "n2", "starts again: its copy of x is invalid")) == 1
+
+
+def test_a_new_server_waits_for_the_lease_of_a_silent_cache() -> None:
+    _, result = play("the server is replaced")
+    (named,), (serves,) = (logged(result, "n2", text) for text in ("is the server of term 2", "serves in term 2"))
+    assert named < 4 < 7 < min(logged(result, "n2", "the lease of n5 is over")) < serves
+    assert logged(result, "n2", "caches hold 1 items") == [serves], "the copy of n4"
+
+
+@pytest.mark.parametrize(
+    ("name", "bugs", "options"),
+    [
+        ("a copy is called back", ["invalid-copy-commits"], {}),
+        ("an owner needs no server", [], {"cache": "write-through"}),
+        ("a callback without an answer", ["commits-before-invalidated"], {}),
+        ("the server is replaced", ["serves-during-poll"], {}),
+        ("the server is replaced", ["forgets-silent-caches"], {}),
+        ("the owner dies", [], {"client_log": "local"}),
+    ],
+)
+def test_without_its_mechanism_a_scenario_goes_wrong(name: str, bugs: list[str], options: dict[str, Any]) -> None:
+    assert play(name, *bugs, **options)[0] != "valid"
+
+
+def test_a_new_server_that_forgets_what_caches_hold_leaves_an_old_copy(monkeypatch: pytest.MonkeyPatch) -> None:
+    on_holds = Server._on_holds
+    monkeypatch.setattr(
+        Server, "_on_holds", lambda self, holder, message: on_holds(self, holder, message | {"items": {}})
+    )
+    assert play("the server is replaced")[0] != "valid"
+
+
+# ---- messages
+
+
+def network(**options: Any) -> FakeNetwork:
+    """The server n1 and three caches."""
+    net = FakeNetwork(Cached, 4, 1, options, machine=Transactions, parts={"server": 1, "cache": 3})
+    assert net.run_until(lambda: bool(net.leaders()), 5.0)
+    net.run(1.0)
+    return net
+
+
+def transact(net: FakeNetwork, replica: str, *steps: list[Any]) -> Outcome:
+    return net.call(replica, "c", net.unique(), "transaction", "", list(steps))
+
+
+@pytest.mark.parametrize(
+    ("options", "step", "messages"),
+    [
+        ({"cache": "none"}, ["r", "x", None], 1),
+        ({"cache": "none"}, ["w", "x", 2], 2),
+        ({"cache": "write-through"}, ["r", "x", None], 0),
+        ({"cache": "write-through"}, ["w", "x", 2], 1),
+        ({"cache": "write-back"}, ["w", "x", 2], 0),
+        ({"cache": "write-back", "client_log": "replicated"}, ["w", "x", 2], 0),
+        ({"cache": "write-back", "concurrency": "locking"}, ["w", "x", 2], 0),
+    ],
+)
+def test_messages_to_the_server_of_a_client_that_is_alone(
+    options: dict[str, Any], step: list[Any], messages: int
+) -> None:
+    net = network(**options)
+    transact(net, "n2", ["w", "x", 1])
+    sent: list[str] = []
+    net.message_observers.append(lambda _, target, message: sent.append(message["type"]) if target == "n1" else None)
+    for _ in range(10):
+        assert transact(net, "n2", step).type == "ok"
+    assert len([type for type in sent if type != "renew"]) == 10 * messages
+
+
+def test_a_transaction_says_whose_answer_it_has_waited_for() -> None:
+    net = network(server="single")
+    transact(net, "n2", ["r", "x", None])
+    net.kill("n2")
+    assert transact(net, "n3", ["w", "x", 1]) == Outcome.fail("n2 holds x, and hasn't answered the callback")
+    assert transact(net, "n3", ["w", "y", 1]).type == "ok"
+
+
+def test_a_cache_that_is_heard_but_deaf_loses_its_items() -> None:
+    net = network()
+    transact(net, "n2", ["r", "x", None])
+    net.cut("n1", "n2")
+    assert "ok" in [transact(net, "n3", ["w", "x", value]).type for value in range(6)]
+    assert transact(net, "n2", ["r", "x", None]) == Outcome.fail("the cache has no lease")
+
+
+def test_a_cache_that_has_restarted_gives_back_what_it_owned() -> None:
+    net = network(cache="write-back", server="single")
+    transact(net, "n2", ["w", "x", 1])
+    net.kill("n2")
+    net.restart("n2")
+    assert transact(net, "n3", ["r", "x", None]).result == [["r", "x", 1]]
+
+
+def test_a_cache_that_has_restarted_does_not_return_to_an_earlier_server() -> None:
+    net = network()
+    net["n2"].on_message("n3", {"type": "poll", "term": 2, "life": 1})
+    net.run(0.2)
+    net.kill("n2")
+    net.restart("n2")
+    assert transact(net, "n2", ["r", "x", None]) == Outcome.fail("no server has asked this cache what it holds")
+
+
+def test_a_cache_that_is_cut_off_keeps_a_limited_number_of_messages() -> None:
+    net = network(server="single", answer_seconds=0.01, heartbeat_seconds=0.02, retry_seconds=100)
+    net.kill("n1")
+    assert {transact(net, "n2", ["w", "x", value]).type for value in range(250)} == {"fail"}
+    assert net["n2"].cache.channel.backlog == 201
+
+
+# ---- options
+
+
+@pytest.mark.parametrize(
+    ("options", "reason"),
+    [
+        ({"lock_order": True}, "take no locks"),
+        ({"concurrency": "locking", "cache": "none"}, "states of cached items"),
+        ({"client_log": "replicated"}, "only caches that commit alone"),
+        ({"client_log": "replicated", "cache": "write-back", "server": "single"}, "a single server gives none"),
+        ({"lease_seconds": 0.2}, "ends before it is renewed"),
+    ],
+)
+def test_options_that_contradict_each_other_are_refused(options: dict[str, Any], reason: str) -> None:
+    with pytest.raises(ValidationError, match=reason):
+        CachedOptions(**options)
+
+
+# ---- random faults
+
+COMBINATIONS = [
+    {"concurrency": concurrency, "cache": cache, "server": server, "client_log": log}
+    for concurrency in ("optimistic", "locking")
+    for cache in ("none", "write-through", "write-back")
+    for server, log in (("single", "local"), ("leased", "local"), ("leased", "replicated"))
+    if (concurrency, cache) != ("locking", "none") and (log == "local" or cache == "write-back")
+]
+
+
+@pytest.mark.parametrize("seed", range(len(COMBINATIONS)))
+def test_random_faults(seed: int) -> None:
+    """Also kills in the middle of a sync, and replicas with parts: explored runs have neither."""
+    options = {**COMBINATIONS[seed % len(COMBINATIONS)], "snapshot_every": 30}
+    print(f"seed {seed}, {options}")
+    net = FakeNetwork(Cached, 6, seed, options, machine=Transactions, parts={"server": 3, "cache": 3})
+    net.run(1.0)
+    clients = TransactionClients(net, 6, "abcdef", attempts=1)
+    net.run(1.0)
+    assert clients.outcomes["ok"] > 0 and set(clients.outcomes) == {"ok"}
+    faults = RandomFaults(net)
+    for _ in range(20):
+        faults.step()
+        net.run(faults.random.choice([0.01, 0.05, 0.2, 1.0]))
+    net.heal_everything()
+    succeeded = clients.outcomes["ok"]
+    assert net.run_until(lambda: clients.outcomes["ok"] >= succeeded + 50, 10.0)
+    clients.stop()
+    assert net.run_until(lambda: clients.open == 0, 5.0)
+    assert (net.invariants.violations, net.judge.unreadable) == ([], 0)
+    assert clients.check().verdict == "valid"
