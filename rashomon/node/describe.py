@@ -152,14 +152,17 @@ def _steps(value: Any) -> str:
 
 
 def _modes(value: Any) -> str:
-    """What a cache may do with items, `{"x": "read", "y": ["write", 3, 17], "z": null}`: `x to read, ..., not z`."""
+    """What a cache may do with items, `{"x": "read", "y": ["write", 3, 17]}`: `x to read, y to write (17)`."""
+    parts = [
+        f"{key} to {held[0]} ({_json_value(held[2])})" if isinstance(held, list) else f"{key} to {held}"
+        for key, held in dict(value).items()
+    ]
+    return _shorten(", ".join(parts) or "nothing")
 
-    def mode(key: str, held: Any) -> str:
-        if isinstance(held, list):
-            return f"{key} to {held[0]} ({_json_value(held[2])})"
-        return f"{key} to {held}" if held else f"not {key}"
 
-    return _shorten(", ".join(mode(key, held) for key, held in dict(value).items()) or "nothing")
+def _given_back(value: Any) -> str:
+    """Items with what a cache may still do with them, `{"x": null, "y": "read"}`: `x, the right to write y`."""
+    return _shorten(", ".join(f"the right to write {key}" if keeps else key for key, keeps in dict(value).items()))
 
 
 def _versions(value: Any) -> str:
@@ -218,6 +221,7 @@ _FORMATS: Mapping[str, Callable[[Any], str]] = {
     "updates": _updates,
     "steps": _steps,
     "modes": _modes,
+    "given-back": _given_back,
     "versions": _versions,
     "view": _view,
     "view-rank": _view_rank,

@@ -38,12 +38,12 @@ _FIRST_COMPACTION = 200  # records
 
 MESSAGE_TEMPLATES = {
     "log": (
-        "the log of {owner} (life {life}) up to {position}: {changes}",
-        "entries {after} to {position} of its log (life {life}): {changes}",
+        "the log of {owner} (life {life}) up to {position}: {changes:versions}",
+        "entries {after} to {position} of its log (life {life}): {changes:versions}",
     ),
     "logged": "has the log (life {life}) up to {position}",
     "seal": "the log of {owner} (life {life}) ends here",
-    "sealed": "takes no more entries of {owner} (life {life}), and has them up to {position}: {changes}",
+    "sealed": "takes no more entries of {owner} (life {life}), and has them up to {position}: {changes:versions}",
     "refused": "takes no more entries of life {life}",
 }
 

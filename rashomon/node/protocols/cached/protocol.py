@@ -82,14 +82,14 @@ _FROM_CACHES = frozenset({"renew", "holds", "want", "commit", "locked", "release
 _TEMPLATES: MessageTemplates = {
     **MultiPaxos.message_templates,
     **client_log.MESSAGE_TEMPLATES,
-    "started": "is started for the {number}th time",
+    "started": "start number {number}",
     "term": "has been polled in term {term}",
     "poll": "is the server of term {term}: what do you hold?",
     "holds": "holds {items:modes}",
     "want": "wants {items:modes}",
     "grant": "grants {items:modes}",
-    "callback": "calls back: keep {items:modes}",
-    "released": "keeps {items:modes}; changed: {changes:versions}",
+    "callback": "calls back {items:given-back}",
+    "released": "gives back {items:given-back}; changed: {changes:versions}",
     "locked": "its transaction has locked {keys}",
     "commit": (
         "commit {changes:versions}, having read {read:versions}",
@@ -98,7 +98,7 @@ _TEMPLATES: MessageTemplates = {
     ),
     "committed": "committed",
     "conflict": "not committed: {key} has changed",
-    "deadlock": "deadlock among {circle}: start again",
+    "deadlock": "deadlock: start again",
     "timeout": "gives up: {why}",
 }
 

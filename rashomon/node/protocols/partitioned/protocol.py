@@ -94,7 +94,7 @@ from rashomon.node.protocols.partitioned.views import MapCommands
 TICK_SECONDS = 0.1
 
 _OWN_TEMPLATES = {
-    "started": "is started for the {number}th time",
+    "started": "start number {number}",
     "read": "to {for}: read {value[steps]:steps}",
     "run": "to {for}: execute {value[steps]:steps}, for {value[client]}",
     "begin": "to {for}: begin {value[steps]:steps}, for {value[client]}",

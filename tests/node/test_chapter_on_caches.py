@@ -1,0 +1,50 @@
+"""docs/caches.md is true: the simulator plays its stories, and transactions cost what it says."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+
+import pytest
+
+from rashomon.harness.explore.shrink import narrative
+from rashomon.harness.runs.campaign import load_campaign, shipped_campaigns
+from rashomon.harness.runs.simulated.run import simulate
+from rashomon.node.protocols import PROTOCOLS
+from tests.node.test_partitioned import X, Y, leader_of, network, transact
+from tests.support import ROOT
+
+PAGE = (ROOT / "docs" / "caches.md").read_text("utf-8")
+STORIES = re.findall(r"^```\n(\w+): (.*?)\n(.*?)^```", PAGE, re.DOTALL | re.MULTILINE)
+
+
+@pytest.mark.parametrize(("campaign", "name", "story"), STORIES, ids=[name for _, name, _ in STORIES])
+def test_the_simulator_plays_the_story(campaign: str, name: str, story: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(narrative, "MAX_LINES", 10_000)
+    (case,) = [
+        one for one in load_campaign(shipped_campaigns()[campaign]) if one.scenario and one.scenario.name == name
+    ]
+    result = simulate(case, trace=True)
+    lines = narrative.narrate(result.trace or [], result.events, PROTOCOLS[campaign])
+    played = [re.sub(r" \[\d+ times\]$", "", str(line).strip()) for line in lines]
+    assert [line for line in story.splitlines() if line not in played] == []
+
+
+@pytest.mark.parametrize(
+    ("row", "size", "coordinator"),
+    [("nothing is replicated", 1, "replicated"), ("outside of them", 3, "single"), ("coordinator", 3, "replicated")],
+)
+def test_messages_of_a_transaction(row: str, size: int, coordinator: str) -> None:
+    net = network(
+        parts=dict.fromkeys(("map", "group 1", "group 2"), size), groups="multi-paxos", coordinator=coordinator
+    )
+    counts = []
+    for steps in ([["w", X, 1]], [["w", X, 1], ["w", Y, 1]]):
+        replica = leader_of(net, "coordinator" if coordinator == "single" and len(steps) > 1 else "group 1")
+        for _ in range(2):  # the first one finds the leaders
+            before = Counter(net.sent)
+            assert transact(net, *steps, replica=replica).type == "ok"
+            net.run(1.0)
+        sent = net.sent - before
+        counts.append(sum(sent[type] for type in sent if type not in PROTOCOLS["partitioned"].background_messages))
+    assert f"{row} | {counts[0]} | {counts[1]} |" in PAGE
