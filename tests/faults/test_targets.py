@@ -62,6 +62,21 @@ def test_the_leader_and_its_followers() -> None:
         assert followers == {("n1",), ("n2",), ("n3",), ("n5",)}
 
 
+def test_every_role_of_a_system_is_a_target(monkeypatch: pytest.MonkeyPatch) -> None:
+    cluster, roles = (
+        FakeCluster(4, leader_role="primary"),
+        {"n1": "primary", "n2": "owner", "n3": "cache", "n4": "owner"},
+    )
+    monkeypatch.setattr(cluster, "status", lambda replica: {"role": roles[replica]})
+    run = replace(setting(4, "primary"), roles=("primary", "owner", "cache"))
+    assert target_problem("owner", run) is None
+    assert "did you mean 'owner'?" in str(target_problem("ownr", run))
+    assert {pick("owner", cluster, seed) for seed in range(20)} == {("n2",), ("n4",)}
+    assert candidates_of("owner", cluster, cluster.replicas) == ["n2", "n4"]
+    roles.update(n2="cache", n4="cache")
+    assert choose_targets("owner", cluster, random.Random(1)).note == "no owner found, so any replica"
+
+
 def test_a_system_has_its_own_word_for_the_leader() -> None:
     cluster = FakeCluster(5, leader_role="head", leader="n4")
     cluster.parts = dict.fromkeys(cluster.replicas, "group 1") | dict.fromkeys(("n4", "n5"), "group 2")

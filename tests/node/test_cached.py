@@ -10,6 +10,7 @@ import pytest
 from pydantic import ValidationError
 
 from rashomon.harness.checkers import CHECKERS
+from rashomon.harness.clusters.lemmas import cached as lemmas
 from rashomon.harness.runs.campaign import load_campaign, shipped_campaigns
 from rashomon.harness.runs.checks import check_options
 from rashomon.harness.runs.simulated.run import SimulationResult, simulate
@@ -59,8 +60,6 @@ def test_a_deadlock_is_broken(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def test_locks_in_one_order_have_no_deadlock() -> None:
     assert not logged(play("locks in one order")[1], "n1", "deadlock: ")
-    (violation,) = play("locks in one order", "lock-order-ignored")[1].invariant_violations
-    assert "deadlock" in violation.invariant
 
 
 def test_each_transition_between_the_five_states() -> None:
@@ -115,6 +114,25 @@ def test_a_new_server_that_forgets_what_caches_hold_leaves_an_old_copy(monkeypat
         Server, "_on_holds", lambda self, holder, message: on_holds(self, holder, message | {"items": {}})
     )
     assert play("the server is replaced")[0] != "valid"
+
+
+@pytest.mark.parametrize(
+    ("name", "bug", "lemma"),
+    [
+        ("locks in one order", "lock-order-ignored", lemmas.NO_DEADLOCK),
+        ("a callback without an answer", "commits-before-invalidated", lemmas.ONE_WRITER),
+        ("the server is replaced", "serves-during-poll", lemmas.ALL_ASKED),
+        ("the server is replaced", "forgets-silent-caches", lemmas.LEASES),
+        ("the owner dies", "committed-before-copied", lemmas.STORED),
+    ],
+)
+def test_each_lemma_notices_its_mistake(name: str, bug: str, lemma: str) -> None:
+    assert lemma in [violation.invariant for violation in play(name, bug)[1].invariant_violations]
+
+
+def test_the_lemmas_notice_a_version_that_is_committed_twice() -> None:
+    violations = play("five states", "versions-by-clock", cache="write-through")[1].invariant_violations
+    assert lemmas.VERSIONS in [violation.invariant for violation in violations]
 
 
 # ---- messages
