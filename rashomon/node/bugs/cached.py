@@ -19,7 +19,6 @@ from rashomon.node.protocols.cached.protocol import Cached
 from rashomon.node.protocols.cached.server import Holder, Server, Waiting
 from rashomon.node.protocols.cached.store import Store
 
-_NO_CACHE = {"cache": "none"}
 _LOCKING = {"concurrency": "locking"}
 _WRITE_BACK = {"cache": "write-back", "client_log": "replicated"}
 
@@ -45,7 +44,6 @@ class _ReservesNothing(Server):
 class ValidatedThenOvertaken(Bug, Cached):
     mistake = "The server validates the next transaction while the last one is still on its way into the store."
     rule = "Validation and installation are one step: in between, nobody else gets the keys."
-    shows_with = _NO_CACHE
     server_class = _ReservesNothing
 
 
@@ -87,7 +85,7 @@ class _UnlocksEarly(Locking):
 class LocksReleasedEarly(Bug, Cached):
     mistake = "A transaction that has to wait for a lock releases those that it has, and takes them again afterwards."
     rule = "Two phases: a transaction that has released a lock takes no other."
-    shows_with = _LOCKING
+    needs_options = _LOCKING
     locking = _UnlocksEarly
 
 
@@ -99,7 +97,7 @@ class _IgnoresReadLocks(Locking):
 class CallbackWhileReadLocked(Bug, Cached):
     mistake = "A cache answers a callback at once if its transaction has only read the item."
     rule = "A read-lock keeps writers out until its transaction ends."
-    shows_with = _LOCKING
+    needs_options = _LOCKING
     locking = _IgnoresReadLocks
 
 
@@ -111,7 +109,7 @@ class _UpgradesAlone(Locking):
 class UpgradesWithoutAsking(Bug, Cached):
     mistake = "A cache takes the write-lock on an item that it only holds to read."
     rule = "Other caches may hold a read-only item as well: the server has to call their copies back first."
-    shows_with = _LOCKING
+    needs_options = _LOCKING
     locking = _UpgradesAlone
 
 
@@ -123,7 +121,7 @@ class _LocksAsItGoes(Locking):
 class LockOrderIgnored(Bug, Cached):
     mistake = "In spite of `lock_order`, a transaction takes its locks in the order of its steps."
     rule = "If all take their locks in one order, nobody waits for a transaction that waits for it."
-    shows_with = {**_LOCKING, "lock_order": True}
+    needs_options = {**_LOCKING, "lock_order": True}
     locking = _LocksAsItGoes
 
 
@@ -176,7 +174,7 @@ class TakenOverTooEarly(Bug, Cached):
     mistake = "The server takes the items of a cache as soon as it has missed a few of its heartbeats."
     rule = "Until its lease is over, a cache answers from its items, whoever believes it dead."
     shows_under = ("partition",)
-    shows_with = _WRITE_BACK
+    needs_options = _WRITE_BACK
     server_class = _TakesOverSoon
 
 
@@ -189,7 +187,7 @@ class ReplayedOverNewer(Bug, Cached):
     mistake = "The server takes everything from the log of a cache, also items that others have written since."
     rule = "An entry of a log is replayed only if its version is newer than the item's."
     shows_under = ("kill", "partition")
-    shows_with = _WRITE_BACK
+    needs_options = _WRITE_BACK
     store_class = _TakesAnyVersion
 
 
@@ -202,7 +200,7 @@ class TwoOwners(Bug, Cached):
     mistake = "A cache that comes back after its lease has ended still owns its items."
     rule = "When a lease has ended, the items may have gone to others."
     shows_under = ("partition", "pause")
-    shows_with = _WRITE_BACK
+    needs_options = _WRITE_BACK
     cache_class = _KeepsItems
 
 
@@ -216,7 +214,7 @@ class CommittedBeforeCopied(Bug, Cached):
     mistake = "An owner acknowledges a commit when it is in its own log."
     rule = "Another node continues from the copies of the log, so a majority of them has each commit first."
     shows_under = ("kill", "partition")
-    shows_with = _WRITE_BACK
+    needs_options = _WRITE_BACK
     log_class = _AcknowledgesAtOnce
 
 
