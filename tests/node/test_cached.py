@@ -214,6 +214,17 @@ def test_a_cache_that_is_cut_off_keeps_a_limited_number_of_messages() -> None:
     assert net["n2"].cache.channel.backlog == 201
 
 
+def test_an_overloaded_cache_runs_the_newest_transaction_first() -> None:
+    net = network(server="single")
+    net.pause("n1")
+    for value in range(3):
+        net.ask("n2", f"c{value}", 1, "transaction", "", [["append", "x", value]])
+        net.run(0.2)
+    net.resume("n1")
+    net.run(0.5)
+    assert transact(net, "n2", ["r", "x", None]).result == [["r", "x", [0, 2, 1]]]
+
+
 # ---- options
 
 

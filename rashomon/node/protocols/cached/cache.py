@@ -61,7 +61,7 @@ class Cache:
         while self.channel and (self.running or self.queue):
             if not self.running and self.channel.backlog + self.log.backlog > _MOST_BACKLOG:
                 return
-            transaction = self.running = self.running or self.queue.popleft()
+            transaction = self.running = self.running or self._next_in_queue()
             if transaction.asked:
                 return
             if missing := self.concurrency.read(transaction):
@@ -74,6 +74,11 @@ class Cache:
                 self._commit_alone(transaction, result, changes)
             else:
                 return
+
+    def _next_in_queue(self) -> Transaction:
+        """Take the oldest transaction; the newest if the cache is overloaded, or each would run when its client has given up."""
+        waited = self.io.now() + self.options.answer_seconds - self.queue[0].deadline
+        return self.queue.pop() if waited > self.options.retry_seconds else self.queue.popleft()
 
     def _execute(self, transaction: Transaction) -> tuple[Any, Changes]:
         """Return the result of a transaction that has read all its items, and their next versions."""
