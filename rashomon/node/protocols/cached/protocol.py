@@ -243,6 +243,7 @@ class Cached(GroupHost):
             "commit_index": paxos.get("commit_index", 0),
             "digest": paxos.get("digest", ""),
             "details": {
+                "waits_for_lease": self.server is not None and not serves,
                 "has_lease": self.cache.has_lease(),
                 "cached": len(items.states),
                 "changed": len(items.changed),
