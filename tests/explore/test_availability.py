@@ -22,7 +22,7 @@ from rashomon.harness.explore.availability.estimate import (
     compare,
     variants_of,
 )
-from rashomon.harness.explore.availability.failures import Failures, Stretch
+from rashomon.harness.explore.availability.failures import Failures, Span
 from rashomon.harness.explore.availability.outages import CAUSES, Lost, Measured, Variant, measure
 from rashomon.harness.explore.availability.picture import draw
 from rashomon.node.protocol import Message, Outcome, Protocol, Record, Request, Status
@@ -36,15 +36,15 @@ FAILURES = Failures(MONTH, 60, replicas=3, seed=1)
 
 
 def test_a_period_has_the_failures_that_mttf_and_mttr_say() -> None:
-    stretches = Failures(600, 60, replicas=3, seed=1).draw_period(660_000)
-    assert sum(stretch.seconds for stretch in stretches) == pytest.approx(660_000)
-    assert sum(stretch.is_kill for stretch in stretches) == pytest.approx(3_000, rel=0.06)
-    assert sum(stretch.down * stretch.seconds for stretch in stretches) == pytest.approx(3_000 * 60, rel=0.08)
+    spans = Failures(600, 60, replicas=3, seed=1).draw_period(660_000)
+    assert sum(span.seconds for span in spans) == pytest.approx(660_000)
+    assert sum(span.is_kill for span in spans) == pytest.approx(3_000, rel=0.06)
+    assert sum(span.down * span.seconds for span in spans) == pytest.approx(3_000 * 60, rel=0.08)
     down: set[str] = set()
-    for stretch in stretches:
-        assert stretch.is_kill == (stretch.replica not in down)
-        down ^= {stretch.replica}
-        assert stretch.down == len(down)
+    for span in spans:
+        assert span.is_kill == (span.replica not in down)
+        down ^= {span.replica}
+        assert span.down == len(down)
 
 
 def nines_by_formula(mttf: float, mttr: float, replicas: int, least_down: int) -> float:
@@ -60,15 +60,13 @@ def nines_by_formula(mttf: float, mttr: float, replicas: int, least_down: int) -
 def test_the_weights_give_the_binomial_formula(mttf: float, mttr: float, replicas: int, least_down: int) -> None:
     """For an ideal cluster, which answers unless so many replicas are down."""
 
-    def ideal(stretch: Stretch) -> Measured:
-        is_steady, is_down = stretch.seconds > 10, stretch.down >= least_down
-        return Measured(
-            {"repair": stretch.seconds} if is_down else {}, 10 if is_steady else None, is_down and is_steady
-        )
+    def ideal(span: Span) -> Measured:
+        is_steady, is_down = span.seconds > 10, span.down >= least_down
+        return Measured({"repair": span.seconds} if is_down else {}, 10 if is_steady else None, is_down and is_steady)
 
     failures = Failures(mttf, mttr, replicas, seed=1)
     episodes = failures.draw_episodes(6_000)
-    found = add_up("ideal", failures, episodes, [ideal(stretch) for episode in episodes for stretch in episode])
+    found = add_up("ideal", failures, episodes, [ideal(span) for episode in episodes for span in episode])
     expected = [
         nines_by_formula(*times, replicas, least_down) for times in ((mttf, mttr), (mttf, mttr / 2), (mttf * 2, mttr))
     ]
@@ -77,11 +75,11 @@ def test_the_weights_give_the_binomial_formula(mttf: float, mttr: float, replica
 
 
 def test_a_faster_repair_does_not_shorten_a_failover() -> None:
-    def failover(stretch: Stretch) -> Measured:
-        return Measured({"detection": 0.5} if stretch.is_kill else {}, 3 if stretch.seconds > 3 else None, False)
+    def failover(span: Span) -> Measured:
+        return Measured({"detection": 0.5} if span.is_kill else {}, 3 if span.seconds > 3 else None, False)
 
     episodes = FAILURES.draw_episodes(3_000)
-    found = add_up("ideal", FAILURES, episodes, [failover(stretch) for episode in episodes for stretch in episode])
+    found = add_up("ideal", FAILURES, episodes, [failover(span) for episode in episodes for span in episode])
     nines = -math.log10(3 * 0.5 / MONTH)
     assert [found.nines, found.nines_with_half_mttr, found.nines_with_double_mttf] == pytest.approx(
         [nines, nines, nines + math.log10(2)], abs=0.02
@@ -93,12 +91,12 @@ def test_a_faster_repair_does_not_shorten_a_failover() -> None:
 
 def lost_by_each_replica(variant: Variant, replay_seconds: float = 0.1) -> list[Lost]:
     """Kill n3, n2 and n1 in turn, each for an hour. This would never end if the month between were simulated."""
-    stretches = [
-        stretch
+    spans = [
+        span
         for replica in ("n3", "n2", "n1")
-        for stretch in (Stretch(replica, True, 3_600, 1), Stretch(replica, False, MONTH + 20, 0))
+        for span in (Span(replica, True, 3_600, 1), Span(replica, False, MONTH + 20, 0))
     ]
-    measured = measure(variant, FAILURES, stretches, replay_seconds)
+    measured = measure(variant, FAILURES, spans, replay_seconds)
     assert all(sum(one.lost.values()) < 5 for one in measured[1::2]), "it goes on when all are back"
     return [one.lost for one in measured[::2]]
 
@@ -107,8 +105,8 @@ def lost_by_each_replica(variant: Variant, replay_seconds: float = 0.1) -> list[
 def test_every_shipped_protocol_is_measured(name: str) -> None:
     variant = variants_of([name])[0]
     assert variant in variants_of([])
-    stretches = [Stretch(f"n{down}", True, 1, down) for down in (1, 2)] + [Stretch("n3", True, 3_600, 3)]
-    assert measure(variant, FAILURES, stretches, 0.1)[-1].lost == {"repair": pytest.approx(3_600)}
+    spans = [Span(f"n{down}", True, 1, down) for down in (1, 2)] + [Span("n3", True, 3_600, 3)]
+    assert measure(variant, FAILURES, spans, 0.1)[-1].lost == {"repair": pytest.approx(3_600)}
 
 
 def test_primary_backup_waits_for_its_failure_detector() -> None:

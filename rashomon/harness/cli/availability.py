@@ -136,7 +136,7 @@ def availability_command(
             _print_estimates(out, estimates, replay)
             out.print(f"picture: {write_atomically(picture, draw(title, estimates))}", markup=False)
     else:
-        kills = sum(stretch.is_kill for stretch in failures.draw_period(verify))
+        kills = sum(span.is_kill for span in failures.draw_period(verify))
         out.print(f"{title}; {counted(kills, 'failure')} in {_format_time(verify)}, seed {seed}")
         check = partial(compare, failures=failures, seconds=verify, replay_seconds=replay)
         comparisons, errors = _simulate(out, check, variants, jobs)

@@ -123,11 +123,11 @@ def measure_milliseconds(variant: Variant, function: str, replicas: int, between
     """
     places = {f"place {number}": [f"n{number}"] for number in range(1, replicas + 1)}
     network = _network(NEAR_MS, places=places, between_places_ms=between_ms - NEAR_MS)
-    stretch = max(1.0, between_ms / (2 * _DELAY_MS))  # so that the warm-up is over before the measured operation
-    empty = _spec(variant, replicas, network, stretch)
-    warm_up, measured = _operations(variant, function, empty, stretch)
+    time_factor = max(1.0, between_ms / (2 * _DELAY_MS))  # so that the warm-up is over before the measured operation
+    empty = _spec(variant, replicas, network, time_factor)
+    warm_up, measured = _operations(variant, function, empty, time_factor)
     again = [
-        measured.model_copy(update={"at_seconds": measured.at_seconds + seconds * stretch})
+        measured.model_copy(update={"at_seconds": measured.at_seconds + seconds * time_factor})
         for seconds in (_READ_AGAIN_AFTER_SECONDS if function == "read" else ())
     ]
     simulated = simulate(_with_operations(empty, warm_up, measured, *again), statuses=False)
@@ -150,8 +150,8 @@ def _network(delay_ms: float, **more: Any) -> SimulationSpec:
     return SimulationSpec(delay_ms=delay_ms, jitter_ms=0.0, sync_ms=0.0, liveness_seconds=0.0, **more)
 
 
-def _spec(variant: Variant, replicas: int, network: SimulationSpec, stretch: float = 1.0) -> RunSpec:
-    """A run without operations. `stretch` multiplies its duration."""
+def _spec(variant: Variant, replicas: int, network: SimulationSpec, time_factor: float = 1.0) -> RunSpec:
+    """A run without operations. `time_factor` multiplies its duration."""
     workload = variant.workload or _fitting_workload(variant.protocol)
     return RunSpec(
         campaign="cost",
@@ -163,7 +163,7 @@ def _spec(variant: Variant, replicas: int, network: SimulationSpec, stretch: flo
         machine=WORKLOADS[workload].machine,
         workload=Named(name=workload),
         clients=ClientsSpec(concurrency=1),
-        duration_seconds=_END_SECONDS * stretch,
+        duration_seconds=_END_SECONDS * time_factor,
         minimum_operations=0,
         simulation=network,
         scenario=ScenarioSpec(),
@@ -184,14 +184,16 @@ def _with_operations(spec: RunSpec, *operations: ScenarioOperation) -> RunSpec:
 
 
 def _operations(
-    variant: Variant, function: str, spec: RunSpec, stretch: float = 1.0
+    variant: Variant, function: str, spec: RunSpec, time_factor: float = 1.0
 ) -> tuple[ScenarioOperation, ScenarioOperation]:
     """A write that warms up, and the measured operation. For a workload of transactions each has one step."""
 
     def operation(at_seconds: float, replica: str, f: str, key: str, value: Any) -> ScenarioOperation:
         if WORKLOADS[spec.workload.name].has_transactions():
             f, key, value = TRANSACTION, "", [["w" if f == "write" else "r", key, value]]
-        return ScenarioOperation(at_seconds=at_seconds * stretch, process=0, replica=replica, f=f, key=key, value=value)
+        return ScenarioOperation(
+            at_seconds=at_seconds * time_factor, process=0, replica=replica, f=f, key=key, value=value
+        )
 
     leader, is_read = _find_leader(spec), function == "read"
     replica = variant.reads_from if is_read and variant.reads_from else leader

@@ -1,6 +1,6 @@
 """Adds the outages of simulated episodes up to the share of all time without an answer.
 
-The episodes were drawn with too many overlaps. So each stretch has a weight: how likely its episode is up to there, divided by
+The episodes were drawn with too many overlaps. So each span has a weight: how likely its episode is up to there, divided by
 how likely it was drawn (importance sampling). With other weights the same episodes also tell what another MTTF or MTTR gives.
 """
 
@@ -80,23 +80,23 @@ def variants_of(systems: Iterable[str]) -> list[Variant]:
 def estimate(variant: Variant, failures: Failures, kills: int, replay_seconds: float) -> Estimate:
     """Simulate episodes with so many kills in all. Raises `RunFailed`."""
     episodes = failures.draw_episodes(kills)
-    stretches = [stretch for episode in episodes for stretch in episode]
-    measured = measure(variant, failures, stretches, replay_seconds)
+    spans = [span for episode in episodes for span in episode]
+    measured = measure(variant, failures, spans, replay_seconds)
     return add_up(variant.title, failures, episodes, measured)
 
 
 def compare(variant: Variant, failures: Failures, seconds: float, replay_seconds: float) -> Comparison:
     """Simulate the failures of one period twice: only the time around each of them, and all of it. Raises `RunFailed`."""
-    stretches = failures.draw_period(seconds)
+    spans = failures.draw_period(seconds)
     added_up, whole = (
-        sum(sum(one.lost.values()) for one in measure(variant, failures, stretches, replay_seconds, whole))
+        sum(sum(one.lost.values()) for one in measure(variant, failures, spans, replay_seconds, whole))
         for whole in (False, True)
     )
     return Comparison(variant.title, added_up, whole)
 
 
 def add_up(title: str, failures: Failures, episodes: Sequence[Episode], measured: Sequence[Measured]) -> Estimate:
-    """`measured` has an item for each stretch of the episodes, which `failures` has drawn."""
+    """`measured` has an item for each span of the episodes, which `failures` has drawn."""
     shares, error = _shares_of_time(failures, failures, episodes, measured)
     half_mttr, double_mttf = (
         _nines(_shares_of_time(failures, other, episodes, measured)[0])
@@ -130,21 +130,21 @@ def _shares_of_time(
 
 
 def _weigh(drawn: Failures, wanted: Failures, episode: Episode, measured: Iterator[Measured]) -> Lost:
-    """Return the weighted seconds that an episode loses. Takes an item of `measured` for each of its stretches."""
+    """Return the weighted seconds that an episode loses. Takes an item of `measured` for each of its spans."""
     lost, weight = dict.fromkeys(CAUSES, 0.0), 1.0
-    for stretch, one in zip(episode, measured, strict=False):
-        kill_rate, restart_rate = wanted.rates(stretch.down + (-1 if stretch.is_kill else 1))
-        weight *= (kill_rate if stretch.is_kill else restart_rate) / (kill_rate + restart_rate) / stretch.drawn_share
-        rate, drawn_rate = sum(wanted.rates(stretch.down)), sum(drawn.rates(stretch.down))
+    for span, one in zip(episode, measured, strict=False):
+        kill_rate, restart_rate = wanted.rates(span.down + (-1 if span.is_kill else 1))
+        weight *= (kill_rate if span.is_kill else restart_rate) / (kill_rate + restart_rate) / span.drawn_share
+        rate, drawn_rate = sum(wanted.rates(span.down)), sum(drawn.rates(span.down))
         seconds = one.lost
         if one.steady_after_seconds is None:
-            weight *= rate / drawn_rate * math.exp((drawn_rate - rate) * stretch.seconds)
+            weight *= rate / drawn_rate * math.exp((drawn_rate - rate) * span.seconds)
         else:
-            # It only matters that the stretch lasted until then. On average it goes on for 1 / rate, however old it is.
+            # It only matters that the span lasted until then. On average it goes on for 1 / rate, however old it is.
             weight *= math.exp((drawn_rate - rate) * one.steady_after_seconds)
             if one.is_blocked:
-                cause = "repair" if stretch.down else "other"
-                rest = stretch.seconds - one.steady_after_seconds
+                cause = "repair" if span.down else "other"
+                rest = span.seconds - one.steady_after_seconds
                 seconds = {**seconds, cause: seconds.get(cause, 0.0) - rest + 1 / rate}
         for cause, value in seconds.items():
             lost[cause] += weight * value

@@ -2,10 +2,10 @@
 
     n1          ------          ------------------------------------------
     n2          -----------        ---------------------      ------------
-    stretches         |    |    |  |                    |     |
+    spans             |    |    |  |                    |     |
     episodes          |                                 |
 
-A stretch lasts from one kill or restart to the next. An episode begins with a kill while all replicas are up, and lasts until
+A span lasts from one kill or restart to the next. An episode begins with a kill while all replicas are up, and lasts until
 the next such kill.
 
 With an MTTF of 30 days and an MTTR of a minute, one failure in 20,000 overlaps with another. For some protocols only these
@@ -24,7 +24,7 @@ from rashomon.faults.randomness import rng_for
 _DRAWN_SHARE_OF_OVERLAPS = 0.4  # how often one more replica fails before the first repair of an episode, at least
 
 
-class Stretch(NamedTuple):
+class Span(NamedTuple):
     """A kill or a restart, and the time until the next one."""
 
     replica: str
@@ -36,7 +36,7 @@ class Stretch(NamedTuple):
     """The probability with which a kill, or a restart, was drawn here."""
 
 
-Episode = list[Stretch]
+Episode = list[Span]
 
 
 @dataclass(frozen=True)
@@ -62,20 +62,20 @@ class Failures:
         episodes: list[Episode] = []
         while kills > 0 or len(episodes) < 2:
             episodes.append(list(self._draw_episode(len(episodes), _DRAWN_SHARE_OF_OVERLAPS)))
-            kills -= sum(stretch.is_kill for stretch in episodes[-1])
+            kills -= sum(span.is_kill for span in episodes[-1])
         return episodes
 
-    def draw_period(self, seconds: float) -> list[Stretch]:
-        """Return the stretches of a period that begins with a kill, with as many overlaps as there really are."""
-        stretches = []
-        for stretch in itertools.chain.from_iterable(self._draw_episode(number, 0.0) for number in itertools.count()):
-            stretches.append(stretch._replace(seconds=min(stretch.seconds, seconds)))
-            seconds -= stretch.seconds
+    def draw_period(self, seconds: float) -> list[Span]:
+        """Return the spans of a period that begins with a kill, with as many overlaps as there really are."""
+        spans = []
+        for span in itertools.chain.from_iterable(self._draw_episode(number, 0.0) for number in itertools.count()):
+            spans.append(span._replace(seconds=min(span.seconds, seconds)))
+            seconds -= span.seconds
             if seconds <= 0:
                 break
-        return stretches
+        return spans
 
-    def _draw_episode(self, number: int, least_share_of_kills: float) -> Iterator[Stretch]:
+    def _draw_episode(self, number: int, least_share_of_kills: float) -> Iterator[Span]:
         rng = rng_for(self.seed, "failures", number)
         up, down = [f"n{index + 1}" for index in range(self.replicas)], list[str]()
         is_kill, drawn_share = True, 1.0
@@ -83,7 +83,7 @@ class Failures:
             source, target = (up, down) if is_kill else (down, up)
             target.append(source.pop(rng.randrange(len(source))))
             kill_rate, restart_rate = self.rates(len(down))
-            yield Stretch(target[-1], is_kill, rng.expovariate(kill_rate + restart_rate), len(down), drawn_share)
+            yield Span(target[-1], is_kill, rng.expovariate(kill_rate + restart_rate), len(down), drawn_share)
             if not down:
                 return
             if not is_kill or not up:

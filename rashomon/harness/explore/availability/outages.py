@@ -3,8 +3,8 @@
 A client writes once a second, and five times a second just after a kill, a restart or an outage. While it has no answer it
 sends further writes, to all replicas. An outage lasts from the first of these writes to the first `ok`.
 
-One cluster goes through all stretches, so its leader and its logs are those that earlier failures have left. Once it is steady,
-the rest of a stretch is left out: the next kill or restart comes earlier.
+One cluster goes through all spans, so its leader and its logs are those that earlier failures have left. Once it is steady,
+the rest of a span is left out: the next kill or restart comes earlier.
 
     real time    kill |xx-----.....................| restart |x-----..........| kill     x  no answer
     simulated    kill |xx-----| restart |x-----| kill                                    .  left out
@@ -23,7 +23,7 @@ from typing import Any, NamedTuple
 from rashomon.harness.clusters.simulated.event_loop import MILLISECOND, SECOND, TooManyEvents
 from rashomon.harness.clusters.simulated.world import World
 from rashomon.harness.errors import BadInput, RunFailed
-from rashomon.harness.explore.availability.failures import Failures, Stretch
+from rashomon.harness.explore.availability.failures import Failures, Span
 from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.spec import Named, RunSpec, SimulationSpec, SystemSpec
 from rashomon.node.machine import Operation
@@ -58,11 +58,11 @@ _BACKOFF_AFTER_NS = 2 * SECOND  # in a longer outage these two grow: simulating 
 
 
 class Measured(NamedTuple):
-    """What happened in a stretch."""
+    """What happened in a span."""
 
     lost: Lost
     steady_after_seconds: float | None
-    """From when on nothing changed; None if the stretch ended before."""
+    """From when on nothing changed; None if the span ended before."""
     is_blocked: bool
     """Whether it ended in a long outage."""
 
@@ -79,9 +79,9 @@ class Variant:
 
 
 def measure(
-    variant: Variant, failures: Failures, stretches: Iterable[Stretch], replay_seconds: float, whole: bool = False
+    variant: Variant, failures: Failures, spans: Iterable[Span], replay_seconds: float, whole: bool = False
 ) -> list[Measured]:
-    """Simulate the stretches, one after the other. With `whole` nothing is left out.
+    """Simulate the spans, one after the other. With `whole` nothing is left out.
 
     Executing takes no virtual time. So a standby that takes over counts as silent for `replay_seconds` for each update that it
     had to replay.
@@ -91,7 +91,7 @@ def measure(
     try:
         cluster = _Cluster(variant, failures.replicas, failures.seed, replay_seconds, whole)
         cluster.start()
-        return [cluster.go_through(stretch) for stretch in stretches]
+        return [cluster.go_through(span) for span in spans]
     except TooManyEvents as error:
         raise RunFailed(str(error)) from error
 
@@ -126,7 +126,7 @@ class _Cluster:
         self._cycle_ns = None if whole else variant.cycle_seconds * SECOND
         self._replay_ns = round(replay_seconds * SECOND)
         self._end = 0
-        """When the present stretch ends."""
+        """When the present span ends."""
         self._steady_at: int | None = None
         self._statuses: dict[str, Status] = {}
         """Of the replicas that are up, when they were last asked."""
@@ -150,15 +150,15 @@ class _Cluster:
         if self._pass(_BLOCKED_NS / SECOND, after_kill=False).is_blocked:
             raise RunFailed(f"it answers no write although nothing has failed, with {len(self._statuses)} replicas")
 
-    def go_through(self, stretch: Stretch) -> Measured:
-        replica = self._world.replicas[stretch.replica]
-        if not stretch.is_kill:
+    def go_through(self, span: Span) -> Measured:
+        replica = self._world.replicas[span.replica]
+        if not span.is_kill:
             replica.start()
         else:
             replica.kill()
             if self._replaying is not None and self._replaying[0] == replica.id:
                 self._replaying = None
-        return self._pass(stretch.seconds, stretch.is_kill)
+        return self._pass(span.seconds, span.is_kill)
 
     def _pass(self, seconds: float, after_kill: bool) -> Measured:
         """Let time pass while the client writes."""
@@ -187,7 +187,7 @@ class _Cluster:
         return Measured(dict(lost), None if self._steady_at is None else (self._steady_at - began) / SECOND, is_blocked)
 
     def _leave_out(self) -> int:
-        """The cluster is steady: shorten the stretch, and return by how many nanoseconds."""
+        """The cluster is steady: shorten the span, and return by how many nanoseconds."""
         if self._cycle_ns is None:
             return 0
         left_out = (self._end - self._loop.now) // self._cycle_ns * self._cycle_ns
@@ -195,7 +195,7 @@ class _Cluster:
         return left_out
 
     def _write(self, after_kill: bool) -> dict[str, int]:
-        """Send writes until one succeeds or the stretch ends. Return the nanoseconds until then, by cause."""
+        """Send writes until one succeeds or the span ends. Return the nanoseconds until then, by cause."""
         loop, began, waited = self._loop, self._loop.now, defaultdict[str, int](int)
         self._forget_writes()
         while self._is_waiting():

@@ -76,7 +76,7 @@ class Cache:
                 return
 
     def _next_in_queue(self) -> Transaction:
-        """Take the oldest transaction; the newest if the cache is overloaded, or each would run when its client has given up."""
+        """Take the oldest transaction; under overload the newest, or each would run after its client has given up."""
         waited = self.io.now() + self.options.answer_seconds - self.queue[0].deadline
         return self.queue.pop() if waited > self.options.retry_seconds else self.queue.popleft()
 
