@@ -20,25 +20,24 @@ CAMPAIGN = """
 cluster: {cluster}
 systems: {system}
 replicas: {replicas}
-duration_seconds: 16
+duration_seconds: 6
+minimum_operations: 20
 clients: {{rate_per_second: 100}}
-faults:
-  changes:
-    - leave: {{at_seconds: [1], for_seconds: 2}}
-    - replace: {{at_seconds: [6], for_seconds: 3}}
-    - join: {{at_seconds: [12], for_seconds: 2}}
+faults:  # a run for each: on a slow machine a change isn't undone yet at any time that is planned for the next one
+  - leave: {{at_seconds: [1], for_seconds: 2}}
+  - replace: {{at_seconds: [1], for_seconds: 3}}
+  - join: {{at_seconds: [1], for_seconds: 2}}
 """
 
 
 def check(folder: Path, system: str, replicas: str = "{server: 3, spare: 2}", cluster: str = "local") -> None:
     """Run a campaign in which members change, and check that each change took effect and was undone."""
     (folder / "members.yaml").write_text(CAMPAIGN.format(system=system, replicas=replicas, cluster=cluster))
-    (case,) = load_campaign(folder / "members.yaml")
-    results: dict[str, Any] = run(case, folder / "run", NoProgress(), threading.Event())
-    assert results["verdict"] == "valid", results["checks"]
-    changes = find_injections(read_history(folder / "run" / "history.jsonl"))
-    assert [change.fault for change in changes] == ["leave", "replace", "join"]
-    for change in changes:
+    for fault, case in zip(("leave", "replace", "join"), load_campaign(folder / "members.yaml"), strict=True):
+        results: dict[str, Any] = run(case, folder / fault, NoProgress(), threading.Event())
+        assert results["verdict"] == "valid", results["checks"]
+        (change,) = find_injections(read_history(folder / fault / "history.jsonl"))
+        assert change.fault == fault
         assert (change.proof, change.healing) == ("verified", "verified"), change
 
 

@@ -53,8 +53,10 @@ class LocalLogs(Logs):
     is_replicated = False
 
 
-def network(protocol: type[Protocol] = Logs, seed: int = 1) -> FakeNetwork:
-    return FakeNetwork(protocol, 5, seed, parts={"server": 1, "cache": 3, "other": 1})
+def network(protocol: type[Protocol] = Logs, replicas: int = 5, seed: int = 1) -> FakeNetwork:
+    """The log of n2 is on three replicas at most."""
+    parts = {"server": 1, "cache": 3, "other": replicas - 4} if replicas > 3 else None
+    return FakeNetwork(protocol, replicas, seed, parts=parts)
 
 
 def append(net: FakeNetwork, value: int, *keys: str) -> Answer:
