@@ -22,7 +22,10 @@ cases:
       - cached: {cache: write-back, client_log: replicated}
       - cached: {cache: write-back, client_log: replicated, concurrency: locking}
     replicas: 5
-    faults: {the server or an owner dies: [kill: {target: primary}, kill: {target: owner}]}
+    faults:  # far enough apart for a restart, and for a lease to end
+      the server or an owner dies:
+        - kill: {target: owner, at_seconds: [3], for_seconds: 3}
+        - kill: {target: primary, at_seconds: [12], for_seconds: 3}
 
   # A single server needs no clocks, and everybody waits for the dead.
   - <<: *load
