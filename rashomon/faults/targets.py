@@ -168,7 +168,7 @@ def candidates_of(target: str, cluster: Cluster, replicas: Sequence[str]) -> lis
 
 
 def _has_role(role: str | None, word: str, cluster: Cluster) -> bool:
-    """Return whether a word stands for a replica that reports this role; None if it reports none."""
+    """Return whether a word stands for a replica with this role. `role` is None if the replica reports none."""
     if word == "follower":
         return role not in (None, cluster.leader_role)
     return role is not None and role == (cluster.leader_role if word in ("leader", "primary") else word)

@@ -28,8 +28,8 @@ def has_read_after_restart(history: list[Event]) -> bool:
 
 
 def test_a_store_that_forgets_one_sync_loses_writes(tmp_path: Path) -> None:
-    forgetful = {"systems": {"store.yaml": {"forgets": True}}, "expect": "violation", "until_violation": True}
-    results, history = run_until(tmp_path, lambda history: False, faults=POWER, **forgetful)
+    without_sync = {"systems": {"store.yaml": {"forgets": True}}, "expect": "violation", "until_violation": True}
+    results, history = run_until(tmp_path, lambda history: False, faults=POWER, **without_sync)
     assert {check["checker"]: check["verdict"] for check in results["checks"]}["linearizable"] == "violation"
     assert "n1 lost 0 bytes" not in completed(history, "inject")[0]["evidence"]["detail"]
 

@@ -172,7 +172,7 @@ class _TakesOverSoon(Server):
 
 class TakenOverTooEarly(Bug, Cached):
     mistake = "The server takes the items of a cache as soon as it has missed a few of its heartbeats."
-    rule = "Until its lease is over, a cache answers from its items, whoever believes it dead."
+    rule = "Until its lease is over, a cache answers from its items, also if the server believes it dead."
     shows_under = ("partition",)
     needs_options = _WRITE_BACK
     server_class = _TakesOverSoon
