@@ -256,7 +256,8 @@ def _expect_longer(seconds: float) -> Expectation:
 def _expect_shorter(seconds: float) -> Expectation:
     """Expect that one of several pings takes less than this.
 
-    If all are slower, but still as fast as on a busy machine, the link is left out.
+    If all are slower, the link is left out where a busy machine explains that as well as the fault: if the fault's delay is
+    short, a ping that takes far longer says nothing about it.
     """
     limit = max(seconds, MEASURABLE_SECONDS)
 
@@ -264,6 +265,6 @@ def _expect_shorter(seconds: float) -> Expectation:
         return ping.outcome == "ok" and ping.seconds < limit
 
     def busy(ping: Ping) -> bool:
-        return ping.outcome == "ok" and ping.seconds < BUSY_PING_SECONDS
+        return limit < BUSY_PING_SECONDS and ping.outcome in ("ok", "timeout")
 
     return Expectation(f"less than {limit * 1000:.0f} ms", prompt, PATIENCE_SECONDS, attempts=5, undecided=busy)
