@@ -247,7 +247,8 @@ def _expect_longer(seconds: float) -> Expectation:
     least = seconds * 0.95  # a timer of another process may fire a little early by this clock
 
     def late(ping: Ping) -> bool:
-        return ping.outcome == "ok" and ping.seconds >= least
+        # Where packets are delayed, a ping is late twice: when it connects, and when it sends.
+        return ping.seconds >= least if ping.outcome == "ok" else ping.outcome == "timeout" and seconds >= 1
 
     attempts = 3 if seconds <= LONGEST_WAIT_SECONDS / 10 else 1
     return Expectation(f"at least {seconds * 1000:.0f} ms", late, seconds + 1.5, attempts, every=True)

@@ -398,6 +398,21 @@ def test_slow_pings_of_a_busy_machine_do_not_count_as_a_failed_healing() -> None
     assert trial.verify_healed().effective is False
 
 
+def test_a_ping_that_takes_far_longer_than_a_short_latency_says_nothing_of_its_healing() -> None:
+    trial = Trial("latency", latency_ms=30, jitter_ms=0)
+    trial.inject()
+    trial.heal()
+    for trial.cluster.hop_seconds in (0.4, 2.0):
+        assert trial.verify_healed().effective is None
+
+
+def test_a_long_latency_is_verified_where_it_delays_a_ping_twice() -> None:
+    trial = Trial("latency", latency_ms=2000, jitter_ms=0)
+    trial.inject()
+    trial.cluster.hop_seconds = 2.0
+    assert trial.verify().effective is True
+
+
 def test_of_many_links_a_sample_is_pinged() -> None:
     trial = Trial("latency", replicas=9, latency_ms=500, jitter_ms=0)
     trial.inject()

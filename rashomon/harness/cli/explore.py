@@ -22,7 +22,7 @@ from rich.text import Text
 
 from rashomon.harness.cli.options import (
     MINUTES_UP_TO_A_WEEK,
-    campaign_argument,
+    campaign_or_system_argument,
     executor_and_jobs,
     executor_option,
     first_seed_option,
@@ -33,7 +33,7 @@ from rashomon.harness.cli.options import (
     select_cases,
 )
 from rashomon.harness.cli.terminal import VERDICT_STYLE, LiveDisplay, console, counted, plain_table
-from rashomon.harness.errors import RunFailed
+from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.explore.coverage import Coverage
 from rashomon.harness.explore.draw_run import describe_contradictions, draw_run, without_seed
 from rashomon.harness.explore.exploration import Budget, CaseResult, DistinctFinding, Exploration
@@ -41,7 +41,7 @@ from rashomon.harness.explore.option_values import describe_undrawn
 from rashomon.harness.explore.save import SAVE_SECONDS, at_most_every, replay_command, save_run, shrink_command
 from rashomon.harness.explore.selftest.cases import promised_keys
 from rashomon.harness.explore.summary import as_json, exit_code, write
-from rashomon.harness.runs.campaign import Overrides, load_campaign
+from rashomon.harness.runs.campaign import Overrides, load_campaign, names_described_system
 from rashomon.harness.runs.run import make_results_folder
 from rashomon.harness.spec import RunSpec
 
@@ -57,10 +57,10 @@ _DELIVERIES = ("sent", "lost", "late", "duplicated")
 
 
 @click.command("explore")
-@campaign_argument
+@campaign_or_system_argument
 @click.option("--runs", type=click.IntRange(1, 100_000_000), metavar="N", help="At most N runs of each case.")
 @click.option("--minutes", type=MINUTES_UP_TO_A_WEEK, metavar="M",
-              help="At most M minutes for all cases together; default: 1, or no limit with --runs.")  # fmt: skip
+              help="At most M minutes in all; default: 1, for real replicas 10, or no limit with --runs.")  # fmt: skip
 @jobs_option
 @executor_option
 @first_seed_option
@@ -90,16 +90,28 @@ def explore_command(
     the cluster, and more. A case ends with its first run that has a finding. The first run of each kind of finding is saved
     with its report, and the command that repeats it is printed.
 
+    A described system, or a campaign that names one, is explored on real replicas: with each workload that its client can
+    serve, and with faults that also wait for the log lines and files which earlier runs showed. A finding is repeated, reduced,
+    and saved as a campaign. The next call goes on where this one stopped, unless it has --seed.
+
     \b
     rashomon explore explore --minutes 5
     rashomon explore explore --only raft --runs 10000 --keep-going
     rashomon explore explore --only raft --seed 1742 --runs 1
     rashomon explore explore-bugs --runs 500 --json
     rashomon explore explore --minutes 60 --executor dask:tcp://scheduler:8786
+    rashomon explore my-system.yaml --minutes 30
 
     Exit codes: 0 as expected, 1 a violation (or none where one was expected), 2 unknown, 3 bad input, 4 a run failed,
     130 interrupted.
     """
+    if names_described_system(campaign):
+        if jobs is not None or executor != "processes":
+            raise BadInput("runs on real replicas take turns on this machine: leave out --jobs and --executor")
+        from rashomon.harness.cli.explore_real import MINUTES, explore_real  # not on Windows
+
+        budget = Budget(runs, MINUTES if runs is None and minutes is None else minutes)
+        sys.exit(explore_real(campaign, only, budget, seed, results, print_json=print_json, dry_run=dry_run))
     cases = select_cases(cases_of(campaign), only)
     if dry_run:
         for case in cases:

@@ -20,7 +20,7 @@ from rashomon.node.registry import renamed, unknown_name
 COMMANDS: Mapping[str, tuple[str, str]] = {
     "demo": ("demo:demo_command", "See a write get lost, and why Paxos keeps it."),
     "run": ("run:run_command", "Run a campaign: start clusters, inject faults, check what clients saw."),
-    "explore": ("explore:explore_command", "Search thousands of simulated runs for violations."),
+    "explore": ("explore:explore_command", "Search for violations: in thousands of simulated runs, or in real ones."),
     "shrink": ("shrink:shrink_command", "Find the smallest run that still shows a violation."),
     "replay": ("replay:replay_command", "Repeat a run, on any kind of cluster."),
     "selftest": ("selftest:selftest_command", "Switch on every seeded bug, and see which are found."),

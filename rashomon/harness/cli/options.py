@@ -44,12 +44,19 @@ MINUTES_UP_TO_A_WEEK = Duration("minutes", most=60 * 24 * 7)
 
 
 class _Campaign(click.Path):
-    """A campaign: a file, or the name of a shipped one."""
+    """A campaign: a file, or the name of a shipped one. With `or_system` also the name of a shipped described system."""
+
+    def __init__(self, or_system: bool = False) -> None:
+        super().__init__(path_type=Path)
+        self._or_system = or_system
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Path:
-        from rashomon.harness.runs.campaign import find_campaign
+        from rashomon.harness.runs.campaign import find_campaign, locate_system
 
-        path = find_campaign(Path(str(super().convert(value, param, ctx))))
+        path = Path(str(super().convert(value, param, ctx)))
+        if self._or_system and not path.suffix and not path.exists():
+            path = Path(locate_system(str(path), Path()))
+        path = find_campaign(path)
         if ctx is not None:
             # The classes that a campaign names are mostly in a file beside it. Last, so that it hides no installed module.
             beside = str(path.parent.resolve())
@@ -68,7 +75,8 @@ class _RunFolder(click.Path):
         return path.resolve()
 
 
-campaign_argument = click.argument("campaign", type=_Campaign(path_type=Path))
+campaign_argument = click.argument("campaign", type=_Campaign())
+campaign_or_system_argument = click.argument("campaign", type=_Campaign(or_system=True))
 run_argument = click.argument("run_folder", metavar="RUN", type=_RunFolder(path_type=Path))
 cluster_option = click.option(
     "--cluster",

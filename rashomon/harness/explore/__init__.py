@@ -12,6 +12,7 @@ The parts:
     option_values       the values that options are drawn from
     simulate_and_check  simulates the run, and returns its findings. `coverage` counts what happened in it
     save, summary       the run of a finding as an ordinary run folder; `explore.json`
+    real/               the search among runs of described systems, which can't be simulated
     shrink/             makes the run of a finding as small as possible
     selftest/           `rashomon selftest`: switches on seeded bugs, and counts which are found
     availability/       `rashomon availability`: simulates random failures, and adds up the time without an answer

@@ -53,6 +53,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Annotated, Any, Literal
 
+import yaml
 from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, PlainValidator, ValidationError, ValidationInfo
 
 import rashomon
@@ -61,6 +62,7 @@ from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import Checker
 from rashomon.harness.checkers.result import Verdict
 from rashomon.harness.clusters.hosts.docker.compose import MOST_REPLICAS
+from rashomon.harness.clusters.systems.by_name import make_system
 from rashomon.harness.clusters.systems.described import SHIPPED_SYSTEMS
 from rashomon.harness.clusters.systems.system import System
 from rashomon.harness.errors import BadInput
@@ -107,6 +109,7 @@ LATEST = "latest"
 """The link to the newest run, beside the folders of campaigns."""
 MOST_CASES = 10_000
 MOST_REPLICAS_IN_ALL = 25
+_KEYS_OF_SYSTEMS = ("run", "http", "client", "compose", "addresses")
 _SCHEDULE = ("every_seconds", "first_seconds", "at_seconds", "trigger")
 _TIMING = (*_SCHEDULE, "for_seconds", "weight")
 _EXAMPLES = {
@@ -366,10 +369,58 @@ def load_campaign(path: Path, overrides: Overrides | None = None) -> list[RunSpe
     An old word is taken for the new one, which a line of the log names. Raises `BadInput`, one sentence with file and line, if
     anything in the file can't be used.
     """
-    document = read_document(path, most_items=MOST_CASES)
+    return _load(read_document(path, most_items=MOST_CASES), overrides)[1]
+
+
+def parse_campaign(data: Mapping[str, Any], path: Path) -> list[RunSpec]:
+    """Return the cases of a campaign as if it were in this file. Raises `BadInput`."""
+    return _load(Document(path, yaml.safe_dump(dict(data), sort_keys=False)), None)[1]
+
+
+def names_described_system(path: Path) -> bool:
+    """Return whether the file describes a system, or is a campaign with such a system. Raises `BadInput` if it is no YAML."""
+    data = _read_campaign_or_system(path)
+    cases = data.get("cases")
+    entries = [entry for entry in [data, *(cases if isinstance(cases, list) else ())] if isinstance(entry, dict)]
+    named = [_locate_systems(entry, path.parent).get("systems") for entry in entries]
+    items = [item for systems in named for item in (systems if isinstance(systems, list) else [systems])]
+    names = [next(iter(item), "") if isinstance(item, dict) else item for item in items]
+    return any(key in data for key in _KEYS_OF_SYSTEMS) or any(is_described(str(name)) for name in names)
+
+
+def _read_campaign_or_system(path: Path) -> dict[str, Any]:
+    data = read_document(path, number_keys=("results",), most_items=MOST_CASES).data
+    return data if isinstance(data, dict) else {}
+
+
+def campaign_entries(path: Path) -> list[dict[str, Any]]:
+    """Return the keys that a campaign states, as a campaign of its own for each system of each entry of `cases`.
+
+    Described systems have their whole paths. A description stands for a campaign that names nothing else. Raises `BadInput`
+    as `load_campaign` does.
+    """
+    if any(key in _read_campaign_or_system(path) for key in _KEYS_OF_SYSTEMS):
+        if not is_described(path.name):
+            raise BadInput(f"{path}: the name of a file that describes a system ends with .yaml: rename it")
+        make_system(str(path.resolve()))  # says what is wrong with it, and in which line
+        name = re.sub(r"[^A-Za-z0-9._-]+", "-", path.stem)[:80]
+        return [{"name": "explored" if name == LATEST else name, "systems": str(path.resolve())}]
+    document, cases = _load(read_document(path, most_items=MOST_CASES), None)
+    top = {key: value for key, value in document.data.items() if key not in _File.model_fields}
+    entries = [_locate_systems({**top, **entry}, path.parent) for entry in document.data.get("cases") or [{}]]
+    return [
+        {"name": cases[0].campaign, **entry, "systems": system}
+        for entry in entries
+        for system in (entry["systems"] if isinstance(entry["systems"], list) else [entry["systems"]])
+    ]
+
+
+def _load(document: Document, overrides: Overrides | None) -> tuple[Document, list[RunSpec]]:
+    """Return the document with new words in place of old ones, and its cases."""
+    path = document.path
     while True:
         try:
-            return _cases_of(document, path, overrides)
+            return document, _cases_of(document, path, overrides)
         except BadInput as error:
             text = _with_new_word(document.text, str(error))
             if text is None:
@@ -398,7 +449,7 @@ def _cases_of(document: Document, path: Path, overrides: Overrides | None) -> li
         raise document.error("a campaign is a mapping such as `systems: [multi-paxos]`; this file is not")
     own: dict[str, Any] = {key: value for key, value in document.data.items() if key in _File.model_fields}
     top = {key: value for key, value in document.data.items() if key not in own}
-    for key in ("run", "http", "client", "compose", "addresses"):
+    for key in _KEYS_OF_SYSTEMS:
         if key in top:
             sentence = f"this file describes a system: name it in a campaign, as `systems: {path.name}`"
             raise document.error(sentence, (key,))

@@ -77,14 +77,30 @@ def usual_workload(system: System, machine: str | None) -> Named:
     methods = getattr(system, "methods", None)
     if methods is None or can_serve(system, usual, methods):
         return Named(name=usual)
+    return Named(name=next(iter(_by_fit(system, methods)), usual))
+
+
+def distinct_workloads(system: System) -> list[str]:
+    """Return the workloads that the client of a described system can serve, the usual one first.
+
+    A method has one meaning: of `counter` and `set`, which both call `add`, only the one that fits best is named.
+    """
+    chosen = [usual_workload(system, None).name]
+    for name in _by_fit(system, getattr(system, "methods", None) or set()):
+        taken = {function for other in chosen for function in functions_of(other)} - {"read", TRANSACTION}
+        if name not in chosen and taken.isdisjoint(functions_of(name)):
+            chosen.append(name)
+    return chosen
+
+
+def _by_fit(system: System, methods: Set[str]) -> list[str]:
+    """Return the workloads that can be served with these methods, first the one that fits them best."""
 
     def fit(name: str) -> tuple[int, int, bool]:
         functions = set(functions_of(name))
         return len(functions & methods), -len(functions - methods), name == "list-append"  # finds more than `bank`
 
-    return Named(
-        name=max((name for name in WORKLOADS.paths if can_serve(system, name, methods)), key=fit, default=usual)
-    )
+    return sorted((name for name in WORKLOADS.paths if can_serve(system, name, methods)), key=fit, reverse=True)
 
 
 def functions_of(workload: str) -> Sequence[str]:

@@ -75,6 +75,7 @@ from rashomon.harness.runs.try_clients import try_clients
 from rashomon.harness.runs.violation_watch import ViolationWatch
 from rashomon.harness.spec import RunSpec, files_of_system, is_described
 from rashomon.harness.workloads import WORKLOADS, make_workload
+from rashomon.harness.workloads.client_process import Task
 from rashomon.harness.workloads.workload import Workload
 from rashomon.harness.yaml_document import explain
 from rashomon.node.protocols import PROTOCOLS
@@ -92,17 +93,18 @@ _SIGNAL_SECONDS = 0.5  # how late Ctrl-C may be noticed
 _TRACE_AFTER_NS = 1_000_000_000  # how long the trace of a simulated run goes on after its first finding
 
 
+def saved_files(description: Path) -> list[Path]:
+    """Return the files of a described system, and small files that its scripts name as `$HERE/store.py`."""
+    named = sorted({description.parent / name for name in _FILE_BESIDE.findall(description.read_text("utf-8"))})
+    small = [file for file in named if file.is_file() and file.stat().st_size <= _MOST_BYTES_OF_PROGRAM]
+    return [*files_of_system(description), *small]
+
+
 def _save_system(spec: RunSpec, folder: Path) -> None:
-    """Copy the files of a described system into the folder, and small files that its scripts name as `$HERE/store.py`."""
-    if not is_described(spec.system.name):
-        return
-    description = Path(spec.system.name)
-    folder.mkdir(exist_ok=True)
-    files = files_of_system(description)
-    named = {description.parent / name for name in _FILE_BESIDE.findall(description.read_text("utf-8"))}
-    files += [file for file in named if file.is_file() and file.stat().st_size <= _MOST_BYTES_OF_PROGRAM]
-    for file in files:
-        shutil.copy(file, folder)
+    if is_described(spec.system.name):
+        folder.mkdir(exist_ok=True)
+        for file in saved_files(Path(spec.system.name)):
+            shutil.copy(file, folder)
 
 
 class NoProgress:
@@ -125,10 +127,14 @@ def make_run_folder(results: Path, spec: RunSpec) -> Path:
     return folder
 
 
+def campaign_folder(results: Path, campaign: str) -> Path:
+    return results / _file_name(campaign)
+
+
 def make_results_folder(results: Path, campaign: str, name: str) -> Path:
     """Make a folder `results/<campaign>/<timestamp>-<name>/`. Raises `RunFailed` if it can't be made."""
     stamp = datetime.now(UTC).strftime("%Y%m%dT%H%M%S")
-    parent = results / _file_name(campaign)
+    parent = campaign_folder(results, campaign)
     try:
         parent.mkdir(parents=True, exist_ok=True)
         return _make_unique(parent, f"{stamp}-{_file_name(name)}")
@@ -157,6 +163,8 @@ def create_cluster(kind: str, replicas: int, system: System) -> Cluster:
 
 
 Simulate = Callable[[RunSpec, Progress, threading.Event], SimulationResult]
+Observe = Callable[[Cluster], Task[None]]
+"""Returns a task that watches real replicas from the start of the clients to the end of the final reads."""
 
 
 def simulate_here(spec: RunSpec, progress: Progress, interrupt: threading.Event) -> SimulationResult:
@@ -170,6 +178,7 @@ def run(
     interrupt: threading.Event,
     create: Callable[[str, int, System], Cluster] = create_cluster,
     simulate: Simulate = simulate_here,
+    observe: Observe | None = None,
 ) -> dict[str, Any]:
     """Execute a run; returns the content of its `results.json`.
 
@@ -187,7 +196,7 @@ def run(
         raise RunFailed(
             f"cannot write in {folder} ({error.strerror}): free some space, or choose another folder"
         ) from error
-    execution = _Run(spec, folder, progress, interrupt, create, simulate)
+    execution = _Run(spec, folder, progress, interrupt, create, simulate, observe)
     with _logging_to(folder / "harness.log"):
         _execute_in_thread(execution, interrupt)
     if execution.failure is not None:
@@ -206,6 +215,7 @@ class _Run:
         interrupt: threading.Event,
         create: Callable[[str, int, System], Cluster],
         simulate: Simulate,
+        observe: Observe | None,
     ) -> None:
         self.spec = spec
         self.folder = folder
@@ -216,6 +226,7 @@ class _Run:
         self.results: dict[str, Any] = {}
         self._create = create
         self._simulated = simulate
+        self._observe = observe
         self._began = time.monotonic()
         self._record = RunRecord(spec, folder, datetime.now(UTC))
         self._history: HistoryWriter | None = None
@@ -374,12 +385,14 @@ class _Run:
             leaders=leaders,
         )
         setup = self._elapsed()
-        log_times = runtime.tasks()
+        observers = runtime.tasks()
         try:
             if not self.interrupt.is_set():
                 history.start_clock()
                 write_times = partial(append_samples, self.folder / "log-times.jsonl")
-                log_times.start("log times", time_logs(cluster, history, write_times))
+                observers.start("log times", time_logs(cluster, history, write_times))
+                if self._observe is not None:
+                    observers.start("observer", self._observe(cluster))
                 phases.run(triggered_streams(spec, cluster, history))
             with suppress(NetworkError):  # the network has ended: then the run is tainted
                 if (requests := cluster.most_requests()) is not None:
@@ -390,8 +403,8 @@ class _Run:
         finally:
             watch.stop()
             phases.clean_up()
-            log_times.stop()
-            log_times.join(_STOP_SECONDS)
+            observers.stop()
+            observers.join(_STOP_SECONDS)
             if watch.found.is_set():
                 self._note(f"the run ended at its first violation, after {phases.seconds['work']:.1f} s of work")
             self._stalled_since = phases.stalled_since

@@ -57,6 +57,20 @@ cases:
         - disk-full
         - sync-fails
 
+  # A single coordinator blocks while it is dead, so progress of a majority isn't expected.
+  - systems: [{partitioned: {coordinator: single}}, {partitioned: {coordinator: single, groups: multi-paxos}}]
+    workloads: list-append
+    replicas: 3
+    duration_seconds: 6
+    simulation: {liveness_seconds: 0}
+
+  - systems: {partitioned: {coordinator: single, groups: primary-backup}}
+    workloads: list-append
+    replicas: 3
+    duration_seconds: 6
+    simulation: {liveness_seconds: 0}
+    faults: *without_clocks
+
   # Leases, so clocks may only drift. A request is not sent again, since the next cache wouldn't recognize it.
   - systems:
       - cached

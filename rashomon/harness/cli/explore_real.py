@@ -1,0 +1,224 @@
+"""`rashomon explore` for described systems: does the runs that the search asks for, and prints them and the findings."""
+
+from __future__ import annotations
+
+import shlex
+import threading
+import time
+from collections import Counter
+from collections.abc import Sequence
+from pathlib import Path
+
+import click
+import yaml
+from rich.console import Console
+from rich.markup import escape
+
+from rashomon.harness.cli.check_client import check_new_clients
+from rashomon.harness.cli.options import interruptible, select_cases
+from rashomon.harness.cli.run import RunProgress
+from rashomon.harness.cli.terminal import VERDICT_STYLE, console, counted, print_indented
+from rashomon.harness.errors import (
+    EXIT_AS_EXPECTED,
+    EXIT_INTERRUPTED,
+    EXIT_RUN_FAILED,
+    EXIT_UNKNOWN,
+    EXIT_VIOLATION,
+    BadInput,
+    RashomonError,
+)
+from rashomon.harness.explore.exploration import Budget
+from rashomon.harness.explore.real.moments import MomentCounter
+from rashomon.harness.explore.real.saved import STATE, campaign_path, find_state, fingerprint, save_state
+from rashomon.harness.explore.real.search import Finding, Outcome, Search, SearchState, Trial
+from rashomon.harness.explore.real.subject import Subject, load_entry
+from rashomon.harness.runs.campaign import campaign_entries
+from rashomon.harness.runs.run import NoProgress, make_results_folder, make_run_folder, run
+from rashomon.harness.spec import is_described
+
+MINUTES = 10.0
+_PLANNED_RUNS = 8  # that --dry-run prints
+_MOST_FAILURES_IN_A_ROW = 3
+
+
+def explore_real(
+    campaign: Path,
+    only: str | None,
+    budget: Budget,
+    seed: int | None,
+    results: Path,
+    *,
+    print_json: bool,
+    dry_run: bool,
+) -> int:
+    """Explore the described systems of a campaign, or the one that the file describes. Returns the exit code."""
+    out = console(quiet=print_json or dry_run)
+    subjects = _subjects(out, campaign, only)
+    first = subjects[0].cases[0]
+    state = SearchState(fingerprint=fingerprint(subjects), seed=first.seed if seed is None else seed)
+    if dry_run:
+        search = Search(subjects, state)
+        entries = [search.shape(draw).entry for draw in range(budget.runs or _PLANNED_RUNS)]
+        click.echo(yaml.safe_dump_all(entries, sort_keys=False, default_flow_style=None, width=120), nl=False)
+        return EXIT_AS_EXPECTED
+    earlier = find_state(results, first.campaign, state.fingerprint) if seed is None else None
+    with interruptible() as interrupt:
+        code, failed_clients = check_new_clients(out, [subject.cases[0] for subject in subjects], results, interrupt)
+        if code:
+            return code
+        folder, state = earlier or (make_results_folder(results, first.campaign, "explore"), state)
+        search = Search(subjects, state)
+        _print_plan(out, search, budget)
+        has_failed = _explore(out, search, budget, folder, results, interrupt)
+    _print_summary(out, search, folder)
+    if failed_clients:
+        out.print(
+            f"[yellow]First look at the client[/] of {escape(', '.join(failed_clients))}: its check did not pass."
+        )
+    if print_json:
+        click.echo(state.model_dump_json(indent=2))
+    return EXIT_RUN_FAILED if has_failed else _exit_code(search, interrupt.is_set(), bool(failed_clients))
+
+
+def _subjects(out: Console, campaign: Path, only: str | None) -> list[Subject]:
+    subjects = [Subject(entry) for entry in campaign_entries(campaign) if not entry.get("scenario")]
+    chosen = select_cases([case for subject in subjects for case in subject.cases], only) if subjects else []
+    subjects = [subject for subject in subjects if any(case in chosen for case in subject.cases)]
+    described = [subject for subject in subjects if is_described(subject.cases[0].system.name)]
+    if not described:
+        raise BadInput(
+            f"{campaign}: no case has a described system without a scenario; simulated systems need a campaign of their own"
+        )
+    if others := dict.fromkeys(subject.name for subject in subjects if subject not in described):
+        out.print(f"Left out: {', '.join(others)}. Simulated systems need a campaign of their own.", markup=False)
+    return described
+
+
+def _explore(
+    out: Console, search: Search, budget: Budget, folder: Path, results: Path, interrupt: threading.Event
+) -> bool:
+    """Do runs until the budget is used up; the last one ends by itself. Returns whether it gave up, since runs keep failing."""
+    state, began = search.state, time.monotonic()
+    runs_before, seconds_before, failures = len(state.runs), state.seconds, 0
+    save_state(folder, state)
+    while failures < _MOST_FAILURES_IN_A_ROW and not interrupt.is_set():
+        is_late = budget.minutes is not None and time.monotonic() - began >= budget.minutes * 60
+        if is_late or len(state.runs) - runs_before == budget.runs or (trial := search.next_trial()) is None:
+            break
+        print_indented(out, f"[bold]run {len(state.runs) + 1}[/]  {escape(_describe(trial))}", "  ")
+        outcome = _run(out, trial, results, interrupt)
+        if interrupt.is_set() and (outcome.verdict != "violation" or trial.purpose == "first try"):
+            out.print("[yellow]Interrupted[/]: the next call does this run again.")
+            break
+        failures = failures + 1 if outcome.verdict == "failed" else 0
+        finding = search.record(trial, outcome)
+        state.seconds = round(seconds_before + time.monotonic() - began, 3)
+        save_state(folder, state)
+        _print_outcome(out, state, trial, outcome, finding)
+    if failures >= _MOST_FAILURES_IN_A_ROW:
+        out.print(f"[bold red]{failures} runs in a row have failed[/]: mend that first.")
+    return failures >= _MOST_FAILURES_IN_A_ROW
+
+
+def _run(out: Console, trial: Trial, results: Path, interrupt: threading.Event) -> Outcome:
+    (case,) = load_entry(trial.entry)
+    folder, moments = make_run_folder(results, case), MomentCounter()
+    observe = moments.observe if trial.purpose == "shape" else None
+    try:
+        with RunProgress(out, case.duration_seconds, interrupt) as progress:
+            result = run(case, folder, progress if out.is_terminal else NoProgress(), interrupt, observe=observe)
+    except RashomonError as error:
+        return Outcome("failed", str(error), str(folder))
+    findings = [finding for check in result["checks"] for finding in check["findings"]]
+    anomalies = [*dict.fromkeys(finding["anomaly"] for finding in findings)] or ["violation"]
+    is_violation = result["verdict"] == "violation"
+    return Outcome(result["verdict"], result["reason"], str(folder), anomalies if is_violation else (), moments.counts)
+
+
+def _describe(trial: Trial) -> str:
+    (case,) = load_entry(trial.entry)
+    size = f"{counted(case.replicas, 'replica')}, {counted(case.clients.concurrency, 'client')}"
+    size = f"({size}, {case.duration_seconds:g} s)"
+    if trial.purpose == "repetition":
+        return f"finding {trial.number + 1} again, with seed {case.seed} {size}"
+    if trial.purpose == "reduction":
+        return f"finding {trial.number + 1} reduced: {trial.words} {size}"
+    return f"{case.case} {size}"
+
+
+def _print_plan(out: Console, search: Search, budget: Budget) -> None:
+    state = search.state
+    limits = [counted(budget.runs, "run")] if budget.runs is not None else []
+    limits += [f"{budget.minutes:g} min"] if budget.minutes is not None else []
+    name = search.plans[0].subject.cases[0].campaign
+    out.print(f"[bold]explore {escape(name)}[/]  real replicas, {' or '.join(limits)}, seed {state.seed}")
+    if state.runs:
+        out.print(f"  goes on after {counted(len(state.runs), 'run')}; with --seed it begins anew")
+    for plan in search.plans:
+        subject = plan.subject
+        within = ", within those of the campaign" if "faults" in subject.entry else ""
+        faults = f"{counted(len(plan.shapes), 'shape')} of faults{within}"
+        out.print(f"  {subject.name}: {', '.join(subject.workloads)}; {faults}", markup=False)
+        for reason in dict.fromkeys(plan.left_out.values()):
+            shapes = ", ".join(shape for shape, why in plan.left_out.items() if why == reason)
+            print_indented(out, f"  [dim]left out: {escape(shapes)} ({escape(reason)})[/]", "    ")
+
+
+def _print_outcome(out: Console, state: SearchState, trial: Trial, outcome: Outcome, finding: Finding | None) -> None:
+    verdict = f"[{VERDICT_STYLE.get(outcome.verdict, 'bold red')}]{outcome.verdict}[/]"
+    if trial.purpose in ("repetition", "reduction") and outcome.verdict == "violation":
+        out.print(f"  {verdict}: {escape(', '.join(outcome.anomalies))}")
+    else:
+        print_indented(out, f"  {verdict}: {escape(outcome.reason)}", "    ")
+    if trial.purpose == "first try" and outcome.verdict != "valid":
+        out.print(
+            f"    {trial.words} is left out, since the client's methods may mean something else. To keep it, name it in a "
+            f"campaign: `workloads: {trial.words}`",
+            markup=False,
+        )
+    if trial.purpose in ("shape", "moment") and outcome.verdict == "violation":
+        new = f"[bold red]finding {len(state.findings)}[/]: {escape(', '.join(outcome.anomalies))}"
+        out.print(f"    {new if finding else 'like an earlier finding'}")
+    if outcome.verdict != "valid" and trial.purpose not in ("repetition", "reduction"):
+        out.print(f"    run: {outcome.folder}", markup=False, soft_wrap=True)
+
+
+def _print_summary(out: Console, search: Search, folder: Path) -> None:
+    state = search.state
+    for number, finding in enumerate(state.findings):
+        best = finding.best
+        out.print(f"\n[bold red]finding {number + 1}[/]: {escape(', '.join(finding.anomalies))}")
+        print_indented(out, f"  {escape(finding.sentence)}", "    ")
+        print_indented(out, f"  in {escape(_describe(Trial('shape', finding.subject, best.entry)))}", "    ")
+        parts = [f"shown again in {len(best.showed)} of {counted(best.tried, 'run')}"]
+        parts += [f"reduced: {', '.join(finding.changes)}"] if finding.changes else []
+        parts += [] if finding.is_reduced else ["the next call goes on with it"]
+        out.print(f"  {'; '.join(parts)}", markup=False)
+        out.print(f"  report: {Path(finding.folder) / 'report.html'}", markup=False, soft_wrap=True)
+        command = shlex.join(["rashomon", "run", str(campaign_path(folder, number))])
+        out.print(f"  repeat: {command}", markup=False, soft_wrap=True)
+    verdicts = Counter(run.verdict for run in state.runs)
+    found = counted(len(state.findings), "distinct finding") if state.findings else "No finding"
+    counts = ", ".join(f"{count} {verdict}" for verdict, count in verdicts.most_common())
+    out.print(
+        f"\n{found} in {counted(len(state.runs), 'run')} and {state.seconds / 60:.1f} min{': ' * bool(counts)}{counts}."
+    )
+    tried = sum(moment.tried > 0 for moment in state.moments)
+    out.print(f"{counted(len(state.moments), 'kind')} of log lines and files were learned; faults waited for {tried}.")
+    out.print(f"The next call goes on from {folder / STATE}", markup=False, soft_wrap=True)
+
+
+def _exit_code(search: Search, is_interrupted: bool, has_failed_client: bool) -> int:
+    """Without a finding the verdict is `valid` only if most runs were."""
+    state = search.state
+    expected: Sequence[bool] = [plan.subject.cases[0].expect == "violation" for plan in search.plans]
+    found = [any(finding.subject == number for finding in state.findings) for number in range(len(expected))]
+    if any(is_found and not is_expected for is_found, is_expected in zip(found, expected, strict=True)):
+        return EXIT_VIOLATION
+    if is_interrupted:
+        return EXIT_INTERRUPTED
+    if found != expected:
+        return EXIT_VIOLATION
+    verdicts = [run.verdict for run in state.runs if run.purpose in ("shape", "moment")]
+    is_valid = 2 * verdicts.count("valid") > len(verdicts) and not has_failed_client
+    return EXIT_AS_EXPECTED if is_valid or all(found) else EXIT_UNKNOWN

@@ -1,0 +1,85 @@
+"""Learns the moments of a system while it runs: kinds of log lines and of changes of files, each as a trigger.
+
+2026-03-01 10:00:02 INFO wrote snapshot 4711 in 12ms     {"log": "INFO wrote snapshot * in"}
+data/00af31.tmp is renamed to data/00af31.snap           {"file": "data/*.snap", "is": "replaced"}
+"""
+
+from __future__ import annotations
+
+import logging
+import re
+from collections import Counter
+from contextlib import ExitStack, closing
+from functools import lru_cache
+
+from rashomon.faults.cluster import ClusterError
+from rashomon.harness.clusters.cluster import Cluster
+from rashomon.harness.clusters.death import COLOUR
+from rashomon.harness.clusters.redact import redact
+from rashomon.harness.clusters.watches import FolderWatch, LogWatch
+from rashomon.harness.report.log_lines import readable
+from rashomon.harness.runs.triggers import contains
+from rashomon.harness.workloads.client_process import Task, Wait
+
+_log = logging.getLogger(__name__)
+
+MOST_MOMENTS = 300
+_POLL_SECONDS = 0.2
+_MOST_LINES = 200  # of one replica in one poll: a flood must not take the clients' processor time
+_MOST_WORDS = 8
+_FEWEST_LETTERS = 8  # of a line's pattern: shorter ones match lines of many kinds
+_MOST_CHARACTERS = 200
+_WITH_DIGIT = re.compile(r"[^\W_]*\d[^\W_]*")
+
+MomentKey = tuple[tuple[str, str], ...]
+"""The keys of a trigger, with their values."""
+
+
+class MomentCounter:
+    """Counts the moments of one run."""
+
+    def __init__(self) -> None:
+        self.counts: Counter[MomentKey] = Counter()
+
+    def observe(self, cluster: Cluster) -> Task[None]:
+        """Watch all replicas until the task is stopped. Ends at once if their logs and files aren't on this machine."""
+        try:
+            with ExitStack() as stack:
+                paths = [cluster.host.paths(replica) for replica in cluster.replicas]
+                logs = [stack.enter_context(closing(LogWatch(log))) for log, _ in paths]
+                folders = [stack.enter_context(closing(FolderWatch(folder))) for _, folder in paths]
+                while not (yield Wait(_POLL_SECONDS)):
+                    for log, folder in zip(logs, folders, strict=True):
+                        for pattern in filter(None, map(line_pattern, log.poll()[:_MOST_LINES])):
+                            self._count((("log", pattern),))
+                        for change, path in folder.poll():
+                            if name := file_pattern(path):
+                                self._count((("file", name), ("is", change)))
+        except (ClusterError, OSError) as error:
+            _log.info("no moments are learned: %s", error)
+
+    def _count(self, moment: MomentKey) -> None:
+        if moment in self.counts or len(self.counts) < MOST_MOMENTS:
+            self.counts[moment] += 1
+
+
+def line_pattern(line: str) -> str | None:
+    """Return a pattern that this line and others of its kind contain; None if it has too few words that stay the same.
+
+    An indented line, as of a traceback, belongs to the moment of the line before it.
+    """
+    line = COLOUR.sub("", line)
+    if line.startswith(("  ", "\t")):
+        return None
+    words = _WITH_DIGIT.sub("*", readable(redact(line))[:_MOST_CHARACTERS]).split()[:_MOST_WORDS]
+    while words and not contains(line, " ".join(words)):  # of a line in JSON only the message is as it was written
+        words.pop()
+    pattern = re.sub(r"\*[\W_]*\*", "*", " ".join(words)).strip("* ")
+    return pattern if sum(map(str.isalpha, pattern)) >= _FEWEST_LETTERS and pattern.isprintable() else None
+
+
+@lru_cache(maxsize=1024)
+def file_pattern(path: str) -> str | None:
+    """Return a pattern that matches this file and others of its kind; None if its name can't be shown."""
+    pattern = re.sub(r"[*?[]+", "*", _WITH_DIGIT.sub("*", redact(path)))
+    return pattern if pattern.isprintable() and len(pattern) <= _MOST_CHARACTERS else None

@@ -1,0 +1,212 @@
+"""Draws runs of real replicas: a shape of faults, or a fault that waits for a moment. Each is a campaign of one case.
+
+Each shape comes at two paces, which find different bugs:
+
+    light    10 clients     ..====....====....       short faults, twice
+    heavy    100 clients    ....================.... one long fault: the others write snapshots and drop old logs meanwhile
+"""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any, NamedTuple
+
+from rashomon.faults.randomness import rng_for
+from rashomon.harness.explore.real.subject import Entry, FaultItem, Subject, why_impossible
+from rashomon.harness.workloads import WORKLOADS
+
+_LIGHT_CLIENTS = {"concurrency": 10, "rate_per_second": 200}
+_HEAVY_CLIENTS = {"concurrency": 100, "rate_per_second": 1000, "timeout_seconds": 5}
+_SHORT_SECONDS = (3, 8)
+_LONG_SECONDS = (20, 26)
+_QUIET_SECONDS = 4  # before, between and after faults
+_FIRST_SHAPE_EVERY = 4  # of the runs: a leader that returns has shown more bugs than any other shape
+
+_ISOLATE = {"shape": "isolate", "target": "leader"}
+_ONE_WAY = {"shape": "one-way", "target": "leader"}
+_RESTART = {"for_seconds": 0.5}
+
+Faults = Sequence[tuple[str, Mapping[str, Any]]]
+
+SHAPES: dict[str, Faults] = {
+    "the leader is isolated": [("partition", _ISOLATE)],
+    "the leader is paused": [("pause", {"target": "leader"})],
+    "the leader is killed": [("kill", {"target": "leader"})],
+    "the leader is not heard": [("partition", {**_ONE_WAY, "direction": "outgoing"})],
+    "the leader hears nobody": [("partition", {**_ONE_WAY, "direction": "incoming"})],
+    "one replica connects two sides": [("partition", {"shape": "bridge"})],
+    "all are restarted": [("kill", {"target": "all", **_RESTART})],
+    "all lose power": [("kill", {"target": "all", "power": True, **_RESTART})],
+    "the leader is isolated while all are restarted": [
+        ("partition", _ISOLATE),
+        ("kill", {"target": "all", **_RESTART}),
+    ],
+    "the leader is killed while packets are lost": [("packet-loss", {}), ("kill", {"target": "leader", **_RESTART})],
+    "the leader is replaced": [("replace", {"target": "leader"})],
+    "connections of clients are reset": [("reset", {"links": "clients", "target": "one"})],
+}
+"""A fault with `for_seconds` comes in the middle of the others. Of a system without a leader any replica is hit."""
+
+
+class Draw(NamedTuple):
+    """A run that was drawn."""
+
+    shape: str
+    entry: Entry
+
+
+class Reaction(NamedTuple):
+    """A fault that is injected at a moment."""
+
+    words: str
+    fault: str
+    options: Mapping[str, Any]
+    keeps_faults: bool
+    """Whether the run has the faults of the run that showed the moment: many moments are their consequence."""
+    is_alone: bool = False
+    """Whether there is a single replica, so that no other one has what it forgets."""
+
+
+_KILL = Reaction("killed", "kill", _RESTART, keeps_faults=True)
+_KILL_ALL = Reaction("all are killed", "kill", {"target": "all", **_RESTART}, keeps_faults=True)
+_PAUSE = Reaction("paused", "pause", {"for_seconds": 5}, keeps_faults=True)
+REACTIONS = {
+    "file": (
+        Reaction("the only replica is killed", "kill", _RESTART, keeps_faults=False, is_alone=True),
+        _KILL,
+        Reaction("all lose power", "kill", {"target": "all", "power": True, **_RESTART}, keeps_faults=False),
+        _KILL_ALL,
+        _PAUSE,
+    ),
+    "log": (_KILL, Reaction("isolated", "partition", {"shape": "isolate", "for_seconds": 5}, True), _PAUSE, _KILL_ALL),
+}
+"""For each sort of moment, in the order in which they are tried."""
+
+
+class Plan:
+    """The runs of one subject. All draws follow from the seed and the number of the draw."""
+
+    def __init__(self, subject: Subject, seed: int) -> None:
+        self.subject = subject
+        self._seed = seed
+        self.shapes: list[str] = []
+        self.left_out: dict[str, str] = {}
+        """Why shapes that the campaign allows are impossible."""
+        workload = next(iter(subject.workloads))
+        for shape in SHAPES:
+            if (entry := self._with_shape(workload, shape, False, rng_for(seed, "possible"))) is None:
+                continue
+            if reason := why_impossible(entry):
+                self.left_out[shape] = reason
+            else:
+                self.shapes.append(shape)
+        self.shapes += [name for name in subject.own_faults if name not in self.shapes]
+        self.shapes = self.shapes or ["none"]
+
+    def draw(self, workload: str, number: int) -> Draw:
+        """Return the run of this number. No shape comes twice at one pace before all have come, except for the first one."""
+        rng = rng_for(self._seed, self.subject.name, workload, number)
+        shape, is_heavy = self.shapes[0], True
+        if number % _FIRST_SHAPE_EVERY:
+            every = [(shape, is_heavy) for shape in self.shapes for is_heavy in (False, True)]
+            round, place = divmod(number - number // _FIRST_SHAPE_EVERY - 1, len(every))
+            rng_for(self._seed, self.subject.name, workload, "round", round).shuffle(every)
+            shape, is_heavy = every[place]
+        entry = self._with_shape(workload, shape, is_heavy, rng)
+        if entry is None or shape in self.subject.own_faults:
+            entry = self._entry(workload, is_heavy, rng, 20, shape, self.subject.own_faults.get(shape, []))
+        return Draw(shape, entry)
+
+    def without_faults(self, workload: str) -> Entry:
+        """Return a short run that shows whether the client's methods mean what the workload takes them for."""
+        return self._entry(workload, False, rng_for(self._seed, self.subject.name, workload), _QUIET_SECONDS, "", [])
+
+    def at_moment(self, trigger: Mapping[str, Any], reaction: Reaction, seen_in: Entry, keep: bool) -> Entry | None:
+        """Return the run that showed a moment, with a fault at that moment; None if there can't be such a run.
+
+        Its own faults stay if the reaction wants that, and `keep` allows it.
+        """
+        item = self.subject.allowed(reaction.fault, reaction.options)
+        if item is None or (reaction.is_alone and not self.subject.can_be_alone):
+            return None
+        item[reaction.fault]["trigger"] = {**trigger, "cooldown_seconds": _QUIET_SECONDS}
+        faults = [*faults_of(seen_in), item] if reaction.keeps_faults and keep else [item]
+        entry = with_faults(seen_in, f"{reaction.words} when {describe_moment(trigger)}", faults)
+        if reaction.is_alone:
+            entry["replicas"] = 1
+        return None if why_impossible(entry) else entry
+
+    def _with_shape(self, workload: str, shape: str, is_heavy: bool, rng: random.Random) -> Entry | None:
+        """Returns None if the campaign doesn't allow the shape."""
+        if shape not in SHAPES:
+            return None
+        is_traced = any(options.get("power") for _, options in SHAPES[shape])  # which makes replicas slow
+        is_heavy = is_heavy and not is_traced
+        seconds = float(rng.randint(*_LONG_SECONDS if is_heavy else _SHORT_SECONDS))
+        times = 1 if is_heavy else 2
+        duration = _QUIET_SECONDS + times * (seconds + _QUIET_SECONDS)
+        scale = min(1.0, self.subject.kept.get("duration_seconds", duration) / duration)
+        starts = [_QUIET_SECONDS + number * (seconds + _QUIET_SECONDS) for number in range(times)]
+        items = list(self._items(SHAPES[shape], [start * scale for start in starts], seconds * scale, rng))
+        if len(items) < len(SHAPES[shape]):
+            return None
+        name = shape if self.subject.system.leader_role else shape.replace("the leader", "a replica")
+        return self._entry(workload, is_heavy, rng, duration * scale, name, items)
+
+    def _items(
+        self, faults: Faults, starts: Sequence[float], seconds: float, rng: random.Random
+    ) -> Iterator[FaultItem]:
+        for fault, given in faults:
+            options = dict(given)
+            if options.get("target") == "leader" and self.subject.system.leader_role is None:
+                options["target"] = "one"
+            if (item := self.subject.allowed(fault, options)) is None:
+                continue
+            delay = seconds / 2 if "for_seconds" in options else 0
+            item[fault].setdefault("for_seconds", round(seconds, 2))
+            item[fault]["at_seconds"] = [round(start + delay, 2) for start in starts]
+            if fault == "partition" and seconds < _LONG_SECONDS[0]:
+                item[fault].setdefault("block", rng.choice(["drop", "refuse"]))
+            yield item
+
+    def _entry(
+        self, workload: str, is_heavy: bool, rng: random.Random, seconds: float, name: str, faults: list[FaultItem]
+    ) -> Entry:
+        subject = self.subject
+        drawn = {option: rng.choice(values) for option, values in subject.explore.options.items()}
+        entry = {
+            "systems": _named(subject.cases[0].system.name, {**subject.system_options, **drawn}),
+            "workloads": _named(workload, {**_workload_options(workload, rng), **subject.workloads[workload]}),
+            "replicas": rng.choice(subject.replicas),
+            **subject.kept,
+            "duration_seconds": round(min(seconds, subject.kept.get("duration_seconds", seconds)), 2),
+            "clients": {**(_HEAVY_CLIENTS if is_heavy else _LIGHT_CLIENTS), **subject.kept.get("clients", {})},
+            "seeds": rng.randrange(1, 1_000_000),
+        }
+        return with_faults(entry, name, faults)
+
+
+def _workload_options(workload: str, rng: random.Random) -> dict[str, Any]:
+    """Keys that clients share show stale reads; a key that has one client shows lost writes, which no later write hides."""
+    if "shared_keys" in WORKLOADS[workload].Options.model_fields and rng.random() < 0.5:
+        return {"shared_keys": False, "processes_per_key": 1}
+    return {}
+
+
+def _named(name: str, options: Mapping[str, Any]) -> Any:
+    return {name: dict(options)} if options else name
+
+
+def faults_of(entry: Entry) -> list[FaultItem]:
+    """Return the faults of a drawn run."""
+    return [] if entry["faults"] == "none" else list(*entry["faults"].values())
+
+
+def with_faults(entry: Entry, name: str, faults: list[FaultItem]) -> Entry:
+    return {**entry, "faults": {name: faults} if faults else "none"}
+
+
+def describe_moment(trigger: Mapping[str, Any]) -> str:
+    """Return `data/*.dump is replaced`, or `a replica logs "snapshot written"`."""
+    return f"{trigger['file']} is {trigger['is']}" if "file" in trigger else f'a replica logs "{trigger["log"]}"'

@@ -1,0 +1,55 @@
+"""Smaller versions of a run on real replicas: fewer faults, fewer clients, shorter. Each takes several runs to judge."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+from rashomon.harness.explore.real.plan import faults_of, with_faults
+from rashomon.harness.explore.real.subject import Entry, FaultItem
+
+_FEWEST_CLIENTS = 2
+_SHORTEST_SECONDS = 4
+_SECONDS_AFTER_FAULT = 4
+_SCALED = ("duration_seconds", "at_seconds", "for_seconds", "every_seconds", "first_seconds")
+
+
+def smaller_versions(entry: Entry) -> Iterator[tuple[str, Entry]]:
+    """Yield each version with the words for its change, first those that save most."""
+    faults = faults_of(entry)
+    name = next(iter(entry["faults"])) if faults else ""
+    for number, item in enumerate(faults):
+        others = faults[:number] + faults[number + 1 :]
+        yield f"without {_describe(item)}", with_faults(entry, " and ".join(map(_describe, others)), others)
+    schedules = [_options(item) for item in faults]
+    if schedules and all(len(schedule.get("at_seconds", ())) > 1 for schedule in schedules):
+        first = [_with_options(item, at_seconds=_options(item)["at_seconds"][:1]) for item in faults]
+        end = max(schedule["at_seconds"][0] + schedule.get("for_seconds", 0) for schedule in schedules)
+        seconds = min(entry["duration_seconds"], end + _SECONDS_AFTER_FAULT)
+        yield "each fault once", {**with_faults(entry, name, first), "duration_seconds": seconds}
+    if entry["duration_seconds"] >= 2 * _SHORTEST_SECONDS:
+        yield "half as long", {**entry, **_halved({key: entry[key] for key in ("duration_seconds", "faults")})}
+    if (clients := entry["clients"]["concurrency"]) > _FEWEST_CLIENTS:
+        fewer = max(_FEWEST_CLIENTS, clients // 3)
+        yield f"{fewer} clients", {**entry, "clients": {**entry["clients"], "concurrency": fewer}}
+
+
+def _options(item: FaultItem) -> dict[str, Any]:
+    return item if "mix" in item else next(iter(item.values()))
+
+
+def _with_options(item: FaultItem, **options: Any) -> FaultItem:
+    return {**item, **options} if "mix" in item else {fault: {**old, **options} for fault, old in item.items()}
+
+
+def _describe(item: FaultItem) -> str:
+    """`kill`, `triggered kill`."""
+    return "triggered " * ("trigger" in _options(item)) + next(iter(item))
+
+
+def _halved(value: Any, is_time: bool = False) -> Any:
+    if isinstance(value, dict):
+        return {key: _halved(inner, key in _SCALED) for key, inner in value.items()}
+    if isinstance(value, list):
+        return [_halved(inner, is_time) for inner in value]
+    return max(0.1, round(value / 2, 2)) if is_time and value else value

@@ -1,0 +1,73 @@
+"""The files of a search among real runs: its state, from which the next call goes on, and a campaign for each finding.
+
+results/<campaign>/<time>-explore/explore-real.json     see `rashomon.harness.explore.real.search.SearchState`
+results/<campaign>/<time>-explore/finding-1.yaml
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections.abc import Sequence
+from contextlib import suppress
+from pathlib import Path
+
+import yaml
+from pydantic import ValidationError
+
+from rashomon.harness.errors import RunFailed
+from rashomon.harness.explore.real.search import Finding, SearchState
+from rashomon.harness.explore.real.subject import Subject
+from rashomon.harness.files import write_atomically
+from rashomon.harness.runs.run import campaign_folder, saved_files
+
+STATE = "explore-real.json"
+
+
+def fingerprint(subjects: Sequence[Subject]) -> str:
+    """Return a text that changes if the campaign does, or a file of one of its systems."""
+    digest = hashlib.sha256(json.dumps([subject.entry for subject in subjects], default=str).encode())
+    for subject in subjects:
+        for file in saved_files(Path(subject.cases[0].system.name)):
+            digest.update(file.read_bytes())
+    return digest.hexdigest()
+
+
+def find_state(results: Path, campaign: str, fingerprint: str) -> tuple[Path, SearchState] | None:
+    """Return the folder and the state of the latest search that has this fingerprint, and can be read."""
+    for path in sorted(campaign_folder(results, campaign).glob(f"*/{STATE}"), key=lambda path: path.parent.name)[::-1]:
+        with suppress(OSError, ValidationError):
+            state = SearchState.model_validate_json(path.read_bytes())
+            if state.fingerprint == fingerprint:
+                return path.parent, state
+    return None
+
+
+def campaign_path(folder: Path, number: int) -> Path:
+    """Return the campaign of a finding; `number` counts from 0."""
+    return folder / f"finding-{number + 1}.yaml"
+
+
+def save_state(folder: Path, state: SearchState) -> None:
+    """Write the state and the campaigns. Raises `RunFailed` if that fails."""
+    try:
+        for number, finding in enumerate(state.findings):
+            write_atomically(campaign_path(folder, number), _campaign_text(finding))
+        write_atomically(folder / STATE, state.model_dump_json(indent=1) + "\n")
+    except OSError as error:
+        raise RunFailed(f"cannot write in {folder} ({error.strerror}): free some space") from error
+
+
+def _campaign_text(finding: Finding) -> str:
+    best = finding.best
+    campaign = {
+        "name": best.entry["name"],
+        "description": f"{', '.join(finding.anomalies)}: shown again in {len(best.showed)} of {best.tried} runs",
+        **best.entry,
+        "seeds": best.showed or best.entry["seeds"],
+        "expect": "violation",
+        "until_violation": True,
+    }
+    # By way of JSON no two values are the same object, which YAML would write as an alias.
+    plain = json.loads(json.dumps(campaign))
+    return yaml.safe_dump(plain, sort_keys=False, default_flow_style=None, allow_unicode=True, width=120)

@@ -1,0 +1,298 @@
+"""Decides which run on real replicas is next, and collects the findings. No I/O: all that it knows is in `SearchState`.
+
+The next run is the first of these that there is:
+
+    repetition   of a new finding, with another seed: it came in k of `REPETITIONS` runs
+    reduction    every other run, while a finding has smaller versions. One stays if it shows the finding as often
+    first try    of a workload that the campaign doesn't name, without faults
+    moment       every other one of the remaining runs: a fault at the moment that was tried least, of these the rarest
+    shape        of faults, as the plan has it
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Literal
+
+from pydantic import BaseModel
+
+from rashomon.harness.checkers.result import Verdict
+from rashomon.harness.explore.real.moments import MOST_MOMENTS, MomentKey
+from rashomon.harness.explore.real.plan import REACTIONS, Plan
+from rashomon.harness.explore.real.reduce import smaller_versions
+from rashomon.harness.explore.real.subject import Entry, Subject, load_entry, why_impossible
+
+REPETITIONS = 4
+_FEWEST_SIGHTINGS = 2  # of a moment: what came once may have a random name, and never come again
+_MOST_SKIPPED = 100  # draws in a row whose shape has a finding already
+
+Purpose = Literal["shape", "moment", "first try", "repetition", "reduction"]
+
+
+@dataclass(frozen=True)
+class Trial:
+    """A run that the search asks for."""
+
+    purpose: Purpose
+    subject: int
+    entry: Entry
+    words: str = ""
+    """The shape, the workload of a first try, or the change of a reduction."""
+    number: int = 0
+    """Of the draw, of the moment or of the finding; each counts from 0."""
+    reaction: int = 0
+
+
+@dataclass(frozen=True)
+class Outcome:
+    """What a run showed."""
+
+    verdict: Verdict | Literal["failed"]
+    reason: str
+    folder: str
+    anomalies: Sequence[str] = ()
+    moments: Mapping[MomentKey, int] = field(default_factory=dict)
+
+
+class Run(BaseModel):
+    purpose: Purpose
+    case: str
+    verdict: Verdict | Literal["failed"]
+    reason: str
+    folder: str
+
+
+class Moment(BaseModel):
+    subject: int
+    trigger: dict[str, str]
+    count: int
+    seen_in: Entry
+    """The first run that showed it."""
+    keeps_faults: bool
+    """False if that run had a finding, which its faults would only show again."""
+    tried: int = 0
+    next_reaction: int = 0
+
+
+class Version(BaseModel):
+    """A run that may show a finding, and the seeds with which it was tried."""
+
+    entry: Entry
+    change: str = ""
+    tried: int = 0
+    showed: list[int] = []
+
+    @property
+    def next_entry(self) -> Entry:
+        return {**self.entry, "seeds": self.entry["seeds"] + self.tried + 1}
+
+
+class Finding(BaseModel):
+    subject: int
+    anomalies: list[str]
+    sentence: str
+    folder: str
+    """Of the first run, and later of the last one that showed the best version."""
+    runs: int = 1
+    """Of the search, without repetitions and reductions."""
+    best: Version
+    smaller: Version | None = None
+    """The version that is being tried."""
+    changes: list[str] = []
+    refused: list[str] = []
+
+    @property
+    def is_repeated(self) -> bool:
+        return self.best.tried >= REPETITIONS
+
+    @property
+    def is_reduced(self) -> bool:
+        return self.is_repeated and self.smaller is None
+
+
+class SearchState(BaseModel):
+    """The content of `explore-real.json`."""
+
+    format: Literal[1] = 1
+    fingerprint: str
+    """Of the campaign and the files of its systems."""
+    seed: int
+    seconds: float = 0.0
+    draws: int = 0
+    runs: list[Run] = []
+    findings: list[Finding] = []
+    moments: list[Moment] = []
+    first_tries: dict[str, str] = {}
+    """By subject and workload, as `0 log`: why it is left out; empty if it isn't."""
+    shapes_with_findings: list[str] = []
+    """As `0 the leader is paused`."""
+
+
+class Search:
+    def __init__(self, subjects: Sequence[Subject], state: SearchState) -> None:
+        self.state = state
+        self.plans = [Plan(subject, state.seed) for subject in subjects]
+
+    def next_trial(self) -> Trial | None:
+        """Return the next run; None if every shape has a finding, and nothing else is left to do."""
+        findings = list(enumerate(self.state.findings))
+        for number, finding in findings:
+            if not finding.is_repeated:
+                return Trial("repetition", finding.subject, finding.best.next_entry, number=number)
+        reductions = (
+            Trial("reduction", finding.subject, finding.smaller.next_entry, finding.smaller.change, number)
+            for number, finding in findings
+            if finding.smaller is not None
+        )
+        purposes = [run.purpose for run in self.state.runs]
+        searches = [purpose for purpose in purposes if purpose in ("shape", "moment")]
+        sources = [self._shapes(), self._moments()]
+        if searches[-1:] == ["shape"]:
+            sources.reverse()
+        sources.insert(0, self._first_tries())
+        sources.insert(len(sources) if purposes[-1:] == ["reduction"] else 0, reductions)
+        return next((trial for source in sources for trial in source), None)
+
+    def record(self, trial: Trial, outcome: Outcome) -> Finding | None:
+        """Count the run. Returns the finding that it has shown first, or that it has tried to show again."""
+        state = self.state
+        case = load_entry(trial.entry)[0].case
+        state.runs.append(
+            Run(purpose=trial.purpose, case=case, verdict=outcome.verdict, reason=outcome.reason, folder=outcome.folder)
+        )
+        if trial.purpose in ("repetition", "reduction"):
+            self._count_version(state.findings[trial.number], trial, outcome)
+            return state.findings[trial.number]
+        if trial.purpose == "first try":
+            state.first_tries[f"{trial.subject} {trial.words}"] = "" if outcome.verdict == "valid" else outcome.reason
+            return None
+        if trial.purpose == "shape":
+            state.draws = trial.number + 1
+            self._learn(trial, outcome)
+        else:
+            state.moments[trial.number].tried += 1
+            state.moments[trial.number].next_reaction = trial.reaction + 1
+        return self._add_finding(trial, outcome) if outcome.verdict == "violation" else None
+
+    def workloads(self) -> list[tuple[int, str]]:
+        """Return the numbers of the subjects with each of their workloads that isn't left out."""
+        return [
+            (number, workload)
+            for number, plan in enumerate(self.plans)
+            for workload in plan.subject.workloads
+            if not self.state.first_tries.get(f"{number} {workload}")
+        ]
+
+    def shape(self, draw: int) -> Trial:
+        """Return the draw of this number: systems and workloads take turns."""
+        workloads = self.workloads()
+        subject, workload = workloads[draw % len(workloads)]
+        shape, entry = self.plans[subject].draw(workload, draw // len(workloads))
+        return Trial("shape", subject, entry, shape, draw)
+
+    def _first_tries(self) -> Iterator[Trial]:
+        for number, plan in enumerate(self.plans):
+            for workload in list(plan.subject.workloads)[1:]:
+                if "workloads" not in plan.subject.entry and f"{number} {workload}" not in self.state.first_tries:
+                    yield Trial("first try", number, plan.without_faults(workload), workload)
+
+    def _shapes(self) -> Iterator[Trial]:
+        for trial in map(self.shape, range(self.state.draws, self.state.draws + _MOST_SKIPPED)):
+            is_known = f"{trial.subject} {trial.words}" in self.state.shapes_with_findings
+            if not is_known and not why_impossible(trial.entry):
+                yield trial
+
+    def _moments(self) -> Iterator[Trial]:
+        """Files and log lines take turns, since a system has ten times as many kinds of lines."""
+        moments = self.state.moments
+        tried = {sort: sum(moment.tried for moment in moments if sort in moment.trigger) for sort in REACTIONS}
+
+        def order(number: int) -> tuple[int, int, bool, int]:
+            moment = moments[number]
+            # A file is replaced where a system goes from one state to another, in several steps.
+            return tried[_sort_of(moment)], moment.tried, moment.trigger.get("is") != "replaced", moment.count
+
+        for number in sorted(range(len(moments)), key=order):
+            moment = moments[number]
+            reactions = REACTIONS[_sort_of(moment)] if moment.count >= _FEWEST_SIGHTINGS else ()
+            for place in range(moment.next_reaction, len(reactions)):
+                plan = self.plans[moment.subject]
+                if entry := plan.at_moment(moment.trigger, reactions[place], moment.seen_in, moment.keeps_faults):
+                    yield Trial("moment", moment.subject, entry, number=number, reaction=place)
+
+    def _learn(self, trial: Trial, outcome: Outcome) -> None:
+        if self.plans[trial.subject].subject.explore.triggers == {}:
+            return
+        known = {
+            tuple(moment.trigger.items()): moment for moment in self.state.moments if moment.subject == trial.subject
+        }
+        for key, count in outcome.moments.items():
+            if key in known:
+                known[key].count += count
+            elif len(known) < MOST_MOMENTS:
+                keeps = outcome.verdict != "violation"
+                known[key] = Moment(
+                    subject=trial.subject, trigger=dict(key), count=count, seen_in=trial.entry, keeps_faults=keeps
+                )
+                self.state.moments.append(known[key])
+
+    def _add_finding(self, trial: Trial, outcome: Outcome) -> Finding | None:
+        """Returns the finding if it is new: no known one has one of its anomalies, and needs no other kinds of faults."""
+        faults = _kinds_of_faults(trial.entry)
+        for known in self.state.findings:
+            is_like = known.subject == trial.subject and not set(outcome.anomalies).isdisjoint(known.anomalies)
+            needed = _kinds_of_faults(known.best.entry)
+            if is_like and set(needed) <= set(faults):
+                known.runs += 1
+                return None
+        if trial.purpose == "shape":
+            self.state.shapes_with_findings.append(f"{trial.subject} {trial.words}")
+        finding = Finding(
+            subject=trial.subject,
+            anomalies=list(outcome.anomalies),
+            sentence=outcome.reason,
+            folder=outcome.folder,
+            best=Version(entry=trial.entry),
+        )
+        self.state.findings.append(finding)
+        return finding
+
+    def _count_version(self, finding: Finding, trial: Trial, outcome: Outcome) -> None:
+        version = finding.smaller or finding.best
+        version.tried += 1
+        has_shown = not set(outcome.anomalies).isdisjoint(finding.anomalies)
+        if has_shown:
+            version.showed.append(trial.entry["seeds"])
+        if version is finding.smaller:
+            missed = version.tried - len(version.showed)
+            if REPETITIONS - missed < len(finding.best.showed):
+                finding.refused.append(version.change)
+            elif version.tried < REPETITIONS:
+                return
+            else:
+                finding.best = version
+                finding.changes.append(version.change)
+        if has_shown and version is finding.best:
+            finding.folder, finding.sentence = outcome.folder, outcome.reason
+        finding.smaller = _next_version(finding) if finding.is_repeated and finding.best.showed else None
+
+
+def _next_version(finding: Finding) -> Version | None:
+    for change, entry in smaller_versions(finding.best.entry):
+        if change not in finding.refused and not why_impossible(entry):
+            return Version(entry=entry, change=change)
+    return None
+
+
+def _sort_of(moment: Moment) -> str:
+    return "file" if "file" in moment.trigger else "log"
+
+
+def _kinds_of_faults(entry: Entry) -> list[str]:
+    """Return words such as `kill` and `power`. A fault at a moment is of a kind of its own."""
+    (case,) = load_entry(entry)
+    kinds = {"power"} if case.loses_power else set()
+    for stream in case.nemesis.streams:
+        kinds |= {choice.fault for choice in stream.choices} | ({"trigger"} if stream.trigger else set())
+    return sorted(kinds)

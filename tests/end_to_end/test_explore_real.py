@@ -1,0 +1,67 @@
+"""`rashomon explore` on real replicas."""
+
+from __future__ import annotations
+
+import json
+import signal
+
+import pytest
+
+from tests.end_to_end.test_described_systems import HTTP, skip_client_check
+from tests.support.dictionary import SERVER
+from tests.support.file_store_runs import DESCRIPTION, STORE
+from tests.support.trial import Trial, ended
+from tests.support.waiting import wait_for
+from tests.support.wired import require_networks
+
+pytestmark = pytest.mark.slow
+
+
+def prepare(folder, description, seconds):
+    require_networks()
+    (folder / "store.yaml").write_text(description)
+    campaign = {"systems": "store.yaml", "replicas": 1, "faults": "kill", "duration_seconds": seconds}
+    (folder / "plan.yaml").write_text(json.dumps({**campaign, "minimum_operations": 1, "clients": {"concurrency": 4}}))
+    trial = Trial(folder)
+    skip_client_check(trial, str(folder / "store.yaml"))
+    return trial, ["explore", str(folder / "plan.yaml"), "--results", str(trial.results)]
+
+
+def state_of(trial):
+    (path,) = trial.results.glob("plan/*-explore/explore-real.json")
+    return json.loads(path.read_text())
+
+
+def test_moments_are_learned_and_the_next_call_waits_for_one(tmp_path):
+    trial, command = prepare(tmp_path, f"run: exec {STORE}{DESCRIPTION}", 6)
+    code, output = trial.run(*command, "--runs", "1")
+    assert code == 0, output
+    assert "No finding in 1 run" in output
+    learned = [moment["trigger"] for moment in state_of(trial)["moments"]]
+    assert {"file": "data/store.dump", "is": "replaced"} in learned
+    assert {"log": "WARNING snapshot written with * keys for None"} in learned
+
+    code, output = trial.run(*command, "--runs", "1")
+    assert code == 0, output
+    assert "goes on after 1 run" in output
+    assert "killed when data/store.dump is replaced" in output
+    assert trial.has_happened('"fault":"kill"', "n1 replaced data/store.dump")
+
+
+def test_ctrl_c_keeps_a_finding_and_its_campaign_shows_it(tmp_path):
+    trial, command = prepare(
+        tmp_path, f"run: exec python3 {SERVER} 0.0.0.0 8000\n{HTTP}", 5
+    )  # it keeps nothing on disk
+    with ended(trial.begin(*command)) as process:
+        assert any(line.startswith("run 2  finding 1 again") for line in process.stdout)
+        process.send_signal(signal.SIGINT)
+        output = process.stdout.read()
+        assert process.wait() == 1, output
+    assert "the next call goes on with it" in output
+    assert "lost write" in state_of(trial)["findings"][0]["anomalies"]
+    wait_for(lambda: not trial.running())
+
+    (campaign,) = trial.results.glob("plan/*-explore/finding-1.yaml")
+    code, output = trial.run("run", str(campaign), "--results", str(trial.results))
+    assert code == 0, output
+    assert "violation, as expected" in output

@@ -1,0 +1,267 @@
+"""The search among real runs, without replicas: what it draws, learns, repeats and reduces."""
+
+from __future__ import annotations
+
+import json
+from collections import Counter
+from pathlib import Path, PurePath
+
+import pytest
+from click.testing import CliRunner
+
+from rashomon.harness.cli.explore import explore_command
+from rashomon.harness.clusters.redact import _secrets
+from rashomon.harness.errors import BadInput
+from rashomon.harness.explore.real import subject as subject_module
+from rashomon.harness.explore.real.moments import file_pattern, line_pattern
+from rashomon.harness.explore.real.plan import SHAPES
+from rashomon.harness.explore.real.reduce import smaller_versions
+from rashomon.harness.explore.real.saved import campaign_path, find_state, fingerprint, save_state
+from rashomon.harness.explore.real.search import REPETITIONS, Outcome, Search, SearchState
+from rashomon.harness.explore.real.subject import Subject, load_entry
+from rashomon.harness.runs.campaign import campaign_entries, load_campaign, names_described_system
+from rashomon.harness.runs.triggers import contains
+from tests.support.wired import require_networks
+
+ARGUMENTS = {"write": ", value", "append": ", value", "add": ", value", "enqueue": ", value", "remove": ", value"}
+DUMP = (("file", "dump"), ("is", "replaced"))
+JOURNAL = (("file", "journal"), ("is", "written"))
+VALID = Outcome("valid", "fine", "folder")
+LOST = Outcome("violation", "gone", "folder", ["lost write"])
+
+
+@pytest.fixture(autouse=True)
+def has_strace(monkeypatch):
+    require_networks()
+    monkeypatch.setattr(subject_module, "why_no_tracing", lambda: None)
+
+
+def describe(folder, methods="read write role", leader="leader_role: leader\n"):
+    code = "".join(f"    def {name}(self, key{ARGUMENTS.get(name, '')}): ...\n" for name in methods.split())
+    code = code.replace("role(self, key)", "role(self)")
+    (folder / "client.py").write_text(f"class Client:\n    def connect(self, host, timeout): ...\n{code}")
+    (folder / "mine.yaml").write_text(
+        f"client: client.py:Client\nrun: exec sh $HERE/serve.sh\noptions: {{size: 1}}\n{leader}"
+    )
+    (folder / "serve.sh").write_text("sleep 60")
+    return folder / "mine.yaml"
+
+
+def search_of(path: Path, seed=1, **campaign):
+    if campaign:
+        path.with_name("plan.yaml").write_text(json.dumps({"systems": path.name, **campaign}))
+        path = path.with_name("plan.yaml")
+    subjects = [Subject(entry) for entry in campaign_entries(path)]
+    return Search(subjects, SearchState(fingerprint=fingerprint(subjects), seed=seed))
+
+
+def play(search, system, runs):
+    """Let `system` say what each run shows. Returns the trials with their cases."""
+    done = []
+    while len(done) < runs and (trial := search.next_trial()) is not None:
+        (case,) = load_entry(trial.entry)
+        search.record(trial, system(case))
+        done.append((trial, case))
+    return done
+
+
+def faults_of(case):
+    return [(stream, choice) for stream in case.nemesis.streams for choice in stream.choices]
+
+
+def test_every_shape_comes_at_both_paces_and_the_seed_repeats_the_plan(tmp_path):
+    path = describe(tmp_path)
+    done = play(search_of(path), lambda case: VALID, 30)
+    paces = {(trial.words, case.clients.concurrency) for trial, case in done}
+    possible = set(SHAPES) - {"the leader is replaced"}
+    assert paces == {(shape, clients) for shape in possible for clients in (10, 100)} - {("all lose power", 100)}
+    assert [search_of(path).shape(draw) for draw in (1, 2)] == [trial for trial, _ in done[1:3]]
+    assert search_of(path, seed=2).shape(1) != done[1][0]
+    for _, case in done:
+        assert all(
+            at + one.for_seconds < case.duration_seconds for stream, one in faults_of(case) for at in stream.at_seconds
+        )
+
+
+def test_without_a_leader_any_replica_is_hit_and_without_strace_no_power_fails(tmp_path, monkeypatch):
+    monkeypatch.setattr(subject_module, "why_no_tracing", lambda: "strace is not installed")
+    search = search_of(describe(tmp_path, "read write", leader=""))
+    assert search.plans[0].left_out["all lose power"] == "strace is not installed"
+    assert load_entry(search.shape(0).entry)[0].nemesis.name == "a replica is isolated"
+
+
+def test_what_the_campaign_states_is_not_drawn(tmp_path):
+    stated = {
+        "faults": [
+            {"kill": {"target": "follower"}},
+            {"both": [{"partition": {"block": "refuse"}}, {"mix": ["pause"]}]},
+        ],
+        "workloads": {"register": {"processes_per_key": 2}},
+        "clients": {"concurrency": 7},
+        "replicas": 5,
+        "duration_seconds": 12,
+        "explore": {"options": {"size": [3, 4]}},
+    }
+    moments = Outcome("valid", "", "", moments={DUMP: 5})
+    cases = [case for _, case in play(search_of(describe(tmp_path), **stated), lambda case: moments, 24)]
+    assert {
+        (case.replicas, case.clients.concurrency, case.workload.options["processes_per_key"]) for case in cases
+    } == {(5, 7, 2)}
+    assert max(case.duration_seconds for case in cases) == 12
+    assert {case.system.options["size"] for case in cases} == {3, 4}
+    options = [(choice.fault, choice.options) for case in cases for _, choice in faults_of(case)]
+    assert {fault for fault, _ in options} == {"kill", "partition", "pause"}
+    assert all(one == {"target": "follower", "power": False} for fault, one in options if fault == "kill")
+    assert {one["block"] for fault, one in options if fault == "partition"} == {"refuse"}
+    assert any(stream.trigger for case in cases for stream in case.nemesis.streams)
+
+
+@pytest.mark.parametrize(
+    ("methods", "workloads"),
+    [
+        ("read write", ["register"]),
+        ("read add", ["counter"]),
+        ("read add remove", ["set"]),
+        ("read write enqueue dequeue acquire release", ["register", "lock", "queue"]),
+    ],
+)
+def test_each_method_gets_one_meaning(tmp_path, methods, workloads):
+    path = describe(tmp_path, methods, leader="")
+    client = tmp_path / "client.py"
+    client.write_text(client.read_text().replace("acquire(self, key", "acquire(self, key, value"))
+    client.write_text(client.read_text().replace("release(self, key", "release(self, key, value"))
+    assert list(search_of(path).plans[0].subject.workloads) == workloads
+
+
+def test_a_workload_that_fails_without_faults_is_left_out_and_is_no_finding(tmp_path):
+    search = search_of(describe(tmp_path, "read write append enqueue dequeue role"))
+    done = play(search, lambda case: LOST if case.workload.name == "log" else VALID, 6)
+    assert [trial.purpose for trial, _ in done] == ["first try"] * 2 + ["shape"] * 4
+    assert Counter(case.workload.name for _, case in done[2:]) == {"register": 2, "queue": 2}
+    assert not search.state.findings
+
+
+def test_a_finding_is_repeated_and_reduced_to_a_campaign(tmp_path):
+    def system(case):
+        cuts = [one.for_seconds for _, one in faults_of(case) if one.fault == "partition"]
+        return LOST if cuts and max(cuts) >= 5 and case.clients.concurrency >= 10 else VALID
+
+    search = search_of(describe(tmp_path))
+    done = play(search, system, 50)
+    assert [trial.purpose for trial, _ in done[:6]] == ["shape", *["repetition"] * REPETITIONS, "reduction"]
+    assert len({case.seed for _, case in done[:5]}) == 5
+    (finding,) = search.state.findings
+    assert finding.is_reduced
+    assert finding.runs > 1
+    assert finding.changes == ["half as long", "half as long", "33 clients", "11 clients"]
+    save_state(tmp_path, search.state)
+    cases = load_campaign(campaign_path(tmp_path, 0))
+    assert len(cases) == REPETITIONS
+    assert all(system(case) == LOST and case.expect == "violation" for case in cases)
+
+
+def test_a_finding_that_does_not_come_again_is_kept_and_not_reduced(tmp_path):
+    search, outcomes = search_of(describe(tmp_path)), iter([LOST])
+    done = play(search, lambda case: next(outcomes, VALID), 8)
+    assert [trial.purpose for trial, _ in done[REPETITIONS + 1 :]] == ["shape"] * 3
+    save_state(tmp_path, search.state)
+    assert "shown again in 0 of 4 runs" in campaign_path(tmp_path, 0).read_text()
+    assert load_campaign(campaign_path(tmp_path, 0))[0].seed == done[0][1].seed
+
+
+def test_another_anomaly_does_not_count_as_the_same_finding(tmp_path):
+    stale = Outcome("violation", "old", "folder", ["stale read"])
+    search = search_of(describe(tmp_path))
+    play(search, lambda case: LOST if faults_of(case) else stale, 6)
+    assert search.state.findings[0].refused == ["without partition"]
+
+
+def test_rare_moments_come_first_and_files_take_turns_with_lines(tmp_path):
+    line, once = (("log", "snapshot written"),), (("file", "tmp-xyz"), ("is", "replaced"))
+    seen = iter([Outcome("valid", "", "", moments={JOURNAL: 900, DUMP: 3, line: 3, once: 1})])
+    search = search_of(describe(tmp_path))
+    done = play(search, lambda case: next(seen, VALID), 40)
+    assert [trial.purpose for trial, _ in done[:4]] == ["shape", "moment"] * 2
+    tried = [case for trial, case in done if trial.purpose == "moment"]
+    assert [case.nemesis.name for case in tried[:3]] == [
+        "the only replica is killed when dump is replaced",
+        'killed when a replica logs "snapshot written"',
+        "the only replica is killed when journal is written",
+    ]
+    assert (tried[0].replicas, len(faults_of(tried[0]))) == (1, 1)
+    assert (tried[1].replicas, len(faults_of(tried[1]))) == (3, 2)
+    assert len(tried) == len({case.case for case in tried}) == 5 + 5 + 4
+
+
+def test_the_next_call_goes_on_unless_a_file_has_changed(tmp_path):
+    def system(case):
+        return LOST if case.seed % 3 else Outcome("valid", "", "", moments={DUMP: 2})
+
+    path, folder = describe(tmp_path), tmp_path / "results/mine/1-explore"
+    whole = play(search_of(path), system, 16)
+    search = search_of(path)
+    play(search, system, 7)
+    folder.mkdir(parents=True)
+    save_state(folder, search.state)
+    again = search_of(path)
+    _, again.state = find_state(tmp_path / "results", "mine", again.state.fingerprint)
+    assert play(again, system, 9) == whole[7:]
+    (tmp_path / "serve.sh").write_text("sleep 61")
+    assert find_state(tmp_path / "results", "mine", search_of(path).state.fingerprint) is None
+    (folder / "explore-real.json").write_text("{")
+    assert find_state(tmp_path / "results", "mine", again.state.fingerprint) is None
+
+
+def test_all_smaller_versions_are_campaigns(tmp_path):
+    search = search_of(describe(tmp_path))
+    entries = [search.shape(draw).entry for draw in range(12)]
+    changes = Counter()
+    for entry in entries:
+        for change, smaller in smaller_versions(entry):
+            assert load_entry(smaller) != load_entry(entry)
+            changes[change.split()[0]] += 1
+    assert {"without", "each", "half", "3", "33"} == set(changes)
+
+
+@pytest.mark.parametrize(
+    ("line", "pattern"),
+    [
+        ("2026-03-01 10:00:02 INFO wrote snapshot 4711 in 12ms", "INFO wrote snapshot * in"),
+        ('{"level":"info","ts":"2026-03-01T10:00:02Z","msg":"saved snapshot","index":7}', "saved snapshot"),
+        ("\x1b[32m12:00:01 8e9e05c52164694d became leader at term 3\x1b[0m", "became leader at term"),
+        ("connected with password hunter-two-b", "connected with password"),
+        ("1 2 3 ok", None),
+        ('  File "app.py", line 3, in append', None),
+    ],
+)
+def test_a_line_becomes_a_pattern_that_finds_it(line, pattern, monkeypatch, request):
+    monkeypatch.setenv("MY_PASSWORD", "hunter-two-b")
+    _secrets.cache_clear()
+    request.addfinalizer(_secrets.cache_clear)
+    assert line_pattern(line) == pattern
+    assert pattern is None or contains(line, pattern)
+
+
+@pytest.mark.parametrize(
+    ("path", "pattern"),
+    [("wal/00a1-07.wal", "wal/*-*.wal"), ("dump", "dump"), ("a[b?.log", "a*b*.log"), ("\udcff", None)],
+)
+def test_a_file_becomes_a_pattern_that_finds_it(path, pattern):
+    assert file_pattern(path) == pattern
+    assert pattern is None or PurePath(path).match(pattern)
+
+
+def test_the_command_takes_a_description_a_shipped_system_or_a_campaign(tmp_path):
+    path = describe(tmp_path)
+    (tmp_path / "mixed.yaml").write_text("cases: [{systems: raft}, {systems: [{mine.yaml: {size: 2}}]}]")
+    (tmp_path / "simulated.yaml").write_text("systems: raft")
+    assert not names_described_system(tmp_path / "simulated.yaml")
+    for name in (str(path), "etcd", str(tmp_path / "mixed.yaml")):
+        done = CliRunner().invoke(explore_command, [name, "--dry-run", "--runs", "1"], catch_exceptions=False)
+        (tmp_path / "first.yaml").write_text(done.output)
+        assert load_campaign(tmp_path / "first.yaml")[0].nemesis.name == "the leader is isolated"
+    with pytest.raises(BadInput, match="leave out --jobs"):
+        CliRunner().invoke(explore_command, [str(path), "--jobs", "2"], catch_exceptions=False)
+    path.write_text(path.read_text() + "rnu: 1\n")
+    with pytest.raises(BadInput, match=r"mine\.yaml:5: "):
+        CliRunner().invoke(explore_command, [str(path)], catch_exceptions=False)
