@@ -193,6 +193,15 @@ def test_rare_moments_come_first_and_files_take_turns_with_lines(tmp_path):
     assert len(tried) == len({case.case for case in tried}) == 5 + 5 + 4
 
 
+def test_a_line_is_awaited_only_with_faults_that_have_no_finding(tmp_path):
+    moments = {(("log", "lost the lead"),): 3}
+    search = search_of(describe(tmp_path))
+    shown = iter([Outcome("violation", "", "", ["lost write"], moments), *[VALID] * REPETITIONS])
+    done = play(search, lambda case: next(shown, Outcome("valid", "", "", moments=moments)), REPETITIONS + 3)
+    assert [trial.purpose for trial, _ in done[-2:]] == ["shape", "moment"]
+    assert faults_of(done[-1][1])[:-1] == faults_of(done[-2][1])
+
+
 def test_the_next_call_goes_on_unless_a_file_has_changed(tmp_path):
     def system(case):
         return LOST if case.seed % 3 else Outcome("valid", "", "", moments={DUMP: 2})

@@ -166,8 +166,11 @@ class Plan:
             delay = seconds / 2 if "for_seconds" in options else 0
             item[fault].setdefault("for_seconds", round(seconds, 2))
             item[fault]["at_seconds"] = [round(start + delay, 2) for start in starts]
-            if fault == "partition" and seconds < _LONG_SECONDS[0]:
-                item[fault].setdefault("block", rng.choice(["drop", "refuse"]))
+            if fault == "partition":
+                # After a long time of dropped packets TCP waits about as long again: the replica wouldn't be back in this run.
+                item[fault].setdefault(
+                    "block", "refuse" if seconds > _SHORT_SECONDS[1] else rng.choice(["drop", "refuse"])
+                )
             yield item
 
     def _entry(

@@ -68,7 +68,7 @@ class Moment(BaseModel):
     trigger: dict[str, str]
     count: int
     seen_in: Entry
-    """The first run that showed it."""
+    """The first run that showed it; if possible, one without a finding."""
     keeps_faults: bool
     """False if that run had a finding, which its faults would only show again."""
     tried: int = 0
@@ -215,7 +215,8 @@ class Search:
 
         for number in sorted(range(len(moments)), key=order):
             moment = moments[number]
-            reactions = REACTIONS[_sort_of(moment)] if moment.count >= _FEWEST_SIGHTINGS else ()
+            may_come = moment.keeps_faults or _sort_of(moment) == "file"  # without faults few lines are logged
+            reactions = REACTIONS[_sort_of(moment)] if may_come and moment.count >= _FEWEST_SIGHTINGS else ()
             for place in range(moment.next_reaction, len(reactions)):
                 plan = self.plans[moment.subject]
                 if entry := plan.at_moment(moment.trigger, reactions[place], moment.seen_in, moment.keeps_faults):
@@ -227,11 +228,13 @@ class Search:
         known = {
             tuple(moment.trigger.items()): moment for moment in self.state.moments if moment.subject == trial.subject
         }
+        keeps = outcome.verdict != "violation"
         for key, count in outcome.moments.items():
             if key in known:
                 known[key].count += count
+                if keeps and not known[key].keeps_faults:
+                    known[key].seen_in, known[key].keeps_faults = trial.entry, True
             elif len(known) < MOST_MOMENTS:
-                keeps = outcome.verdict != "violation"
                 known[key] = Moment(
                     subject=trial.subject, trigger=dict(key), count=count, seen_in=trial.entry, keeps_faults=keeps
                 )
