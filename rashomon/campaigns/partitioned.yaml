@@ -16,8 +16,13 @@ cases:
     workloads: [list-append, bank]
     faults: {everything: {mix: [partition, latency, reset, kill, pause, clock], every_seconds: 4}}
 
-  # The map names the primary of each group for a time. Clocks may drift, but not jump.
-  - systems: {partitioned: {move_seconds: 1, groups: primary-backup}}
+  # The map names the primary of each group for a time. Clocks may drift, but not jump. With the usual timeouts, the signs of life
+  # of nine containers alone would keep two cores busy.
+  - systems:
+      partitioned:
+        move_seconds: 1
+        groups: primary-backup
+        group_options: {retry_seconds: 0.4, failure_timeout_seconds: 1.5, lease_seconds: 2}
     faults: {everything but clocks: {mix: [partition, latency, reset, kill, pause], every_seconds: 4}}
 
   # The coordinator dies when it has asked for votes. Every message between replicas takes 0.2 s until then. Key a belongs to
@@ -46,9 +51,9 @@ cases:
           results: [[[r, a, 1], [r, b, 1]]]
 
   # The same with a single coordinator, n1. Group 1 has said yes, and keeps its lock on a until n1 is back.
-  - systems: {partitioned: {groups: multi-paxos, coordinator: single}}
+  - systems: {partitioned: {groups: multi-paxos, coordinator: single, answer_seconds: 20}}
     workloads: *scenario
-    clients: &once {concurrency: 4, attempts: 1, timeout_seconds: 10, mode: pinned}
+    clients: &once {concurrency: 4, attempts: 1, timeout_seconds: 20, mode: pinned}
     minimum_operations: 0
     duration_seconds: 10
     scenario:

@@ -10,6 +10,7 @@ import pytest
 from click.testing import CliRunner
 
 from rashomon.harness.cli.explore import explore_command
+from rashomon.harness.cli.explore_real import _exit_code
 from rashomon.harness.clusters.redact import _secrets
 from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.real import subject as subject_module
@@ -18,10 +19,12 @@ from rashomon.harness.explore.real.plan import SHAPES
 from rashomon.harness.explore.real.reduce import smaller_versions
 from rashomon.harness.explore.real.saved import campaign_path, find_state, fingerprint, save_state
 from rashomon.harness.explore.real.search import REPETITIONS, Outcome, Search, SearchState
-from rashomon.harness.explore.real.subject import Subject, load_entry
-from rashomon.harness.runs.campaign import campaign_entries, load_campaign, names_described_system
+from rashomon.harness.explore.real.subject import load_entry, subjects_of
+from rashomon.harness.runs.campaign import load_campaign, names_described_system
 from rashomon.harness.runs.triggers import contains
 from tests.support.wired import require_networks
+
+pytestmark = pytest.mark.slow
 
 ARGUMENTS = {"write": ", value", "append": ", value", "add": ", value", "enqueue": ", value", "remove": ", value"}
 DUMP = (("file", "dump"), ("is", "replaced"))
@@ -51,7 +54,7 @@ def search_of(path: Path, seed=1, **campaign):
     if campaign:
         path.with_name("plan.yaml").write_text(json.dumps({"systems": path.name, **campaign}))
         path = path.with_name("plan.yaml")
-    subjects = [Subject(entry) for entry in campaign_entries(path)]
+    subjects = subjects_of(path)
     return Search(subjects, SearchState(fingerprint=fingerprint(subjects), seed=seed))
 
 
@@ -114,6 +117,56 @@ def test_what_the_campaign_states_is_not_drawn(tmp_path):
     assert all(one == {"target": "follower", "power": False} for fault, one in options if fault == "kill")
     assert {one["block"] for fault, one in options if fault == "partition"} == {"refuse"}
     assert any(stream.trigger for case in cases for stream in case.nemesis.streams)
+
+
+def test_no_more_replicas_fail_and_none_for_longer_than_the_campaign_says(tmp_path):
+    faults = [{"kill": {"target": "one", "for_seconds": 0.3}}, {"pause": {"for_seconds": 1}}]
+    moments = Outcome("valid", "", "", moments={DUMP: 5})
+    done = play(search_of(describe(tmp_path), faults=faults), lambda case: moments, 8)
+    assert "moment" in {trial.purpose for trial, _ in done}
+    for _, case in done:
+        ((_, choice),) = faults_of(case)
+        assert (case.replicas, choice.for_seconds) == (3, {"kill": 0.3, "pause": 1}[choice.fault])
+
+
+def test_own_faults_keep_their_times_and_replicas_and_each_variant_is_run(tmp_path):
+    faults = [{"kill": {"target": "n5", "at_seconds": [seconds]}} for seconds in (30, 40)]
+    workloads = [{"register": {"read": 1}}, {"register": {"read": 2}}]
+    search = search_of(describe(tmp_path), faults=faults, workloads=workloads, duration_seconds=60)
+    cases = [case for _, case in play(search, lambda case: VALID, 8)]
+    assert {(case.replicas, case.duration_seconds) for case in cases} == {(5, 60)}
+    assert {case.nemesis.streams[0].at_seconds[0] for case in cases} == {30, 40}
+    assert {case.workload.options["read"] for case in cases} == {1, 2}
+
+
+def test_a_run_that_failed_is_no_repetition_and_leaves_no_workload_out(tmp_path):
+    search = search_of(describe(tmp_path, "read write enqueue dequeue role"))
+    failed = Outcome("failed", "no space", "folder")
+    outcomes = iter([failed, VALID, LOST, failed, *[LOST] * REPETITIONS])
+    play(search, lambda case: next(outcomes), 4 + REPETITIONS)
+    assert len(search.workloads()) == 2
+    assert len(search.state.findings[0].best.showed) == REPETITIONS
+
+
+def test_each_system_needs_valid_runs(tmp_path):
+    path = describe(tmp_path)
+    search = search_of(path, systems=[path.name, {path.name: {"size": 2}}])
+    play(search, lambda case: VALID if case.system.options["size"] == 1 else Outcome("unknown", "", ""), 3)
+    assert _exit_code(search, False, False) == 2
+    play(search, lambda case: VALID, 3)
+    assert _exit_code(search, False, False) == 0
+
+
+def test_only_selects_workloads_and_faults_of_a_campaign_of_any_name(tmp_path):
+    describe(tmp_path, "read write append role")
+    (tmp_path / "my plän.yaml").write_text(
+        "{systems: mine.yaml, workloads: [register, log], faults: [partition, kill]}"
+    )
+    arguments = [str(tmp_path / "my plän.yaml"), "--dry-run", "--only", "log, kill"]
+    printed = CliRunner().invoke(explore_command, arguments, catch_exceptions=False).output
+    assert "kill" in printed
+    assert "register" not in printed
+    assert "partition" not in printed
 
 
 @pytest.mark.parametrize(
@@ -215,7 +268,7 @@ def test_the_next_call_goes_on_unless_a_file_has_changed(tmp_path):
     again = search_of(path)
     _, again.state = find_state(tmp_path / "results", "mine", again.state.fingerprint)
     assert play(again, system, 9) == whole[7:]
-    (tmp_path / "serve.sh").write_text("sleep 61")
+    (tmp_path / "serve.sh").write_text("sleep 600")
     assert find_state(tmp_path / "results", "mine", search_of(path).state.fingerprint) is None
     (folder / "explore-real.json").write_text("{")
     assert find_state(tmp_path / "results", "mine", again.state.fingerprint) is None

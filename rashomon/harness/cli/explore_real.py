@@ -6,7 +6,6 @@ import shlex
 import threading
 import time
 from collections import Counter
-from collections.abc import Sequence
 from pathlib import Path
 
 import click
@@ -31,8 +30,7 @@ from rashomon.harness.explore.exploration import Budget
 from rashomon.harness.explore.real.moments import MomentCounter
 from rashomon.harness.explore.real.saved import STATE, campaign_path, find_state, fingerprint, save_state
 from rashomon.harness.explore.real.search import Finding, Outcome, Search, SearchState, Trial
-from rashomon.harness.explore.real.subject import Subject, load_entry
-from rashomon.harness.runs.campaign import campaign_entries
+from rashomon.harness.explore.real.subject import Subject, load_entry, subjects_of
 from rashomon.harness.runs.run import NoProgress, make_results_folder, make_run_folder, run
 from rashomon.harness.spec import is_described
 
@@ -70,7 +68,7 @@ def explore_real(
         search = Search(subjects, state)
         _print_plan(out, search, budget)
         has_failed = _explore(out, search, budget, folder, results, interrupt)
-    _print_summary(out, search, folder)
+    _print_summary(out, search, folder, campaign)
     if failed_clients:
         out.print(
             f"[yellow]First look at the client[/] of {escape(', '.join(failed_clients))}: its check did not pass."
@@ -81,9 +79,10 @@ def explore_real(
 
 
 def _subjects(out: Console, campaign: Path, only: str | None) -> list[Subject]:
-    subjects = [Subject(entry) for entry in campaign_entries(campaign) if not entry.get("scenario")]
-    chosen = select_cases([case for subject in subjects for case in subject.cases], only) if subjects else []
-    subjects = [subject for subject in subjects if any(case in chosen for case in subject.cases)]
+    subjects = subjects_of(campaign)
+    if subjects and only is not None:
+        chosen = select_cases([case for subject in subjects for case in subject.cases], only)
+        subjects = subjects_of(campaign, chosen.__contains__)
     described = [subject for subject in subjects if is_described(subject.cases[0].system.name)]
     if not described:
         raise BadInput(
@@ -116,7 +115,10 @@ def _explore(
         save_state(folder, state)
         _print_outcome(out, state, trial, outcome, finding)
     if failures >= _MOST_FAILURES_IN_A_ROW:
-        out.print(f"[bold red]{failures} runs in a row have failed[/]: mend that first.")
+        out.print(
+            f"[bold red]{failures} runs in a row have failed[/]: mend that first. A system that is a single server needs a "
+            "campaign with `replicas: 1`."
+        )
     return failures >= _MOST_FAILURES_IN_A_ROW
 
 
@@ -170,7 +172,7 @@ def _print_outcome(out: Console, state: SearchState, trial: Trial, outcome: Outc
         out.print(f"  {verdict}: {escape(', '.join(outcome.anomalies))}")
     else:
         print_indented(out, f"  {verdict}: {escape(outcome.reason)}", "    ")
-    if trial.purpose == "first try" and outcome.verdict != "valid":
+    if trial.purpose == "first try" and outcome.verdict in ("violation", "unknown"):
         out.print(
             f"    {trial.words} is left out, since the client's methods may mean something else. To keep it, name it in a "
             f"campaign: `workloads: {trial.words}`",
@@ -183,7 +185,7 @@ def _print_outcome(out: Console, state: SearchState, trial: Trial, outcome: Outc
         out.print(f"    run: {outcome.folder}", markup=False, soft_wrap=True)
 
 
-def _print_summary(out: Console, search: Search, folder: Path) -> None:
+def _print_summary(out: Console, search: Search, folder: Path, campaign: Path) -> None:
     state = search.state
     for number, finding in enumerate(state.findings):
         best = finding.best
@@ -196,6 +198,10 @@ def _print_summary(out: Console, search: Search, folder: Path) -> None:
         out.print(f"  {'; '.join(parts)}", markup=False)
         out.print(f"  report: {Path(finding.folder) / 'report.html'}", markup=False, soft_wrap=True)
         command = shlex.join(["rashomon", "run", str(campaign_path(folder, number))])
+        if any(not is_described(name) for name in load_entry(best.entry)[0].code_of_others()):
+            command = (
+                f"PYTHONPATH={shlex.quote(str(campaign.parent))} {command}"  # classes are beside the user's campaign
+            )
         out.print(f"  repeat: {command}", markup=False, soft_wrap=True)
     verdicts = Counter(run.verdict for run in state.runs)
     found = counted(len(state.findings), "distinct finding") if state.findings else "No finding"
@@ -203,22 +209,32 @@ def _print_summary(out: Console, search: Search, folder: Path) -> None:
     out.print(
         f"\n{found} in {counted(len(state.runs), 'run')} and {state.seconds / 60:.1f} min{': ' * bool(counts)}{counts}."
     )
+    for number in _undecided(search):
+        out.print(
+            f"[yellow]Too few runs of {escape(search.plans[number].subject.name)} were valid[/] to say anything of it."
+        )
     tried = sum(moment.tried > 0 for moment in state.moments)
     out.print(f"{counted(len(state.moments), 'kind')} of log lines and files were learned; faults waited for {tried}.")
     out.print(f"The next call goes on from {folder / STATE}", markup=False, soft_wrap=True)
 
 
+def _undecided(search: Search) -> list[int]:
+    """Return the numbers of the subjects without a finding of which no more than half of the runs were valid."""
+    state, undecided = search.state, []
+    for number in range(len(search.plans)):
+        verdicts = [run.verdict for run in state.runs if run.subject == number and run.purpose in ("shape", "moment")]
+        if 2 * verdicts.count("valid") <= len(verdicts) and all(one.subject != number for one in state.findings):
+            undecided.append(number)
+    return undecided
+
+
 def _exit_code(search: Search, is_interrupted: bool, has_failed_client: bool) -> int:
-    """Without a finding the verdict is `valid` only if most runs were."""
-    state = search.state
-    expected: Sequence[bool] = [plan.subject.cases[0].expect == "violation" for plan in search.plans]
-    found = [any(finding.subject == number for finding in state.findings) for number in range(len(expected))]
-    if any(is_found and not is_expected for is_found, is_expected in zip(found, expected, strict=True)):
+    expected = {number for number, plan in enumerate(search.plans) if plan.subject.cases[0].expect == "violation"}
+    found = {finding.subject for finding in search.state.findings}
+    if found - expected:
         return EXIT_VIOLATION
     if is_interrupted:
         return EXIT_INTERRUPTED
-    if found != expected:
-        return EXIT_VIOLATION
-    verdicts = [run.verdict for run in state.runs if run.purpose in ("shape", "moment")]
-    is_valid = 2 * verdicts.count("valid") > len(verdicts) and not has_failed_client
-    return EXIT_AS_EXPECTED if is_valid or all(found) else EXIT_UNKNOWN
+    if _undecided(search) or (has_failed_client and not found):
+        return EXIT_UNKNOWN
+    return EXIT_VIOLATION if expected - found else EXIT_AS_EXPECTED

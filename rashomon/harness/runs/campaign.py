@@ -385,7 +385,17 @@ def names_described_system(path: Path) -> bool:
     named = [_locate_systems(entry, path.parent).get("systems") for entry in entries]
     items = [item for systems in named for item in (systems if isinstance(systems, list) else [systems])]
     names = [next(iter(item), "") if isinstance(item, dict) else item for item in items]
-    return any(key in data for key in _KEYS_OF_SYSTEMS) or any(is_described(str(name)) for name in names)
+    return _is_description(data) or any(is_described(str(name)) for name in names)
+
+
+def _is_description(data: Mapping[str, Any]) -> bool:
+    return any(key in data for key in _KEYS_OF_SYSTEMS) and not {"systems", "cases"} & data.keys()
+
+
+def _as_name(text: str) -> str:
+    """Return a `name` that a campaign may have."""
+    name = re.sub(r"[^A-Za-z0-9._-]+", "-", text)[:80]
+    return "explored" if name == LATEST else name
 
 
 def _read_campaign_or_system(path: Path) -> dict[str, Any]:
@@ -399,17 +409,16 @@ def campaign_entries(path: Path) -> list[dict[str, Any]]:
     Described systems have their whole paths. A description stands for a campaign that names nothing else. Raises `BadInput`
     as `load_campaign` does.
     """
-    if any(key in _read_campaign_or_system(path) for key in _KEYS_OF_SYSTEMS):
+    if _is_description(_read_campaign_or_system(path)):
         if not is_described(path.name):
             raise BadInput(f"{path}: the name of a file that describes a system ends with .yaml: rename it")
         make_system(str(path.resolve()))  # says what is wrong with it, and in which line
-        name = re.sub(r"[^A-Za-z0-9._-]+", "-", path.stem)[:80]
-        return [{"name": "explored" if name == LATEST else name, "systems": str(path.resolve())}]
+        return [{"name": _as_name(path.stem), "systems": str(path.resolve())}]
     document, cases = _load(read_document(path, most_items=MOST_CASES), None)
     top = {key: value for key, value in document.data.items() if key not in _File.model_fields}
     entries = [_locate_systems({**top, **entry}, path.parent) for entry in document.data.get("cases") or [{}]]
     return [
-        {"name": cases[0].campaign, **entry, "systems": system}
+        {"name": _as_name(cases[0].campaign), **entry, "systems": system}
         for entry in entries
         for system in (entry["systems"] if isinstance(entry["systems"], list) else [entry["systems"]])
     ]

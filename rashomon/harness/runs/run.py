@@ -83,7 +83,7 @@ from rashomon.node.registry import UnknownName
 
 _log = logging.getLogger(__name__)
 
-_FILE_BESIDE = re.compile(r"\$(?:HERE|\{HERE\})/([\w.-]+)")
+_FILE_BESIDE = re.compile(r"\$(?:HERE|\{HERE\})/([\w./-]+)")
 _MOST_BYTES_OF_PROGRAM = 1_000_000
 _MAX_NAME_LENGTH = 80
 _MOST_TOLD = 200
@@ -93,18 +93,20 @@ _SIGNAL_SECONDS = 0.5  # how late Ctrl-C may be noticed
 _TRACE_AFTER_NS = 1_000_000_000  # how long the trace of a simulated run goes on after its first finding
 
 
-def saved_files(description: Path) -> list[Path]:
-    """Return the files of a described system, and small files that its scripts name as `$HERE/store.py`."""
-    named = sorted({description.parent / name for name in _FILE_BESIDE.findall(description.read_text("utf-8"))})
-    small = [file for file in named if file.is_file() and file.stat().st_size <= _MOST_BYTES_OF_PROGRAM]
-    return [*files_of_system(description), *small]
+def files_beside(description: Path) -> list[Path]:
+    """Return the paths that the scripts of a described system name as `$HERE/store.py`."""
+    return sorted({description.parent / name for name in _FILE_BESIDE.findall(description.read_text("utf-8"))})
 
 
 def _save_system(spec: RunSpec, folder: Path) -> None:
-    if is_described(spec.system.name):
-        folder.mkdir(exist_ok=True)
-        for file in saved_files(Path(spec.system.name)):
-            shutil.copy(file, folder)
+    """Copy the files of a described system into the folder, and the small ones beside it that its scripts name."""
+    if not is_described(spec.system.name):
+        return
+    description = Path(spec.system.name)
+    folder.mkdir(exist_ok=True)
+    beside = [file for file in files_beside(description) if file.parent == description.parent and file.is_file()]
+    for file in files_of_system(description) + [one for one in beside if one.stat().st_size <= _MOST_BYTES_OF_PROGRAM]:
+        shutil.copy(file, folder)
 
 
 class NoProgress:

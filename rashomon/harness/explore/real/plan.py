@@ -115,7 +115,9 @@ class Plan:
             shape, is_heavy = every[place]
         entry = self._with_shape(workload, shape, is_heavy, rng)
         if entry is None or shape in self.subject.own_faults:
-            entry = self._entry(workload, is_heavy, rng, 20, shape, self.subject.own_faults.get(shape, []))
+            faults = self.subject.own_faults.get(shape, [])
+            is_heavy = is_heavy and not any(case.loses_power for case in self.subject.cases)
+            entry = self._entry(workload, is_heavy, rng, self.subject.cases[0].duration_seconds, shape, faults)
         return Draw(shape, entry)
 
     def without_faults(self, workload: str) -> Entry:
@@ -125,13 +127,15 @@ class Plan:
     def at_moment(self, trigger: Mapping[str, Any], reaction: Reaction, seen_in: Entry, keep: bool) -> Entry | None:
         """Return the run that showed a moment, with a fault at that moment; None if there can't be such a run.
 
-        Its own faults stay if the reaction wants that, and `keep` allows it.
+        Its own faults stay if the reaction wants that, and both `keep` and the campaign allow it.
         """
         item = self.subject.allowed(reaction.fault, reaction.options)
         if item is None or (reaction.is_alone and not self.subject.can_be_alone):
             return None
         item[reaction.fault]["trigger"] = {**trigger, "cooldown_seconds": _QUIET_SECONDS}
-        faults = [*faults_of(seen_in), item] if reaction.keeps_faults and keep else [item]
+        faults = [*faults_of(seen_in), item]
+        if not (reaction.keeps_faults and keep and self.subject.can_overlap([next(iter(one)) for one in faults])):
+            faults = [item]
         entry = with_faults(seen_in, f"{reaction.words} when {describe_moment(trigger)}", faults)
         if reaction.is_alone:
             entry["replicas"] = 1
@@ -139,10 +143,10 @@ class Plan:
 
     def _with_shape(self, workload: str, shape: str, is_heavy: bool, rng: random.Random) -> Entry | None:
         """Returns None if the campaign doesn't allow the shape."""
-        if shape not in SHAPES:
+        if shape not in SHAPES or not self.subject.can_overlap([fault for fault, _ in SHAPES[shape]]):
             return None
-        is_traced = any(options.get("power") for _, options in SHAPES[shape])  # which makes replicas slow
-        is_heavy = is_heavy and not is_traced
+        tried = self._items(SHAPES[shape], [], 1, random.Random(0))
+        is_heavy = is_heavy and not any(one.get("power") for item in tried for one in item.values())  # strace is slow
         seconds = float(rng.randint(*_LONG_SECONDS if is_heavy else _SHORT_SECONDS))
         times = 1 if is_heavy else 2
         duration = _QUIET_SECONDS + times * (seconds + _QUIET_SECONDS)
@@ -158,13 +162,12 @@ class Plan:
         self, faults: Faults, starts: Sequence[float], seconds: float, rng: random.Random
     ) -> Iterator[FaultItem]:
         for fault, given in faults:
-            options = dict(given)
+            options = {**given, "for_seconds": given.get("for_seconds", round(seconds, 2))}
             if options.get("target") == "leader" and self.subject.system.leader_role is None:
                 options["target"] = "one"
             if (item := self.subject.allowed(fault, options)) is None:
                 continue
-            delay = seconds / 2 if "for_seconds" in options else 0
-            item[fault].setdefault("for_seconds", round(seconds, 2))
+            delay = seconds / 2 if "for_seconds" in given else 0
             item[fault]["at_seconds"] = [round(start + delay, 2) for start in starts]
             if fault == "partition":
                 # After a long time of dropped packets TCP waits about as long again: the replica wouldn't be back in this run.
@@ -179,8 +182,10 @@ class Plan:
         subject = self.subject
         drawn = {option: rng.choice(values) for option, values in subject.explore.options.items()}
         entry = {
-            "systems": _named(subject.cases[0].system.name, {**subject.system_options, **drawn}),
-            "workloads": _named(workload, {**_workload_options(workload, rng), **subject.workloads[workload]}),
+            "systems": _named(subject.cases[0].system.name, {**drawn, **subject.system_options}),
+            "workloads": _named(
+                workload, {**_workload_options(workload, rng), **rng.choice(subject.workloads[workload])}
+            ),
             "replicas": rng.choice(subject.replicas),
             **subject.kept,
             "duration_seconds": round(min(seconds, subject.kept.get("duration_seconds", seconds)), 2),

@@ -19,17 +19,21 @@ from rashomon.harness.errors import RunFailed
 from rashomon.harness.explore.real.search import Finding, SearchState
 from rashomon.harness.explore.real.subject import Subject
 from rashomon.harness.files import write_atomically
-from rashomon.harness.runs.run import campaign_folder, saved_files
+from rashomon.harness.runs.run import campaign_folder, files_beside
+from rashomon.harness.spec import files_of_system
 
 STATE = "explore-real.json"
 
 
 def fingerprint(subjects: Sequence[Subject]) -> str:
-    """Return a text that changes if the campaign does, or a file of one of its systems."""
-    digest = hashlib.sha256(json.dumps([subject.entry for subject in subjects], default=str).encode())
-    for subject in subjects:
-        for file in saved_files(Path(subject.cases[0].system.name)):
+    """Return a text that changes if the cases do, a file of their systems, or a program that these name as `$HERE/server`."""
+    cases = [[subject.entry, [case.case for case in subject.cases]] for subject in subjects]
+    digest = hashlib.sha256(json.dumps(cases, default=str).encode())
+    for description in [Path(subject.cases[0].system.name) for subject in subjects]:
+        for file in files_of_system(description):
             digest.update(file.read_bytes())
+        for file in [file for file in files_beside(description) if file.is_file()]:
+            digest.update(f"{file.stat().st_size} {file.stat().st_mtime_ns}".encode())
     return digest.hexdigest()
 
 

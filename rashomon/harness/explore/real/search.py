@@ -56,6 +56,7 @@ class Outcome:
 
 
 class Run(BaseModel):
+    subject: int
     purpose: Purpose
     case: str
     verdict: Verdict | Literal["failed"]
@@ -157,10 +158,12 @@ class Search:
     def record(self, trial: Trial, outcome: Outcome) -> Finding | None:
         """Count the run. Returns the finding that it has shown first, or that it has tried to show again."""
         state = self.state
-        case = load_entry(trial.entry)[0].case
+        said = {name: getattr(outcome, name) for name in ("verdict", "reason", "folder")}
         state.runs.append(
-            Run(purpose=trial.purpose, case=case, verdict=outcome.verdict, reason=outcome.reason, folder=outcome.folder)
+            Run(subject=trial.subject, purpose=trial.purpose, case=load_entry(trial.entry)[0].case, **said)
         )
+        if outcome.verdict == "failed" and trial.purpose in ("first try", "repetition"):
+            return None  # it says nothing of the workload or the finding, and is done again
         if trial.purpose in ("repetition", "reduction"):
             self._count_version(state.findings[trial.number], trial, outcome)
             return state.findings[trial.number]
