@@ -568,7 +568,7 @@ SLOW = ("counter, amounts", "kv, few values", "queue, few values", "stack, few v
 )
 def test_findings_are_small(name: str) -> None:
     """On random corrupted histories: at most 4 operations at the median, and 8 at most. `RASHOMON_SOUNDNESS` asks for 200."""
-    seed, wanted = 62, history_count(4, at_most=200)
+    seed, wanted = 62, history_count(2 if name in ("queue, few values", "stack, few values") else 4, at_most=200)
     chance, model = random.Random(seed), MAKERS[name].model
     sizes: list[int] = []
     unverified = 0

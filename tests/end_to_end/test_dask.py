@@ -99,6 +99,7 @@ def test_the_command_finds_the_same_as_on_this_machine_with_a_protocol_of_ones_o
     (tmp_path / "my_protocol.py").write_text(PROTOCOL)
     (tmp_path / "my_names.py").write_text("NAME = 'own'\n")
     (tmp_path / "own.yaml").write_text(
+        "replicas: 3\nduration_seconds: 5\n"
         "cases:\n- systems: {raft: {bugs: [votes-twice]}}\n- systems: my_protocol:Own\n  workloads: {register: {cas: 0}}\n"
     )
     for place in ("processes", f"dask:{cluster}"):
@@ -115,12 +116,14 @@ def test_shrinking_and_the_simulated_cases_of_a_campaign_use_the_cluster_too(clu
     where = ("--executor", f"dask:{cluster}", "--results", str(tmp_path))
     bugs = tmp_path / "bugs.yaml"
     bugs.write_text(
-        "cluster: simulated\nduration_seconds: 5\nsystems: {primary-backup: {replication: async}}\n"
+        "cluster: simulated\nduration_seconds: 5\n"
+        "systems: {primary-backup: {replication: async, replication_interval_seconds: 10}}\n"
         "faults: {kill: {target: primary, every_seconds: 2}}\nseeds: [1, 2]\nexpect: violation\n"
+        "clients: {concurrency: 4, rate_per_second: 100}\n"
     )
     told = CliRunner().invoke(main, ["run", str(bugs), *where])
     assert told.exit_code == 0, told.output
-    folders = sorted(tmp_path.glob("bugs/*seed*"))
+    folders = sorted(tmp_path.glob("bugs/*primary-backup*"))
     assert len(folders) == 2
     told = CliRunner().invoke(main, ["shrink", str(folders[0]), *where])
     assert told.exit_code == 0, told.output

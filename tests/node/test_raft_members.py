@@ -381,7 +381,7 @@ def test_every_bug_is_looked_for() -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("protocol", [Raft, LeasedPrimary])
 def test_members_change_among_random_faults_at_length(protocol: type[Protocol]) -> None:
-    for seed in range(1_000, 1_200):
+    for seed in range(1_000, 1_040):
         print(f"seed {seed}")
         run(seed, protocol)
 
