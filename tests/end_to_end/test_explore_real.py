@@ -20,8 +20,16 @@ pytestmark = pytest.mark.slow
 def prepare(folder, description, seconds):
     require_networks()
     (folder / "store.yaml").write_text(description)
-    campaign = {"systems": "store.yaml", "replicas": 1, "faults": "kill", "duration_seconds": seconds}
-    (folder / "plan.yaml").write_text(json.dumps({**campaign, "minimum_operations": 1, "clients": {"concurrency": 4}}))
+    campaign = {
+        "systems": "store.yaml",
+        "replicas": 1,
+        "workloads": {"register": {"read": 1, "write": 4, "shared_keys": False}},
+        "faults": {"kill": {"target": "n1", "at_seconds": [seconds - 2], "for_seconds": 0.5}},
+        "clients": {"concurrency": 4, "rate_per_second": 200},
+        "duration_seconds": seconds,
+        "minimum_operations": 1,
+    }
+    (folder / "plan.yaml").write_text(json.dumps(campaign))
     trial = Trial(folder)
     skip_client_check(trial, str(folder / "store.yaml"))
     return trial, ["explore", str(folder / "plan.yaml"), "--results", str(trial.results)]
@@ -33,7 +41,7 @@ def state_of(trial):
 
 
 def test_moments_are_learned_and_the_next_call_waits_for_one(tmp_path):
-    trial, command = prepare(tmp_path, f"run: exec {STORE}{DESCRIPTION}", 6)
+    trial, command = prepare(tmp_path, f"run: exec {STORE}{DESCRIPTION}", 8)
     code, output = trial.run(*command, "--runs", "1")
     assert code == 0, output
     assert "No finding in 1 run" in output
@@ -52,7 +60,7 @@ def test_ctrl_c_keeps_a_finding_and_its_campaign_shows_it(tmp_path):
     trial, command = prepare(
         tmp_path, f"run: exec python3 {SERVER} 0.0.0.0 8000\n{HTTP}", 5
     )  # it keeps nothing on disk
-    with ended(trial.begin(*command)) as process:
+    with ended(trial.begin(*command, "--runs", "5")) as process:
         assert any(line.startswith("run 2  finding 1 again") for line in process.stdout)
         process.send_signal(signal.SIGINT)
         output = process.stdout.read()
