@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import random
 
 import pytest
@@ -77,6 +78,29 @@ def test_a_replica_without_its_disk_is_a_new_one():
     assert net.change_for_good("join", "n3")
     net.kill("n2")
     assert call(net, 3, "write", 7) is None
+
+
+def test_a_late_message_from_before_the_loss_of_a_disk_makes_no_member_that_cannot_vote():
+    net, old = network({"server": 3}), []
+    call(net, 1, "write", 5)
+    net.message_observers.append(
+        lambda source, target, message: (source, target) == ("n3", "n1") and old.append(message)
+    )
+    for f in ("leave", "join", "leave"):
+        assert net.change_for_good(f, "n3")
+    net.run(0.5)
+    net.message_observers.clear()
+    net.wipe("n3")
+    joins = net.change("n1", "join", "n3")
+    net.run(0.01)
+    for message in old:
+        net.transmit("n3", "n1", json.dumps(message))
+    net.run(0.1)
+    net.restart("n3")
+    assert net.run_until(lambda: joins.outcome is not None, 5.0)
+    assert joins.outcome.type == "ok"
+    net.kill("n2")
+    assert call(net, 2, "read") == 5
 
 
 def test_what_cannot_be_done_is_refused():

@@ -22,6 +22,8 @@ Messages (the first five are Paxos; slots and decrees travel as lists of [slot, 
     fetch      first                        I lack the decrees from this slot on
     decrees    first, decrees               here they are
     snapshot   applied, machine, clients    I no longer have them; here is the state after them
+    ask_disk   question                     you are about to join: which disk do you have now?
+    has_disk   question, disk               this one
 
 One leader at a time, if all goes well
     A replica leads when a majority has promised its ballot. The promises hold for ALL slots, so a stable leader needs one
@@ -52,7 +54,8 @@ Members that join and leave
 
     All replicas hear heartbeats and learn what is chosen, so a newcomer has caught up before it joins. Only members promise
     and accept. A replica that has lost its disk has forgotten what it promised, so it isn't the member whose name it has:
-    each new disk has a random number, and the log names members with the numbers of their disks.
+    each new disk has a random number, and the log names members with the numbers of their disks. The leader asks a
+    newcomer for that number: a heartbeat may be from before the loss, and the newcomer would be a member that never votes.
 
 What is on disk
     The promised ballot and every accepted decree, before the answer that tells of them. Accepted decrees are written with
@@ -193,6 +196,8 @@ class MultiPaxos(Protocol):
         "fetch": "fetch: what is chosen from slot {first} on?",
         "decrees": "decrees from slot {first} on: {decrees:decrees}",
         "snapshot": "snapshot of all up to slot {applied}",
+        "ask_disk": "which disk do you have?",
+        "has_disk": "my disk is number {disk}",
     }
 
     options: MultiPaxosOptions
@@ -232,6 +237,9 @@ class MultiPaxos(Protocol):
         self.queue: deque[Command] = deque()
         self.pending = PendingRequests(io, self.clients, self._leader)
         self.change = MemberChange(io)
+        self.disk_question = 0
+        """Tells the newcomer's answer from those that it gave when it joined earlier."""
+        self.newcomer_disk: int | None = None
         self.has_new_members = False
         """Whether the members have changed since this replica has asked for their promises."""
         self.awaits_members = False
@@ -363,8 +371,13 @@ class MultiPaxos(Protocol):
             self.io.reply(request, Outcome.fail(f"{replica} can't leave: {self.io.id} hears no majority of the others"))
         elif self.change.begin(request, self.options.answer_seconds):
             if f == "join" and replica not in self.members:
-                self.peer_states.pop(replica, None)  # it may have lost its disk since, and has to say so first
+                self.disk_question, self.newcomer_disk = self.io.random.getrandbits(32), None
+                self._ask_for_disk()
             self._follow_members()
+
+    def _ask_for_disk(self) -> None:
+        if self.change.f == "join" and self.newcomer_disk is None and self.change.replica not in self.members:
+            self.io.send(self.change.replica, {"type": "ask_disk", "question": self.disk_question})
 
     def _go_on_with_change(self) -> None:
         """Propose the change as soon as the newcomer has caught up, and tell the administrators what became of it."""
@@ -384,9 +397,11 @@ class MultiPaxos(Protocol):
             self._propose([(change.place, [[None, 0, disks]])])
 
     def _has_caught_up(self, change: MemberChange) -> bool:
-        """Whether a newcomer knows all but the last slots. One that leaves needn't."""
+        """Whether a newcomer has all but the last slots on its present disk. One that leaves needn't."""
         newcomer = self.peer_states.get(change.replica)
-        return change.f == "leave" or (newcomer is not None and newcomer.applied + self._slots_ahead() >= self.applied)
+        if change.f == "leave" or newcomer is None:
+            return change.f == "leave"
+        return newcomer.disk == self.newcomer_disk and newcomer.applied + self._slots_ahead() >= self.applied
 
     def _find_other_members(self) -> tuple[str, ...]:
         return tuple(peer for peer in self.io.peers if peer in self.members)
@@ -548,6 +563,7 @@ class MultiPaxos(Protocol):
 
     def _retry(self) -> None:
         """Send unanswered messages again: links lose messages."""
+        self._ask_for_disk()
         long_ago = self.io.now() - self.options.retry_seconds
         if self.candidacy and self.candidacy.sent_at <= long_ago:
             self.candidacy.sent_at = self.io.now()
@@ -892,6 +908,10 @@ class MultiPaxos(Protocol):
                 self._on_decrees(sender, message)
             case "snapshot":
                 self._on_snapshot(sender, message)
+            case "ask_disk":
+                self.io.send(sender, {"type": "has_disk", "question": message["question"], "disk": self.disk})
+            case "has_disk" if message["question"] == self.disk_question:
+                self.newcomer_disk = message["disk"]
         if self.has_new_members or self.change.replica:
             self._follow_members()
 
