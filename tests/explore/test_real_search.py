@@ -146,6 +146,10 @@ def test_a_run_that_failed_is_no_repetition_and_leaves_no_workload_out(tmp_path)
     play(search, lambda case: next(outcomes), 4 + REPETITIONS)
     assert len(search.workloads()) == 2
     assert len(search.state.findings[0].best.showed) == REPETITIONS
+    reduction = search.next_trial()
+    assert reduction.purpose == "reduction"
+    search.record(reduction, failed)
+    assert search.state.findings[0].refused == []
 
 
 def test_each_system_needs_valid_runs(tmp_path):

@@ -162,7 +162,7 @@ class Search:
         state.runs.append(
             Run(subject=trial.subject, purpose=trial.purpose, case=load_entry(trial.entry)[0].case, **said)
         )
-        if outcome.verdict == "failed" and trial.purpose in ("first try", "repetition"):
+        if outcome.verdict == "failed" and trial.purpose in ("first try", "repetition", "reduction"):
             return None  # it says nothing of the workload or the finding, and is done again
         if trial.purpose in ("repetition", "reduction"):
             self._count_version(state.findings[trial.number], trial, outcome)
