@@ -15,7 +15,7 @@ cases:
     workloads: {register: {read: 1, write: 4, cas: 0, odd_values: 0, operations_per_key: 5}}
 
   # The primary waits for its backups. When it is cut off, they believe it dead and elect another one, and it believes them
-  # dead: both answer. What the old one acknowledges is lost when the partition is healed.
+  # dead: both answer. What one of them acknowledges is lost when the partition is healed.
   - systems: {primary-backup: {replication: sync}}
     replicas: 3
     faults: {partition: {shape: isolate, target: primary, at_seconds: [1.5], for_seconds: 3}}

@@ -86,6 +86,14 @@ def test_a_write_that_a_primary_acknowledged_while_it_was_cut_off():
     assert title("violation", own, faults=[cut]) == expected, "and then it doesn't know it itself"
 
 
+def test_of_two_primaries_the_one_that_was_cut_off_may_stay():
+    lost, cut, gone = read(finding()), [cut_off("n2", 1, 5)], {"x"}
+    roles = [leads("n2", 0, 3, "1"), leads("n2", 3, 10, "3"), leads("n1", 2, 6, "2")]
+    assert title("violation", lost, roles=roles, faults=cut) == "A write was lost: n2 stayed leader without it"
+    assert title("violation", lost, roles=roles) == "A write was lost", "n2 wasn't cut off"
+    assert title("violation", lost, roles=roles[:1], faults=cut, gone_keys=gone) == "A write was lost"
+
+
 def test_a_replica_that_still_reaches_a_majority_was_not_cut_off():
     pair = RecordedInjection(1, "partition", 1, 1, healed_at=9, targets=["n1", "n2", "n3"], links=["n1->n2", "n2->n1"])
     roles = [leads("n3", 0, 10)]

@@ -69,6 +69,8 @@ class Causes:
             write = _acknowledged(finding.operations)
             if write and (how := self._cut_off(write.replica, write.returned)):
                 return f"{write.replica} acknowledged a write while it {how}"
+            if finding.anomaly in _LOST and write and (leader := self._stayed_leader(write, last)):
+                return f"{_LOST[finding.anomaly]} was lost: {leader} stayed leader without it"
             is_lost = finding.anomaly in _LOST and finding.key in self.gone_keys
             if not is_lost and (how := self._cut_off(last.replica, last.call)):
                 if self._hit_by(["clock"], last.replica, last.call):  # a lease may survive each of them alone
@@ -120,6 +122,13 @@ class Causes:
         lost = {end for link in ends if replica in link for end in link} - {replica}
         replicas = {interval.replica for interval in self.intervals}.union(*ends)
         return 0 < len(replicas) <= 2 * len(lost)
+
+    def _stayed_leader(self, lost: Operation, last: Operation) -> str | None:
+        """Return who missed the lost value as a leader, if it had led on, cut off, while another replica acknowledged it."""
+        leading = [one for one in self.intervals if one.is_leader and one.replica == last.replica != lost.replica]
+        times = (lost.returned or 0, last.returned or 0)
+        has_led = all(any(one.began <= time <= one.ended for one in leading) for time in times)
+        return last.replica if has_led and self._cut_off(last.replica, lost.returned) else None
 
     def _successor(self, operations: Sequence[Operation], last: Operation) -> str | None:
         """Return who led when the lost value was missed, if it had taken over from another leader since it was acknowledged.
