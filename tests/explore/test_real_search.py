@@ -152,6 +152,18 @@ def test_a_run_that_failed_is_no_repetition_and_leaves_no_workload_out(tmp_path)
     assert search.state.findings[0].refused == []
 
 
+def test_a_single_replica_waits_only_once_for_files_that_it_never_changes(tmp_path):
+    of_several = [(("file", name), ("is", "replaced")) for name in ("vote", "peers", "term")]
+
+    def system(case):
+        return Outcome(
+            "valid", "fine", "folder", moments=dict.fromkeys([JOURNAL, *of_several * (case.replicas > 1)], 5)
+        )
+
+    alone = [case for _, case in play(search_of(describe(tmp_path)), system, 12) if case.replicas == 1]
+    assert [case.nemesis.streams[0].trigger.file for case in alone] == ["vote", "journal"]
+
+
 def test_each_system_needs_valid_runs(tmp_path):
     path = describe(tmp_path)
     search = search_of(path, systems=[path.name, {path.name: {"size": 2}}])

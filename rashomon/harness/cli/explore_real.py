@@ -125,7 +125,7 @@ def _explore(
 def _run(out: Console, trial: Trial, results: Path, interrupt: threading.Event) -> Outcome:
     (case,) = load_entry(trial.entry)
     folder, moments = make_run_folder(results, case), MomentCounter()
-    observe = moments.observe if trial.purpose == "shape" else None
+    observe = moments.observe if trial.purpose == "shape" or case.replicas == 1 else None
     try:
         with RunProgress(out, case.duration_seconds, interrupt) as progress:
             result = run(case, folder, progress if out.is_terminal else NoProgress(), interrupt, observe=observe)

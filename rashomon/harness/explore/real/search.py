@@ -176,6 +176,7 @@ class Search:
         else:
             state.moments[trial.number].tried += 1
             state.moments[trial.number].next_reaction = trial.reaction + 1
+            self._skip_moments_that_need_others(trial, outcome)
         return self._add_finding(trial, outcome) if outcome.verdict == "violation" else None
 
     def workloads(self) -> list[tuple[int, str]]:
@@ -242,6 +243,16 @@ class Search:
                     subject=trial.subject, trigger=dict(key), count=count, seen_in=trial.entry, keeps_faults=keeps
                 )
                 self.state.moments.append(known[key])
+
+    def _skip_moments_that_need_others(self, trial: Trial, outcome: Outcome) -> None:
+        """If a single replica has waited in vain for a moment, it would do so for all others that didn't come in that run."""
+        awaited = self.state.moments[trial.number]
+        if not REACTIONS[_sort_of(awaited)][trial.reaction].is_alone or not outcome.moments:
+            return
+        absent = [moment for moment in self.state.moments if tuple(moment.trigger.items()) not in outcome.moments]
+        for moment in absent if awaited in absent else ():
+            if moment.seen_in == awaited.seen_in and _sort_of(moment) == _sort_of(awaited):
+                moment.next_reaction = max(moment.next_reaction, trial.reaction + 1)
 
     def _add_finding(self, trial: Trial, outcome: Outcome) -> Finding | None:
         """Returns the finding if it is new: no known one has one of its anomalies, and needs no other kinds of faults."""
