@@ -15,7 +15,7 @@ from typing import Any
 
 import pytest
 
-from rashomon.harness.checkers.client_errors import ENDED
+from rashomon.harness.checkers.client_errors import ENDED, OVERRUN
 from rashomon.harness.cli.options import interruptible
 from rashomon.harness.cli.replay import replay_run
 from rashomon.harness.clusters.death import Death
@@ -379,10 +379,14 @@ def test_a_standstill_that_may_have_other_causes_is_unknown(tmp_path: Path) -> N
     assert partly["verdict"] == "unknown" and "n2 did not run" in partly["reason"]
 
 
-def test_a_standstill_of_the_clients_alone_is_unknown(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(OutcomeCounts, "commonest_error", lambda _: f"each of 9 operations ended with: {ENDED}")
+@pytest.mark.parametrize(
+    ("error", "words"),
+    [(ENDED, "the client, or its library, has crashed it"), (OVERRUN, "lower `clients.concurrency`")],
+)
+def test_a_standstill_of_the_clients_alone_is_unknown(tmp_path, monkeypatch, error, words) -> None:
+    monkeypatch.setattr(OutcomeCounts, "commonest_error", lambda _: f"each of 9 operations ended with: {error}")
     results = run_that_does_not_recover(tmp_path / "run")
-    assert results["verdict"] == "unknown" and "the client, or its library, has crashed it" in results["reason"]
+    assert results["verdict"] == "unknown" and words in results["reason"]
 
 
 # Interruptions

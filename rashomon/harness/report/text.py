@@ -12,8 +12,8 @@ from rashomon.harness.spec import short_name
 
 
 def shorten(text: str, limit: int) -> str:
-    """Cut the text to `limit` characters, followed by its original length."""
-    return text if len(text) <= limit else f"{text[:limit]}… ({len(text):,} characters)"
+    """Cut the text to `limit` characters, followed by its original length, unless that is no shorter."""
+    return min(text, f"{text[:limit]}… ({len(text):,} characters)", key=len)
 
 
 def value_text(value: Any, limit: int = 300) -> str:

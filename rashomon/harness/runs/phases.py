@@ -17,7 +17,7 @@ from contextlib import ExitStack
 from typing import Protocol
 
 from rashomon.faults.fault import RunContext
-from rashomon.harness.checkers.client_errors import ENDED
+from rashomon.harness.checkers.client_errors import ENDED, OVERRUN
 from rashomon.harness.checkers.liveness import PROGRESS, STALLED, observation
 from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.history.events import FINAL_READS, WORK_OVER, Event
@@ -319,8 +319,13 @@ class Phases:
             return f"{', '.join(down)} did not run"
         if doubt := pings.doubt():
             return doubt
-        if ENDED in (self.clients.outcomes.commonest_error() or ""):
+        error = self.clients.outcomes.commonest_error() or ""
+        if ENDED in error:
             return f"{ENDED}: the client, or its library, has crashed it"
+        if (
+            OVERRUN in error
+        ):  # calls that were given up go on in the clients' process, and can keep all others from running
+            return "the clients may be too busy: lower `clients.concurrency`, or let every call of the client obey `timeout`"
         if self.clients.outcomes.recovered_at is not None:
             return "an operation succeeded a little later: raise `recovery_seconds`"
         if self.clients.outcomes.last_failure_at < half_time:

@@ -392,7 +392,8 @@ def steps_by_turns(stream: Any) -> Iterator[list[Any]]:
 
 
 def serve(connection: socket.socket, kind: Any, options: dict[str, Any], shared: Any, rollback: Rollback) -> None:
-    with connection, connection.makefile("rwb") as stream:
+    # The harness may wait no longer. Then closing the stream fails too, since that writes what is left.
+    with suppress(OSError), connection, connection.makefile("rwb") as stream:
         session = Session(kind, options, shared, rollback)
         try:
             for line in stream:
@@ -401,8 +402,6 @@ def serve(connection: socket.socket, kind: Any, options: dict[str, Any], shared:
                     request["transaction"] = steps_by_turns(stream)
                 stream.write(session.answer(request).encode() + b"\n")
                 stream.flush()
-        except OSError:
-            pass  # the harness waits no longer
         finally:
             session.close()
 
