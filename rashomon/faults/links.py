@@ -201,7 +201,7 @@ class Reset(LinkFault):
         return super().unsupported_reason(run)
 
     def verify(self, context: FaultContext, injection: Injection) -> Evidence:
-        attempts = round(5 / self.options.share)  # so many pings miss a share of the requests in one of 150 trials
+        attempts = round(14 / self.options.share)  # so many pings all pass less than once in a million trials
         expectation = replace(expect_failure("closed"), attempts=attempts if self.options.share < 1 else 1)
         measurements = measure_links(context, injection.links, injection.number, lambda link: expectation, faulty=True)
         return measurements.evidence("{} links reset the connection of a ping")
@@ -250,8 +250,11 @@ def _expect_longer(seconds: float) -> Expectation:
         # Where packets are delayed, a ping is late twice: when it connects, and when it sends.
         return ping.seconds >= least if ping.outcome == "ok" else ping.outcome == "timeout" and seconds >= 1
 
+    def busy(ping: Ping) -> bool:
+        return ping.outcome == "timeout"  # it doesn't show that the link is too fast
+
     attempts = 3 if seconds <= LONGEST_WAIT_SECONDS / 10 else 1
-    return Expectation(f"at least {seconds * 1000:.0f} ms", late, seconds + 1.5, attempts, every=True)
+    return Expectation(f"at least {seconds * 1000:.0f} ms", late, seconds + 1.5, attempts, every=True, undecided=busy)
 
 
 def _expect_shorter(seconds: float) -> Expectation:

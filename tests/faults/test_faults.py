@@ -406,6 +406,13 @@ def test_a_ping_that_takes_far_longer_than_a_short_latency_says_nothing_of_its_h
         assert trial.verify_healed().effective is None
 
 
+def test_a_ping_that_gets_no_answer_does_not_make_a_short_latency_ineffective() -> None:
+    trial = Trial("latency", latency_ms=30, jitter_ms=0)
+    trial.inject()
+    trial.cluster.hop_seconds = 2.0
+    assert trial.verify().effective is None
+
+
 def test_a_long_latency_is_verified_where_it_delays_a_ping_twice() -> None:
     trial = Trial("latency", latency_ms=2000, jitter_ms=0)
     trial.inject()
