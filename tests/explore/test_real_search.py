@@ -322,7 +322,13 @@ def test_a_line_becomes_a_pattern_that_finds_it(line, pattern, monkeypatch, requ
 
 @pytest.mark.parametrize(
     ("path", "pattern"),
-    [("wal/00a1-07.wal", "wal/*-*.wal"), ("dump", "dump"), ("a[b?.log", "a*b*.log"), ("\udcff", None)],
+    [
+        ("wal/00a1-07.wal", "wal/*-*.wal"),
+        ("dump", "dump"),
+        ("t-1c3e468f-fb0e-4873-aecd-09c773a8f55d.wt", "t-*.wt"),
+        ("a[b?.log", "a*b*.log"),
+        ("\udcff", None),
+    ],
 )
 def test_a_file_becomes_a_pattern_that_finds_it(path, pattern):
     assert file_pattern(path) == pattern

@@ -29,7 +29,7 @@ _MOST_LINES = 200  # of one replica in one poll: a flood must not take the clien
 _MOST_WORDS = 8
 _FEWEST_LETTERS = 8  # of a line's pattern: shorter ones match lines of many kinds
 _MOST_CHARACTERS = 200
-_WITH_DIGIT = re.compile(r"[^\W_]*\d[^\W_]*")
+_WITH_DIGIT = re.compile(r"[\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12}|[^\W_]*\d[^\W_]*")  # a part of a UUID may have none
 
 MomentKey = tuple[tuple[str, str], ...]
 """The keys of a trigger, with their values."""
