@@ -20,5 +20,5 @@ prepare: |
 run: |
   JAR=/usr/share/java/zookeeper.jar
   [ -e $JAR ] || { echo "there is no $JAR"; exit 127; }
-  exec java -Xmx256m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp $JAR \
-    org.apache.zookeeper.server.quorum.QuorumPeerMain zoo.cfg
+  exec java -Xmx256m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp $JAR:/usr/share/java/slf4j-simple.jar \
+    -Dorg.slf4j.simpleLogger.defaultLogLevel=warn org.apache.zookeeper.server.quorum.QuorumPeerMain zoo.cfg
