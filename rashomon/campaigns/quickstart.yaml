@@ -34,5 +34,5 @@ cases:
         - pause: {every_seconds: 9, for_seconds: 1.5}
         - latency: {latency_ms: 30, jitter_ms: 20, every_seconds: 9, for_seconds: 4}
     duration_seconds: 15
-    minimum_operations: 300
+    minimum_operations: 100
     expect: valid

@@ -95,8 +95,8 @@ def test_etcd_is_judged_as_it_is_without_containers(trial: Trial, serializable: 
         faults:
           all:
             - partition: {{shape: isolate, at_seconds: [1], for_seconds: 3}}
-            - kill: {{at_seconds: [5], for_seconds: 1}}
-            - pause: {{at_seconds: [8], for_seconds: 2}}
+            - kill: {{target: n1, at_seconds: [5], for_seconds: 1}}
+            - pause: {{target: n3, at_seconds: [8], for_seconds: 2}}
     """
     results = results_of(trial, campaign)
     assert results["verdict"] == verdict, results["reason"]

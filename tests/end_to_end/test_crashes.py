@@ -17,6 +17,8 @@ from tests.support.manual import code_blocks
 pytestmark = pytest.mark.slow
 
 PROTOCOLS = """
+    from pathlib import Path
+
     from rashomon.node.protocols.multi_paxos import MultiPaxos
 
 
@@ -25,7 +27,7 @@ PROTOCOLS = """
 
         def on_request(self, request):
             self.got += 1
-            assert self.got < 60, "index out of bounds"
+            assert self.got < 20, "index out of bounds"
             super().on_request(request)
 
 
@@ -34,7 +36,10 @@ PROTOCOLS = """
 
         def on_request(self, request):
             self.got += 1
-            if self.got < 60:
+            stuck = Path(__file__).with_name("stuck")  # for all replicas: another one may come to lead
+            if self.got == 20:
+                stuck.touch()
+            if not stuck.exists():
                 super().on_request(request)
 """
 PROGRAM = """
@@ -55,7 +60,7 @@ PROGRAM = """
 
         def do_PUT(self):
             Impatient.writes += 1
-            if Impatient.writes == 60:
+            if Impatient.writes == 10:
                 print("panic: too many writes", flush=True)
                 os._exit(2)
             super().do_PUT()

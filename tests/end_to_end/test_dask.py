@@ -6,6 +6,7 @@ import json
 import os
 import shutil
 import signal
+import socket
 import subprocess
 import sys
 import time
@@ -48,10 +49,21 @@ def worker(address: str, folder: Path, **more: Any) -> Any:
     return started("worker", address, "--nthreads", 1, "--no-dashboard", "--local-directory", folder, **more)
 
 
+@contextmanager
+def listening_scheduler(port: int) -> Iterator[subprocess.Popen[bytes]]:
+    def listens() -> bool:
+        with socket.socket() as probe:
+            return probe.connect_ex(("127.0.0.1", port)) == 0
+
+    with started("scheduler", "--host", "127.0.0.1", "--port", port, "--no-dashboard") as process:
+        wait_for(listens, 90)
+        yield process
+
+
 @pytest.fixture
 def scheduler() -> Iterator[str]:
     port = free_port()
-    with started("scheduler", "--host", "127.0.0.1", "--port", port, "--no-dashboard"):
+    with listening_scheduler(port):
         yield f"tcp://127.0.0.1:{port}"
 
 
@@ -168,7 +180,7 @@ def test_a_scheduler_that_is_lost_ends_the_exploration_with_a_sentence(tmp_path:
     port = free_port()
     address = f"tcp://127.0.0.1:{port}"
     with (
-        started("scheduler", "--host", "127.0.0.1", "--port", port, "--no-dashboard") as scheduler,
+        listening_scheduler(port) as scheduler,
         worker(address, tmp_path / "w1"),
         pytest.raises(RunFailed, match="Dask"),
     ):

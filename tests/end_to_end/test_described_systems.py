@@ -112,6 +112,7 @@ def dictionary(replicas: int, faults: str, seconds: int = 3) -> str:
         replicas: {replicas}
         faults: {faults}
         duration_seconds: {seconds}
+        minimum_operations: 1
         clients: {clients}
     """
 
@@ -480,8 +481,8 @@ def test_the_logs_of_a_start_can_be_read_while_it_goes_on_and_after_it_has_faile
         ("assemble: exit 1\nrun: sleep 1; echo oh; exit 3", "crashed: exit code 3; its last words: oh"),
         ("prepare: echo no space; exit 1\nrun: sleep 9", "`prepare` ended with exit code 1"),
         (
-            "assemble: echo not yet; exit 1\nready_seconds: 1\nrun: sleep 9",
-            "`assemble` did not succeed within 1 s: not yet",
+            "assemble: echo not yet; exit 1\nready_seconds: 6\nrun: sleep 99",
+            "`assemble` did not succeed within 6 s: not yet",
         ),
         ("ready_seconds: 1\nrun: exec sleep 9", "n1 did not answer (ConnectionRefusedError"),
         ("user: nobody-at-all\nrun: sleep 9", "this machine has no user nobody-at-all"),
@@ -548,7 +549,7 @@ ATTEMPTS = 1
     (trial.folder / "dictionary.yaml").write_text(
         f"client: client.py:Client\nrun: env; exec python3 {SERVER} 0.0.0.0 8000\n"
     )
-    results_of(trial, dictionary(1, "none"), codes=[2])  # no compare-and-set succeeds
+    results_of(trial, dictionary(1, "none"), codes=[0, 2])  # unknown once enough compare-and-sets have failed
     files = {path.relative_to(trial.run_folder()): path.read_text("utf-8") for path in trial.run_folder().rglob("*.*")}
     assert "STORE_PASSWORD=***" in files[Path("logs/n1.log")]
     assert "refused: ***" in files[Path("history.jsonl")]

@@ -18,14 +18,13 @@ from tests.support.wired import require_networks
 pytestmark = pytest.mark.slow
 
 STORE = """
-import json, os
+import json, os, socket
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 values = {}
 
 class Store(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
-    timeout = 0.05
 
     def do_GET(self):
         self.answer(200 if self.path in values else 404)
@@ -39,10 +38,14 @@ class Store(BaseHTTPRequestHandler):
             status = 401
         print("asked with", self.headers["Authorization"], flush=True)
         text = json.dumps(values.get(self.path)).encode()
+        # The end of the connection leaves in one packet with the answer: no request is on its way meanwhile.
+        self.connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 1)
         self.send_response(status)
         self.send_header("Content-Length", str(len(text)))
         self.end_headers()
         self.wfile.write(text)
+        self.connection.shutdown(socket.SHUT_WR)
+        self.close_connection = True
 
 ThreadingHTTPServer(("0.0.0.0", 8000), Store).serve_forever()
 """
@@ -107,5 +110,5 @@ def test_a_service_that_closes_idle_connections_has_no_unknown_outcome(tmp_path:
 )
 def test_a_start_that_fails_says_what_to_change(tmp_path: Path, old: str, new: str, sentence: str) -> None:
     with pytest.raises(RashomonError) as error:
-        results_of(tmp_path, f"ready_seconds: {30 if 'role' in new else 3}{DESCRIPTION.replace(old, new)}")
+        results_of(tmp_path, f"ready_seconds: {10 if '8080' in new else 30}{DESCRIPTION.replace(old, new)}")
     assert sentence in str(error.value)

@@ -28,6 +28,7 @@ faults:  # a run for each: on a slow machine a change isn't undone yet at any ti
   - replace: {{at_seconds: [1], for_seconds: 3}}
   - join: {{at_seconds: [1], for_seconds: 2}}
 """
+PRIMARY_BACKUP = "{primary-backup: {failure_timeout_seconds: 30}}"  # it promises nothing if a stall looks like a death
 
 
 def check(folder: Path, system: str, replicas: str = "{server: 3, spare: 2}", cluster: str = "local") -> None:
@@ -42,12 +43,12 @@ def check(folder: Path, system: str, replicas: str = "{server: 3, spare: 2}", cl
 
 
 def test_members_of_processes(tmp_path: Path) -> None:
-    check(tmp_path, "primary-backup")
+    check(tmp_path, PRIMARY_BACKUP)
 
 
 @pytest.mark.docker
 def test_members_of_containers(tmp_path: Path) -> None:
-    check(tmp_path, "primary-backup", cluster="docker")
+    check(tmp_path, PRIMARY_BACKUP, cluster="docker")
 
 
 @pytest.mark.skipif(not shutil.which("etcd"), reason="etcd is not installed: `sudo scripts/install-systems etcd`")

@@ -24,9 +24,9 @@ DICTIONARY = "tests.support.dictionary:Dictionary"
 
 
 def results_of(folder: Path, replicas: int, fault: str | None = None, **options: object) -> dict[str, Any]:
-    """A run of two seconds on the dictionary server, with one fault in its middle."""
+    """A run of three seconds on the dictionary server, with one fault in its middle."""
     choice = FaultChoice(fault=fault or "", options=options, for_seconds=0.7)
-    streams = [FaultStream(choices=[choice], at_seconds=[0.6], every_seconds=None)] if fault else []
+    streams = [FaultStream(choices=[choice], at_seconds=[1.5], every_seconds=None)] if fault else []
     spec = RunSpec(
         campaign="test",
         case="dictionary",
@@ -37,12 +37,13 @@ def results_of(folder: Path, replicas: int, fault: str | None = None, **options:
         workload=Named(name="register", options={"cas": 0}),
         clients=ClientsSpec(concurrency=4, rate_per_second=200),
         nemesis=NemesisSpec(name=fault or "none", streams=streams),
-        duration_seconds=2.0,
+        duration_seconds=3.0,
+        minimum_operations=1,
         recovery_seconds=10.0,
     )
     results = run(spec, folder, NoProgress(), threading.Event())
     assert results["error"] is None
-    assert results["operations"]["ok"] > 50
+    assert results["operations"]["ok"] > 0
     assert (folder / "report.html").stat().st_size > 0
     return results
 

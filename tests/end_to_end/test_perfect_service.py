@@ -46,6 +46,7 @@ def test_every_recorded_outcome_agrees_with_what_was_carried_out(tmp_path: Path)
                 name="all", streams=[FaultStream(choices=FAULTS, every_seconds=0.6, first_seconds=0.5)] * 2
             ),
             duration_seconds=10.0,
+            minimum_operations=1,
             recovery_seconds=10.0,
         )
         results = run(spec, tmp_path, NoProgress(), threading.Event())

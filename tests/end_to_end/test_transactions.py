@@ -35,6 +35,7 @@ def run(trial: Trial, isolation: str, workload: str, more: str = "") -> dict[str
         workloads: [{workload}]
         replicas: 1
         duration_seconds: 3
+        minimum_operations: 1
         {more}
         """
     )

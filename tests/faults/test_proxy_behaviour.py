@@ -241,8 +241,8 @@ class TestEachToxic:
         raw.add("slow_close", "downstream", delay=300)
         with raw.connect() as client:
             with accept(listener) as service:
+                began = time.monotonic()
                 service.sendall(b"bye")
-            began = time.monotonic()
             assert receive(client, 3) == b"bye"
             assert receive_to_end(client) == b""
             assert time.monotonic() - began >= 0.25
@@ -251,12 +251,10 @@ class TestEachToxic:
         raw.add("slicer", "downstream", average_size=100, size_variation=20, delay=20_000)
         with raw.connect() as client, accept(listener) as service:
             sent = bytes(number % 251 for number in range(1000))
+            began = time.monotonic()
             service.sendall(sent)
-            pieces = []
-            while sum(map(len, pieces)) < len(sent):
-                pieces.append(client.recv(4096))
-            assert b"".join(pieces) == sent
-            assert len(pieces) > 3
+            assert receive(client, len(sent)) == sent
+            assert time.monotonic() - began >= 0.15, "nine slices or more, with the delay between them"
 
     def test_limit_data_closes_after_the_limit(self, raw: ProxyLab, listener: socket.socket) -> None:
         raw.add("limit_data", "downstream", bytes=10)

@@ -81,11 +81,13 @@ class TestEnds:
     def test_delayed_data_of_the_other_direction_arrive_before_the_end(
         self, lab: ProxyLab, listener: socket.socket
     ) -> None:
-        lab.add("latency", "downstream", latency=300)
+        toxic = lab.add("latency", "downstream", latency=60_000)
         with lab.connect() as client, accept(listener) as service:
             service.sendall(b"under way")
             eventually(lambda: lab.traffic()["buffered_bytes"] == 9, "the answer is inside the proxy")
             client.shutdown(socket.SHUT_WR)
+            assert receive_to_end(service) == b""
+            lab.remove(toxic)
             assert receive_to_end(client) == b"under way"
 
     def test_deleting_a_proxy_leaves_no_connection(self, lab: ProxyLab, listener: socket.socket) -> None:
@@ -250,19 +252,17 @@ class TestIntegrity:
                 lab.in_background(lambda: receive(service, len(request))),
                 lab.in_background(lambda: receive(client, len(answer))),
             ]
-            churning = lab.in_background(lambda: self.churn(lab, rng))
-            rounds = churning.result()
+            self.churn(lab, rng)
             for future in sending:
                 future.result()
             assert receiving[0].result() == request
             assert receiving[1].result() == answer
-        assert rounds > 20
         traffic = lab.traffic()
         assert traffic["upstream"] == {"passed_bytes": len(request), "dropped_bytes": 0}
         assert traffic["downstream"] == {"passed_bytes": len(answer), "dropped_bytes": 0}
 
-    def churn(self, lab: ProxyLab, rng: random.Random) -> int:
-        """Add, change and remove toxics that lose no data, for a second. Returns how often."""
+    def churn(self, lab: ProxyLab, rng: random.Random) -> None:
+        """Add, change and remove toxics that lose no data."""
         kinds = {
             "latency": lambda: {"latency": rng.randrange(20), "jitter": rng.randrange(10)},
             "bandwidth": lambda: {"rate": rng.choice([0, 500, 5000, 50_000])},
@@ -271,9 +271,7 @@ class TestIntegrity:
             "noop": dict,
         }
         path = f"/proxies/{lab.name}/toxics"
-        limit = time.monotonic() + 1.0
-        rounds = 0
-        while time.monotonic() < limit:
+        for _ in range(100):
             kind = rng.choice(list(kinds))
             stream = rng.choice(["upstream", "downstream"])
             body = {"type": kind, "stream": stream, "toxicity": rng.choice([0.5, 1]), "attributes": kinds[kind]()}
@@ -282,10 +280,8 @@ class TestIntegrity:
                     lab.change("PATCH", f"{kind}_{stream}", **kinds[kind]())
                 else:
                     lab.remove(f"{kind}_{stream}")
-            rounds += 1
         for toxic in lab.api.do("GET", path):
             lab.remove(toxic["name"])
-        return rounds
 
     @pytest.mark.slow
     def test_the_server_survives_random_changes_while_clients_send(self, api: Api) -> None:
@@ -294,22 +290,21 @@ class TestIntegrity:
         rng = random.Random(seed)
         upstream = CountingUpstream()
         lab = ProxyLab(api, f"streams{next(numbers)}", upstream.address)
-        over = threading.Event()
+        over, outcomes = threading.Event(), set()
 
-        def talk() -> set[str]:
-            outcomes = set()
+        def talk() -> None:
             while not over.is_set():
                 client = lab.client(0.1)
-                while not over.is_set() and (outcome := client.ask()) == "ok":
+                while (outcome := client.ask()) == "ok" and not over.is_set():
                     outcomes.add(outcome)
                 outcomes.add(outcome)
                 client.close()
-            return outcomes
 
         try:
             talking = [lab.in_background(talk) for _ in range(4)]
-            limit = time.monotonic() + 1.0
-            while time.monotonic() < limit:
+            began = time.monotonic()
+            while time.monotonic() < began + 1.0 or "ok" not in outcomes or len(outcomes) < 3:
+                assert time.monotonic() < began + LIMIT_SECONDS, outcomes
                 kind = rng.choice(
                     ["latency", "bandwidth", "slicer", "slow_close", "timeout", "reset_peer", "limit_data"]
                 )
@@ -324,9 +319,8 @@ class TestIntegrity:
                 if rng.random() < 0.1:
                     lab.api.do("POST", "/reset")
             over.set()
-            outcomes = set().union(*(future.result() for future in talking))
-            assert "ok" in outcomes
-            assert len(outcomes) > 2
+            for future in talking:
+                future.result()
             lab.api.do("POST", "/reset")
             assert lab.ask() == "ok"
             eventually(lambda: lab.traffic()["open_connections"] <= 1, "no connection is left over")
