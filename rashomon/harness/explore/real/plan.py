@@ -44,7 +44,7 @@ SHAPES: dict[str, Faults] = {
     ],
     "the leader is killed while packets are lost": [("packet-loss", {}), ("kill", {"target": "leader", **_RESTART})],
     "the leader is replaced": [("replace", {"target": "leader"})],
-    "connections of clients are reset": [("reset", {"links": "clients", "target": "one"})],
+    "connections of clients are reset": [("reset", {"links": "clients", "target": "leader"})],
 }
 """A fault with `for_seconds` comes in the middle of the others. Of a system without a leader any replica is hit."""
 
