@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+import tracemalloc
 
 import pytest
 from hypothesis import given
@@ -208,3 +209,14 @@ def test_records_are_copied_when_they_are_appended_and_read() -> None:
     assert texts_on(disk) == ["as it was"]
     disk.wipe()
     assert texts_on(disk) == []
+
+
+def test_short_records_take_little_memory() -> None:
+    disk = VirtualDisk()
+    tracemalloc.start()
+    try:
+        for number in range(1_000):
+            disk.append({"type": "entry", "number": number})
+        assert tracemalloc.get_traced_memory()[0] < 200_000
+    finally:
+        tracemalloc.stop()

@@ -10,7 +10,7 @@ from collections import Counter
 from collections.abc import Callable
 from typing import Any
 
-from rashomon.harness.clusters.simulated.codec import encode
+from rashomon.harness.clusters.simulated.codec import encode, encode_to_keep
 from rashomon.node.describe import describe_value
 from rashomon.node.machine import Executed, Machine, Operation
 from rashomon.node.protocol import Request
@@ -38,10 +38,10 @@ class Executions:
 
     def on_request(self, request: Request) -> None:
         """A request has reached a replica."""
-        self._requests.setdefault(encode(request.operation), set()).add((request.client, request.sequence))
+        self._requests.setdefault(encode_to_keep(request.operation), set()).add((request.client, request.sequence))
 
     def add_effect(self, effect: Any, operation: bytes) -> None:
-        text = encode(effect)
+        text = encode_to_keep(effect)
         if self._operations.setdefault(text, operation) != operation:
             self._operations[text] = None
 
@@ -69,7 +69,7 @@ class _Copy:
         """How often each operation was executed."""
 
     def on_execute(self, operation: Operation, effect: Any) -> None:
-        text = encode(operation)
+        text = encode_to_keep(operation)
         self._executions.add_effect(effect, text)
         self._open[id(effect)] = (effect, operation, text)
         if len(self._open) > _MOST_OPEN:

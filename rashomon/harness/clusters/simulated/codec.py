@@ -33,6 +33,12 @@ def encode(value: Any) -> bytes:
         return _LongNumbers(text) if _MANY_DIGITS.search(text) else text
 
 
+def encode_to_keep(value: Any) -> bytes:
+    """As `encode`, for texts that stay in memory: each text of `orjson` takes 4 kB or more, however short it is."""
+    text = encode(value)
+    return type(text)(memoryview(text))
+
+
 def _as_list(value: Any) -> list[Any]:
     """Return a named tuple as a list. Raises `TypeError` for everything else that `orjson` doesn't take."""
     if isinstance(value, tuple):

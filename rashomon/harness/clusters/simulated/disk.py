@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from typing import Literal
 
 from rashomon.faults.cluster import HEALTHY_DISK, DiskState
-from rashomon.harness.clusters.simulated.codec import decode, encode
+from rashomon.harness.clusters.simulated.codec import decode, encode_to_keep
 from rashomon.node.protocol import Record
 
 
@@ -46,14 +46,14 @@ class VirtualDisk:
 
     def append(self, record: Record) -> bytes:
         """Add a record, and return its text."""
-        text = encode(record)
+        text = encode_to_keep(record)
         self._pending.append(text)
         self.dirty = True
         return text
 
     def compact(self, records: Sequence[Record]) -> list[bytes]:
         """Replace all earlier records by `records`, at the next sync. Returns their texts."""
-        texts = [encode(record) for record in records]
+        texts = [encode_to_keep(record) for record in records]
         self._pending = list(texts)
         self._replaces = self.dirty = True
         return texts
