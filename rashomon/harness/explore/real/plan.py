@@ -146,9 +146,10 @@ class Plan:
         if shape not in SHAPES or not self.subject.can_overlap([fault for fault, _ in SHAPES[shape]]):
             return None
         tried = self._items(SHAPES[shape], [], 1, random.Random(0))
-        is_heavy = is_heavy and not any(one.get("power") for item in tried for one in item.values())  # strace is slow
+        loses_power = any(one.get("power") for item in tried for one in item.values())
+        is_heavy = is_heavy and not loses_power  # strace is slow
         seconds = float(rng.randint(*_LONG_SECONDS if is_heavy else _SHORT_SECONDS))
-        times = 1 if is_heavy else 2
+        times = 1 if is_heavy or loses_power else 2  # nobody knows how long it takes to undo what was not synced
         duration = _QUIET_SECONDS + times * (seconds + _QUIET_SECONDS)
         scale = min(1.0, self.subject.kept.get("duration_seconds", duration) / duration)
         starts = [_QUIET_SECONDS + number * (seconds + _QUIET_SECONDS) for number in range(times)]
