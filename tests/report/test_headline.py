@@ -91,6 +91,8 @@ def test_of_two_primaries_the_one_that_was_cut_off_may_stay():
     roles = [leads("n2", 0, 3, "1"), leads("n2", 3, 10, "3"), leads("n1", 2, 6, "2")]
     assert title("violation", lost, roles=roles, faults=cut) == "A write was lost: n2 stayed leader without it"
     assert title("violation", lost, roles=roles) == "A write was lost", "n2 wasn't cut off"
+    still_cut = [cut_off("n2", 1, 10)]
+    assert title("violation", lost, roles=roles, faults=still_cut) == "An old value was read: n2 was cut off"
     assert title("violation", lost, roles=roles[:1], faults=cut, gone_keys=gone) == "A write was lost"
 
 

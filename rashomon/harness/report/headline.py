@@ -69,13 +69,13 @@ class Causes:
             write = _acknowledged(finding.operations)
             if write and (how := self._cut_off(write.replica, write.returned)):
                 return f"{write.replica} acknowledged a write while it {how}"
-            if finding.anomaly in _LOST and write and (leader := self._stayed_leader(write, last)):
-                return f"{_LOST[finding.anomaly]} was lost: {leader} stayed leader without it"
             is_lost = finding.anomaly in _LOST and finding.key in self.gone_keys
             if not is_lost and (how := self._cut_off(last.replica, last.call)):
                 if self._hit_by(["clock"], last.replica, last.call):  # a lease may survive each of them alone
                     return f"Old value read: {last.replica} {how}, its clock wrong"
                 return f"An old value was read: {last.replica} {how}"
+            if finding.anomaly in _LOST and write and (leader := self._stayed_leader(write, last)):
+                return f"{_LOST[finding.anomaly]} was lost: {leader} stayed leader without it"
         return ""
 
     def accidents(self) -> list[Accident]:

@@ -322,9 +322,8 @@ class Phases:
         error = self.clients.outcomes.commonest_error() or ""
         if ENDED in error:
             return f"{ENDED}: the client, or its library, has crashed it"
-        if (
-            OVERRUN in error
-        ):  # calls that were given up go on in the clients' process, and can keep all others from running
+        if OVERRUN in error:
+            # Calls that were given up go on in the clients' process, and can keep all others from running.
             return "the clients may be too busy: lower `clients.concurrency`, or let every call of the client obey `timeout`"
         if self.clients.outcomes.recovered_at is not None:
             return "an operation succeeded a little later: raise `recovery_seconds`"
