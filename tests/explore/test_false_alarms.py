@@ -6,6 +6,7 @@ The runs are drawn as `rashomon explore` draws them. `make test-false-alarms` do
 from __future__ import annotations
 
 import os
+import zlib
 from collections.abc import Iterator
 from typing import Any
 
@@ -14,14 +15,18 @@ import pytest
 from rashomon.harness.checkers.invariants import SIMULATION_CHECKERS
 from rashomon.harness.explore.selftest.cases import Case, cases
 from rashomon.harness.explore.simulate_and_check import explore_run
+from rashomon.harness.runs.campaign import load_campaign
 from rashomon.harness.spec import Named, RunSpec
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.node.protocols import PROTOCOLS
 from tests.node.test_every_machine import carried, options_of
+from tests.planted_mistakes.foreign.test_foreign_protocols import CORRECT, FOLDER
 
 RUNS = int(os.environ.get("RASHOMON_FALSE_ALARM_RUNS", "1"))
 FIRST_SEED = int(os.environ.get("RASHOMON_FALSE_ALARM_SEED", "1"))
 MOST_UNDECIDED = 0.01  # of the runs: a timeout that is drawn too short for the network stops a correct protocol
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(60 + 5 * RUNS)]
 
 
 def with_workload(case: Case, workload: str) -> RunSpec:
@@ -41,22 +46,31 @@ def with_workload(case: Case, workload: str) -> RunSpec:
     )
 
 
-def promises() -> Iterator[Any]:
+def promises() -> Iterator[RunSpec]:
     correct = [case for case in cases() if case.sort == "correct"]
     for protocol, workload in carried():
-        for case in correct:
-            if case.protocol == protocol:
-                yield pytest.param(with_workload(case, workload), id=f"{case.protocol_with_options}-{workload}")
+        yield from (with_workload(case, workload) for case in correct if case.protocol == protocol)
 
 
-@pytest.mark.slow
-@pytest.mark.timeout(60 + 5 * RUNS)
-@pytest.mark.parametrize("case", list(promises()))
-def test_a_correct_protocol_has_no_finding(case: RunSpec) -> None:
+def assert_no_finding(case: RunSpec) -> None:
+    # Faults and network follow from the seed: with equal seeds, all workloads of a protocol would meet the same ones.
+    first = FIRST_SEED + 10_000 * (zlib.crc32(case.case.encode()) % 100_000)
     undecided = []
-    for seed in range(FIRST_SEED, FIRST_SEED + RUNS):
+    for seed in range(first, first + RUNS):
         result = explore_run(case, seed)
         assert not result.findings, f"seed {seed}: {result.findings[0].kind}: {result.findings[0].sentence}"
         undecided += [f"seed {seed}: {sentence}" for sentence in result.undecided]
-    print(f"{RUNS:,} runs from seed {FIRST_SEED} on, {len(undecided)} undecided {undecided[:3]}")
+    print(f"{RUNS:,} runs from seed {first} on, {len(undecided)} undecided {undecided[:3]}")
     assert len(undecided) <= MOST_UNDECIDED * RUNS, undecided
+
+
+@pytest.mark.parametrize("case", list(promises()), ids=lambda case: case.case)
+def test_a_correct_protocol_has_no_finding(case: RunSpec) -> None:
+    assert_no_finding(case)
+
+
+@pytest.mark.parametrize("protocol", CORRECT)
+def test_a_correct_protocol_that_is_not_shipped_has_no_finding(protocol: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.syspath_prepend(str(FOLDER))
+    (case,) = load_campaign(FOLDER / f"{protocol}.yaml")
+    assert_no_finding(case)
