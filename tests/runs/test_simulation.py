@@ -166,6 +166,22 @@ def test_a_majority_that_makes_no_progress_is_a_finding() -> None:
     assert unasked.stalled is None
 
 
+@pytest.mark.parametrize("timeout_seconds", [0.02, 0.05, 0.08, 0.11])  # during each of a read's four messages
+def test_clients_that_give_up_before_any_answer_can_come_prove_no_standstill(timeout_seconds: float) -> None:
+    spec = simulated_spec(
+        system={"name": "quorum"},
+        workload={"name": "register", "options": {"cas": 0}},
+        clients={"concurrency": 3, "rate_per_second": 20, "timeout_seconds": timeout_seconds, "attempts": 1},
+        simulation={"delay_ms": 30, "liveness_seconds": 4},
+        recovery_seconds=1,
+    )
+    simulated = simulate(spec)
+    assert not operations(simulated.events)
+    result = CHECKERS["liveness"]().check(simulated.events, check_options(spec, LIMITS))
+    assert result.verdict == "unknown"
+    assert f"took longer than clients wait ({timeout_seconds} s): raise `clients.timeout_seconds`" in result.sentence
+
+
 class Disturbed(SingleReplica):
     """A replica that hears nobody complains, and no replica answers that has just heard its complaint."""
 

@@ -569,6 +569,8 @@ class SimulatedReplica:
             waiting = self._waiting_clients.pop(request.token, None)
             if waiting is not None:
                 send(self._client_answers, waiting.client, text, _deliver_answer, waiting.on_outcome)
+            elif text.startswith(_OK):
+                world.note_late_success()
 
     # ---- log and trace
 

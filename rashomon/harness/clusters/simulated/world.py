@@ -55,6 +55,8 @@ class World:
         )
         self.on_violation: Callable[[InvariantViolation], None] = lambda violation: None
         self.on_replica_event: OnReplicaEvent | None = None
+        self.late_success_ns: int | None = None
+        """When an `ok` last came too late: its client had stopped waiting."""
         self._stop_at_violation = stop_at_violation
         self._reported_violations = 0
         self._requests = 0
@@ -109,6 +111,9 @@ class World:
             return False
         self._reads += 1
         return self._reads in _TRIED_READS
+
+    def note_late_success(self) -> None:
+        self.late_success_ns = self.time_ns
 
     def make_protocol(self, io: ReplicaIo, is_judged: bool = True) -> Protocol:
         executions = self.judge.executions if is_judged else None
@@ -235,3 +240,5 @@ class _PendingRequest:
             self._replica.forget(self.token)
             self._replica.world.judge.ended(self._replica.id, self._client, self._number, outcome)
             on_outcome(outcome)
+        elif outcome.type == "ok":
+            self._replica.world.note_late_success()

@@ -321,15 +321,25 @@ class _Simulation:
         meanwhile = "" if minority == "killed" or not others else f" while {', '.join(others)} {_IMPAIRED[minority]}"
         # Not at once: a replica may have helped with an operation just before it was killed.
         grace_ns = round(LIVENESS_GRACE_SECONDS * SECOND)
+        half_time = began + round(limit_seconds * SECOND / 2)
         if self.phases.wait_for_recovery(began + grace_ns, limit_seconds) is not None:
             seconds = (self.history.now() - began) / SECOND
             self.history.note_observation(
                 PROGRESS, f"{', '.join(left)} alone answered after {seconds:.2f} s{meanwhile}", left
             )
-        elif self._was_asked(left, began + round(limit_seconds * SECOND / 2)):
+        elif self._was_asked(left, half_time):
             sentence = f"no progress for {limit_seconds:g} s with {', '.join(left)} connected{meanwhile}"
             self.stalled = Stalled(sentence, began, left)
-            self.history.note_observation(STALLED, sentence, left)
+            self.history.append(observation(STALLED, sentence, left, self._doubt_about_stall(half_time)))
+
+    def _doubt_about_stall(self, since_ns: int) -> str | None:
+        """Return why the protocol may not be to blame that no client has seen a success since then, or None."""
+        if self.world.late_success_ns is None or self.world.late_success_ns < since_ns:
+            return None
+        seconds = self.spec.clients.timeout_seconds
+        return (
+            f"operations succeeded, but took longer than clients wait ({seconds:g} s): raise `clients.timeout_seconds`"
+        )
 
     def _agree_about_members(self) -> bool:
         """Whether all members name the same ones."""
