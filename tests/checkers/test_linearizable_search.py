@@ -16,6 +16,7 @@ from rashomon.harness.checkers.linearizable.explain.counterexample import prefix
 from rashomon.harness.checkers.linearizable.linearization import verify_linearization
 from rashomon.harness.checkers.linearizable.queue_search import search_queue
 from rashomon.harness.checkers.linearizable.search import SearchProgress, SearchResult, Turns, search_any, take_turns
+from rashomon.harness.checkers.linearizable.set_search import search_set
 from rashomon.harness.checkers.linearizable.stack_search import search_stack
 from rashomon.harness.checkers.models.counter import Counter as Counting
 from rashomon.harness.checkers.models.kv import KeyValue
@@ -161,6 +162,44 @@ def test_crashed_operations_without_number_are_no_proof() -> None:
         reads = [operation(9, "read", None, 3, 10, 11), operation(9, "read", None, total, 12, 13)]
         history = set_positions_by_time([*adds, *reads])
         assert decide(history, Counting(), budget()).linearizable is possible
+
+
+def set_with_crashed_adds(rng: random.Random) -> list[Operation]:
+    """Return a history in which each element is added once, mostly with an unknown outcome."""
+    elements = range(rng.randint(1, 3))
+    calls: list[Call] = [("add", element, True) for element in elements]
+    for _ in range(rng.randint(1, 4)):
+        read: Call = ("read", None, rng.sample(elements, rng.randint(0, len(elements))))
+        calls.append(rng.choice([read, (rng.choice(["remove", "contains"]), rng.choice(elements), rng.random() < 0.6)]))
+    made = []
+    for number, (f, value, result) in enumerate(calls):
+        began, is_crashed = rng.randrange(8 if f == "add" else 16), rng.random() < (0.8 if f == "add" else 0.1)
+        returned = None if is_crashed else began + rng.randint(0, 5)
+        made.append(operation(number, f, value, None if is_crashed else result, began, returned))
+    return set_positions_by_time(made)
+
+
+def test_the_search_for_sets_finds_an_order_exactly_if_there_is_one() -> None:
+    seed = 91
+    rng, explained = random.Random(seed), Counter[bool]()
+    for number in range(history_count(3000)):
+        history = set_with_crashed_adds(rng)
+        if not any(one.f == "add" and one.ended is None for one in history):
+            continue
+        truth, found = linearizable(history, Set()), result_of(search_set(history, Set(), budget()))
+        assert (found is not None) is truth, f"seed {seed}, history {number}: {history}"
+        assert found is None or verify_linearization(found.order, history, Set()) is None
+        explained[truth] += 1
+    assert min(explained[True], explained[False]) > explained.total() / 5, explained
+
+
+def test_one_read_shows_many_adds_of_unknown_outcome() -> None:
+    adds = [operation(number, "add", number, None, number) for number in range(200)]
+    seen = [number for number in range(200) if number % 5]
+    later = [operation(-1, "read", None, seen, 300, 301), operation(-1, "remove", 1, True, 302, 303)]
+    history, progress = set_positions_by_time([*adds, *later]), SearchProgress()
+    assert decide(history, Set(), budget(), progress).linearizable
+    assert progress.explored < 10_000
 
 
 def test_all_operations_open_at_once() -> None:

@@ -21,6 +21,7 @@ from rashomon.harness.checkers.linearizable.fast.windows import WithInitialState
 from rashomon.harness.checkers.linearizable.last_operations import search_last_operations
 from rashomon.harness.checkers.linearizable.queue_search import search_queue
 from rashomon.harness.checkers.linearizable.search import SearchProgress, SearchResult, search_any, take_turns
+from rashomon.harness.checkers.linearizable.set_search import search_set
 from rashomon.harness.checkers.linearizable.stack_search import search_stack
 from rashomon.harness.checkers.models.kv import KeyValue
 from rashomon.harness.checkers.models.model import Model, State
@@ -153,6 +154,8 @@ def search(operations: Sequence[Operation], model: Model, budget: Budget, progre
     searches = [search_any(operations, searched, budget, progress, is_relaxed) for is_relaxed in (False, True)]
     if kind in (KeyValue, WithInitialState):
         searches.insert(1, search_last_operations(operations, model, budget, progress))
+    if kind is Set:
+        searches.insert(1, search_set(operations, model, budget))
     return take_turns(*searches)
 
 
