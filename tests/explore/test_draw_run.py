@@ -15,7 +15,7 @@ from rashomon.harness.explore.option_values import FAULT_OPTIONS, MORE_WORKLOAD_
 from rashomon.harness.fault_catalogue import FAULTS, MEMBERSHIP_FAULTS, PACKET_FAULTS, fault_problem
 from rashomon.harness.runs.campaign import load_campaign
 from rashomon.harness.runs.nemesis import MAX_ACTIVE_FAULTS
-from rashomon.harness.spec import ExploreSpec, RunSpec
+from rashomon.harness.spec import ExploreSpec, RunSpec, SimulationSpec
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.node.protocols import PROTOCOLS
 from tests.support.specs import spec_of
@@ -216,6 +216,16 @@ def test_clients_are_drawn_within_the_limits_of_the_case() -> None:
     }
     named = [draw_run(case_with(clients={"concurrency": 3, "mode": "n4"}), seed) for seed in SEEDS]
     assert {(spec.clients.mode, spec.replicas) for spec in named} == {("n4", 4), ("n4", 5)}
+
+
+def test_clients_wait_longer_than_an_operation_takes_on_the_network() -> None:
+    runs = [draw_run(case_with("partition"), seed) for seed in range(1, 1001)]
+    slow = [run for run in runs if run.clients.bursts_at and run.simulation.delay_ms > 20]
+    assert slow
+    for run in slow:
+        assert run.clients.timeout_seconds >= 6 * run.simulation.delay_ms / 1000 - 0.005
+    far = case_with("partition").model_copy(update={"simulation": SimulationSpec(delay_ms=2000)})
+    assert {draw_run(far, seed).clients.timeout_seconds for seed in SEEDS} == {far.clients.timeout_seconds}
 
 
 def test_bursts_begin_when_a_leader_is_cut_off() -> None:

@@ -103,6 +103,10 @@ def draw_run(case: RunSpec, seed: int) -> RunSpec:
         cuts = [stream for stream in nemesis.streams if is_long_isolation(stream)]
         cut_at = [injection.at_seconds for injection in plan_injections(cuts, duration, seed)]
         clients = _draw_bursts(case.clients, clients, cut_at, run_rng(seed, "burst clients"))
+    simulation = _draw_network(case, system, has_two_leaders, seed)
+    least_timeout = min(_seconds_of_an_operation(simulation), case.clients.timeout_seconds)
+    if clients.timeout_seconds < least_timeout:
+        clients = clients.model_copy(update={"timeout_seconds": least_timeout})
     return case.model_copy(
         update={
             "case": f"{without_seed(case.case)}, seed {seed}",
@@ -114,7 +118,7 @@ def draw_run(case: RunSpec, seed: int) -> RunSpec:
             "nemesis": nemesis,
             "clients": clients,
             "duration_seconds": duration,
-            "simulation": _draw_network(case, system, has_two_leaders, seed),
+            "simulation": simulation,
             "explore": None,
         }
     )
@@ -302,6 +306,14 @@ def _draw_bursts(limits: ClientsSpec, clients: ClientsSpec, cut_at: Sequence[flo
     if "attempts" not in limits.model_fields_set:
         changes["attempts"] = 1
     return clients.model_copy(update=changes)
+
+
+def _seconds_of_an_operation(simulation: SimulationSpec) -> float:
+    """Estimate how long six messages in a row take, and two syncs. Clients that give up sooner may never see a success."""
+    placed = [name for names in simulation.places.values() for name in names]
+    farthest_ms = max((simulation.distance_ms(one, other) for one in placed for other in placed), default=0.0)
+    delay_ms = simulation.delay_ms + farthest_ms
+    return round((6 * delay_ms + 2 * (simulation.jitter_ms + simulation.uneven_ms + simulation.sync_ms)) / 1000, 2)
 
 
 def _draw_network(case: RunSpec, system: Named, has_two_leaders: bool, seed: int) -> SimulationSpec:
