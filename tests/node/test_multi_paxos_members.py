@@ -103,6 +103,23 @@ def test_a_late_message_from_before_the_loss_of_a_disk_makes_no_member_that_cann
     assert call(net, 2, "read") == 5
 
 
+def test_the_last_member_stays_also_if_the_one_before_it_leaves_by_an_inherited_decree():
+    net = network({"server": 2})
+    call(net, 1, "write", 5)
+    net.partition(["n1"], ["n2"])
+    net.change("n1", "leave", "n2")
+    net.run(0.05)
+    net.kill("n1")
+    net.heal()
+    net.restart("n1")
+    assert net.run_until(lambda: net.leaders() == ["n1"], 5.0)
+    assert net["n1"].awaits_members and list(net["n1"].members) == ["n1", "n2"]
+    leaves = net.change("n1", "leave", "n1")
+    net.run(2.0)
+    assert (leaves.outcome.type, net["n1"].status()["members"]) == ("fail", ["n1"])
+    assert call(net, 2, "read") == 5
+
+
 def test_what_cannot_be_done_is_refused():
     net = network({"server": 3, "spare": 2})
     net.kill("n3", "n5")

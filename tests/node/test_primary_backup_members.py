@@ -67,6 +67,22 @@ def test_a_primary_that_leaves_hands_over():
     assert members(net) == ["n2", "n3"]
 
 
+def test_the_last_member_stays_also_if_the_primary_is_about_to_leave():
+    net = network({"server": 2})
+    net.partition(["n1"], ["n2"])
+    net.change("n1", "leave", "n1")
+    net.run(0.05)
+    net.kill("n1", "n2")
+    net.heal()
+    net.restart("n1", "n2")
+    net.run(3.0)
+    assert (members(net), net["n1"].status()["members"]) == (["n1", "n2"], ["n2"])
+    leaves = net.change(net.leaders()[0], "leave", "n2")
+    net.run(3.0)
+    assert (leaves.outcome.error, net["n1"].status()["members"]) == ("n2 can't leave: it is the last member", ["n2"])
+    assert net.call(net.leaders()[0], "c", 1, "write", "x", 5).type == "ok"
+
+
 def test_what_cannot_be_done_is_refused():
     net = network({"server": 1, "spare": 1})
     for f, member, reason in [

@@ -367,13 +367,18 @@ class MultiPaxos(Protocol):
             self.io.reply(request, Outcome.fail(f"{replica} can't join: {self.io.id} doesn't hear it"))
         elif f == "join" and peer is not None and self.members.get(replica, peer.disk) != peer.disk:
             self.io.reply(request, Outcome.fail(f"{replica} has lost its disk: it has to leave before it joins again"))
-        elif f == "leave" and not self._is_connected({name for name in self.members if name != replica}):
-            self.io.reply(request, Outcome.fail(f"{replica} can't leave: {self.io.id} hears no majority of the others"))
+        elif f == "leave" and (problem := self._problem_with_leaving(replica)):
+            self.io.reply(request, Outcome.fail(problem))
         elif self.change.begin(request, self.options.answer_seconds):
             if f == "join" and replica not in self.members:
                 self.disk_question, self.newcomer_disk = self.io.random.getrandbits(32), None
                 self._ask_for_disk()
             self._follow_members()
+
+    def _problem_with_leaving(self, replica: str) -> str | None:
+        if self._is_connected({name for name in self.members if name != replica}):
+            return None
+        return f"{replica} can't leave: {self.io.id} hears no majority of the others"
 
     def _ask_for_disk(self) -> None:
         if self.change.f == "join" and self.newcomer_disk is None and self.change.replica not in self.members:
@@ -389,6 +394,10 @@ class MultiPaxos(Protocol):
         elif change.is_late:
             change.end(Outcome.info("the new members are proposed") if change.place else Outcome.fail(_NOT_IN_TIME))
         elif self.leading and not change.place and not self.awaits_members and self._has_caught_up(change):
+            # Asked again: an inherited decree may have changed the members since, and nobody might be left.
+            if change.f == "leave" and (problem := self._problem_with_leaving(change.replica)):
+                change.end(Outcome.fail(problem))
+                return
             disks = {name: disk for name, disk in self.members.items() if name != change.replica}
             if change.f == "join":
                 disks[change.replica] = self.peer_states[change.replica].disk

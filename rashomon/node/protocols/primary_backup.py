@@ -420,7 +420,8 @@ class PrimaryBackup(RecordCountingProtocol):
             self.io.reply(request, Outcome.fail("not the primary", leader=self._leader()))
         elif f == "join" and not self.detector.is_alive(replica) and replica != self.io.id:
             self.io.reply(request, Outcome.fail(f"{replica} can't join: {self.io.id} doesn't hear it"))
-        elif f == "leave" and set(self.view.members) <= {replica}:
+        elif f == "leave" and (set(self.view.members) <= {replica} or set(self.admitted) == {replica}):
+            # A primary whose own leaving is written down is still in the view, but isn't admitted any more.
             self.io.reply(request, Outcome.fail(f"{replica} can't leave: it is the last member"))
         elif self.change.begin(request, _CHANGE_TIMEOUTS * self.options.failure_timeout_seconds):
             self._admit_or_not(f == "join", replica)
