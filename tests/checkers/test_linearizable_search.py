@@ -14,6 +14,7 @@ from rashomon.harness.checkers.limits import Budget, Stopped
 from rashomon.harness.checkers.linearizable.decide import decide
 from rashomon.harness.checkers.linearizable.explain.counterexample import prefix_until
 from rashomon.harness.checkers.linearizable.linearization import verify_linearization
+from rashomon.harness.checkers.linearizable.log_search import search_log
 from rashomon.harness.checkers.linearizable.queue_search import search_queue
 from rashomon.harness.checkers.linearizable.search import SearchProgress, SearchResult, Turns, search_any, take_turns
 from rashomon.harness.checkers.linearizable.set_search import search_set
@@ -21,6 +22,7 @@ from rashomon.harness.checkers.linearizable.stack_search import search_stack
 from rashomon.harness.checkers.models.counter import Counter as Counting
 from rashomon.harness.checkers.models.kv import KeyValue
 from rashomon.harness.checkers.models.lock import Lock
+from rashomon.harness.checkers.models.log import Log
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.queue import Queue, Stack
 from rashomon.harness.checkers.models.register import Register
@@ -67,6 +69,11 @@ def _counter(rng: random.Random, one: Any, other: Any) -> Call:
     return rng.choice([added, ("read", None, rng.randint(-1, 4))])
 
 
+def _log(rng: random.Random, one: Any, other: Any) -> Call:
+    appended: Call = ("append", one, rng.choice([None, None, None, 0, 1, 2]))
+    return rng.choice([appended, appended, ("read", None, [one, other, one][: rng.randint(0, 3)])])
+
+
 CASES: dict[str, tuple[Callable[[random.Random], Model], Callable[[random.Random, Any, Any], Call]]] = {
     "register": (lambda rng: Register(rng.choice([None, 1, "1"])), _register),
     "kv": (lambda rng: KeyValue(rng.choice([None, "", "a"])), _key),
@@ -75,6 +82,7 @@ CASES: dict[str, tuple[Callable[[random.Random], Model], Callable[[random.Random
     "set": (lambda rng: Set(), _set),
     "lock": (lambda rng: Lock(), _lock),
     "counter": (lambda rng: Counting(), _counter),
+    "log": (lambda rng: Log(), _log),
 }
 
 FINITE = ("register", "set", "lock")
@@ -130,6 +138,11 @@ def compare_with_brute_force(name: str, seed: int, wanted: int) -> None:
             relaxed = result_of(search_queue(history, budget(), is_relaxed=True))
         elif name == "stack":
             found = result_of(search_stack(history, budget(), SearchProgress()))
+            assert found is not None
+            check_result(found, history, model, truth)
+            relaxed = None
+        elif name == "log":
+            found = result_of(search_log(history, budget()))
             assert found is not None
             check_result(found, history, model, truth)
             relaxed = None
@@ -199,6 +212,20 @@ def test_one_read_shows_many_adds_of_unknown_outcome() -> None:
     later = [operation(-1, "read", None, seen, 300, 301), operation(-1, "remove", 1, True, 302, 303)]
     history, progress = set_positions_by_time([*adds, *later]), SearchProgress()
     assert decide(history, Set(), budget(), progress).linearizable
+    assert progress.explored < 10_000
+
+
+@pytest.mark.parametrize("is_right", [True, False])
+def test_a_log_with_a_repeated_value_and_many_appends_of_unknown_outcome(is_right: bool) -> None:
+    values = [0, *range(60)]
+    appends = [operation(number, "append", value, None, number) for number, value in enumerate(values)]
+    random.Random(1).shuffle(values)
+    reads = [
+        operation(-1, "read", None, values, 100, 101),
+        operation(-1, "read", None, values[: 99 if is_right else 50], 102, 103),
+    ]
+    history, progress = set_positions_by_time([*appends, *reads]), SearchProgress()
+    assert decide(history, Log(), budget(), progress).linearizable is is_right
     assert progress.explored < 10_000
 
 
