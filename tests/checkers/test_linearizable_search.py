@@ -14,15 +14,16 @@ from rashomon.harness.checkers.limits import Budget, Stopped
 from rashomon.harness.checkers.linearizable.decide import decide
 from rashomon.harness.checkers.linearizable.explain.counterexample import prefix_until
 from rashomon.harness.checkers.linearizable.linearization import verify_linearization
-from rashomon.harness.checkers.linearizable.log_search import search_log
 from rashomon.harness.checkers.linearizable.queue_search import search_queue
 from rashomon.harness.checkers.linearizable.search import SearchProgress, SearchResult, Turns, search_any, take_turns
+from rashomon.harness.checkers.linearizable.sequence_search import search_sequence
 from rashomon.harness.checkers.linearizable.set_search import search_set
 from rashomon.harness.checkers.linearizable.stack_search import search_stack
 from rashomon.harness.checkers.models.counter import Counter as Counting
 from rashomon.harness.checkers.models.kv import KeyValue
 from rashomon.harness.checkers.models.lock import Lock
 from rashomon.harness.checkers.models.log import Log
+from rashomon.harness.checkers.models.mailbox import Mailbox
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.queue import Queue, Stack
 from rashomon.harness.checkers.models.register import Register
@@ -74,6 +75,11 @@ def _log(rng: random.Random, one: Any, other: Any) -> Call:
     return rng.choice([appended, appended, ("read", None, [one, other, one][: rng.randint(0, 3)])])
 
 
+def _mailbox(rng: random.Random, one: Any, other: Any) -> Call:
+    listed: Call = ("list", None, [[one, False], [other, True]][: rng.randint(0, 2)])
+    return rng.choice([("send", one, None), ("send", other, None), ("mark", one, rng.random() < 0.6), listed])
+
+
 CASES: dict[str, tuple[Callable[[random.Random], Model], Callable[[random.Random, Any, Any], Call]]] = {
     "register": (lambda rng: Register(rng.choice([None, 1, "1"])), _register),
     "kv": (lambda rng: KeyValue(rng.choice([None, "", "a"])), _key),
@@ -83,6 +89,7 @@ CASES: dict[str, tuple[Callable[[random.Random], Model], Callable[[random.Random
     "lock": (lambda rng: Lock(), _lock),
     "counter": (lambda rng: Counting(), _counter),
     "log": (lambda rng: Log(), _log),
+    "mailbox": (lambda rng: Mailbox(), _mailbox),
 }
 
 FINITE = ("register", "set", "lock")
@@ -141,8 +148,8 @@ def compare_with_brute_force(name: str, seed: int, wanted: int) -> None:
             assert found is not None
             check_result(found, history, model, truth)
             relaxed = None
-        elif name == "log":
-            found = result_of(search_log(history, budget()))
+        elif name in ("log", "mailbox"):
+            found = result_of(search_sequence(history, model, budget()))
             assert found is not None
             check_result(found, history, model, truth)
             relaxed = None
@@ -226,6 +233,17 @@ def test_a_log_with_a_repeated_value_and_many_appends_of_unknown_outcome(is_righ
     ]
     history, progress = set_positions_by_time([*appends, *reads]), SearchProgress()
     assert decide(history, Log(), budget(), progress).linearizable is is_right
+    assert progress.explored < 10_000
+
+
+def test_a_mailbox_with_many_sends_of_unknown_outcome() -> None:
+    crashed = [operation(number, "send", number, None, number) for number in range(30)]
+    sent = [operation(-1, "send", number, None, 2 * number, 2 * number + 1) for number in range(30, 40)]
+    listed = operation(
+        -1, "list", None, [[number, False] for number in range(40) if number % 7 != 1 or number > 29], 90, 91
+    )
+    history, progress = set_positions_by_time([*crashed, *sent, listed]), SearchProgress()
+    assert decide(history, Mailbox(), budget(), progress).linearizable
     assert progress.explored < 10_000
 
 

@@ -19,13 +19,14 @@ from rashomon.harness.checkers.linearizable.fast.set import split_by_element
 from rashomon.harness.checkers.linearizable.fast.stale_value import find_stale_value
 from rashomon.harness.checkers.linearizable.fast.windows import WithInitialState, split_into_windows
 from rashomon.harness.checkers.linearizable.last_operations import search_last_operations
-from rashomon.harness.checkers.linearizable.log_search import search_log
 from rashomon.harness.checkers.linearizable.queue_search import search_queue
 from rashomon.harness.checkers.linearizable.search import SearchProgress, SearchResult, search_any, take_turns
+from rashomon.harness.checkers.linearizable.sequence_search import search_sequence
 from rashomon.harness.checkers.linearizable.set_search import search_set
 from rashomon.harness.checkers.linearizable.stack_search import search_stack
 from rashomon.harness.checkers.models.kv import KeyValue
 from rashomon.harness.checkers.models.log import Log
+from rashomon.harness.checkers.models.mailbox import Mailbox
 from rashomon.harness.checkers.models.model import Model, State
 from rashomon.harness.checkers.models.queue import Queue, Stack
 from rashomon.harness.checkers.models.register import Register
@@ -158,8 +159,8 @@ def search(operations: Sequence[Operation], model: Model, budget: Budget, progre
         searches.insert(1, search_last_operations(operations, model, budget, progress))
     if kind is Set:
         searches.insert(1, search_set(operations, model, budget))
-    if kind is Log:
-        searches.insert(1, search_log(operations, budget))
+    if kind in (Log, Mailbox):
+        searches.insert(1, search_sequence(operations, model, budget))
     return take_turns(*searches)
 
 
