@@ -228,6 +228,13 @@ def test_clients_wait_longer_than_an_operation_takes_on_the_network() -> None:
     assert {draw_run(far, seed).clients.timeout_seconds for seed in SEEDS} == {far.clients.timeout_seconds}
 
 
+def test_no_equal_values_are_drawn_for_a_checker_that_skips_their_keys() -> None:
+    case = case_with("kill")
+    assert any(draw_run(case, seed).workload.options.get("near_values") for seed in SEEDS)
+    measured = case.model_copy(update={"checks": case.checks.model_copy(update={"checkers": ["staleness"]})})
+    assert not any(draw_run(measured, seed).workload.options.get("near_values") for seed in SEEDS)
+
+
 def test_bursts_begin_when_a_leader_is_cut_off() -> None:
     drawn = [run for seed in SEEDS if (run := draw_run(case_with("partition"), seed)).clients.bursts_at]
     assert drawn

@@ -46,6 +46,7 @@ from rashomon.harness.explore.option_values import (
 )
 from rashomon.harness.explore.targeted_faults import add_targeted_faults, is_long_isolation
 from rashomon.harness.fault_catalogue import FAULTS, fault_problem
+from rashomon.harness.runs.checks import checker_names
 from rashomon.harness.runs.nemesis import MAX_ACTIVE_FAULTS
 from rashomon.harness.spec import (
     ClientsSpec,
@@ -83,6 +84,7 @@ _NETWORK_SHARES = (
     0.55,
 )  # of the runs, for each problem of the network: some runs have few of them, some have many
 _DRIFT_SHARE_WITH_TWO_LEADERS = 0.75
+_NEED_DISTINCT_VALUES = frozenset({"causal", "staleness"})  # checkers
 _OLD_ANSWERS_SHARE = 0.5  # of the runs in which old messages come once more
 _OLD_OPTION_NAMES = {"replication_interval_seconds": "ship_seconds", "failure_timeout_seconds": "suspect_seconds"}
 """The names that `run_rng` gets for renamed options, so that the same seeds draw the same runs."""
@@ -114,7 +116,7 @@ def draw_run(case: RunSpec, seed: int) -> RunSpec:
             "cluster": "simulated",
             "replicas": replicas,
             "system": system,
-            "workload": _draw_workload(case.workload, bool(clients.bursts_at), seed),
+            "workload": _draw_workload(case, bool(clients.bursts_at), seed),
             "nemesis": nemesis,
             "clients": clients,
             "duration_seconds": duration,
@@ -251,12 +253,14 @@ def _draw_protocol(case: RunSpec, allowed: ExploreSpec, seed: int) -> tuple[Name
     return case.system.model_copy(update={"options": {**options, **kept}}), problem
 
 
-def _draw_workload(workload: Named, has_bursts: bool, seed: int) -> Named:
+def _draw_workload(case: RunSpec, has_bursts: bool, seed: int) -> Named:
+    workload = case.workload
     model: type[BaseModel] = WORKLOADS[workload.name].Options
     drawn = draw_options(workload, model, WORKLOAD_OPTIONS, run_rng(seed, "workload"))
     drawn = draw_options(drawn, model, MORE_WORKLOAD_OPTIONS, run_rng(seed, "near values"))
-    if has_bursts and "near_values" not in workload.options:
-        # Bursts leave many unknown outcomes. With equal values, their check could take too long.
+    # Bursts leave many unknown outcomes: with equal values their check could take too long. Some checkers skip such keys.
+    needs_distinct_values = has_bursts or not _NEED_DISTINCT_VALUES.isdisjoint(checker_names(case))
+    if needs_distinct_values and "near_values" not in workload.options:
         drawn.options.pop("near_values", None)
     return drawn
 
