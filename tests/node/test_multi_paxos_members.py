@@ -120,6 +120,36 @@ def test_the_last_member_stays_also_if_the_one_before_it_leaves_by_an_inherited_
     assert call(net, 2, "read") == 5
 
 
+@pytest.mark.parametrize(("leaves", "stays"), [("n1", "n2"), ("n2", "n1")])
+def test_the_last_member_needs_nothing_of_one_whose_leaving_is_confirmed(leaves, stays):
+    net = network({"server": 2})
+    call(net, 1, "write", 5)
+    net.run(0.5)
+    answer = net.change("n1", "leave", leaves)
+    assert net.run_until(lambda: bool(net["n2"].accepted), 1.0)
+    net.cut("n1", "n2")
+    net.run_until(lambda: answer.outcome is not None, 0.2)
+    net.heal()
+    assert net.run_until(lambda: answer.outcome is not None, 5.0)
+    assert answer.outcome.type == "ok"
+    net.kill(stays)
+    net.wipe(leaves)
+    net.restart(leaves, stays)
+    assert call(net, 2, "read") == 5
+
+
+def test_a_member_without_its_disk_is_no_part_of_the_majority_that_would_be_left():
+    net = network({"server": 3})
+    call(net, 1, "write", 5)
+    net.wipe("n3")
+    net.restart("n3")
+    net.run(2.0)
+    answer = net.change("n1", "leave", "n2")
+    net.run(2.0)
+    assert answer.outcome.error == "n2 can't leave: n1 hears no majority of the others"
+    assert call(net, 2, "read") == 5
+
+
 def test_what_cannot_be_done_is_refused():
     net = network({"server": 3, "spare": 2})
     net.kill("n3", "n5")

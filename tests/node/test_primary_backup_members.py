@@ -83,6 +83,21 @@ def test_the_last_member_stays_also_if_the_primary_is_about_to_leave():
     assert net.call(net.leaders()[0], "c", 1, "write", "x", 5).type == "ok"
 
 
+@pytest.mark.parametrize("protocol", [PrimaryBackup, LogShipping])
+def test_a_primary_does_not_leave_before_another_member_knows_it(protocol):
+    net = network({"server": 2}, protocol)
+    net.kill("n2")
+    leaves = net.change("n1", "leave", "n1")
+    assert net.run_until(lambda: leaves.outcome is not None, 20.0)
+    assert (leaves.outcome.type, net.leaders()) == ("info", ["n1"])
+    assert net.call("n1", "c", 1, "write", "x", 5).type == "ok"
+    net.restart("n2")
+    assert net.change_for_good("leave", "n1")
+    net.wipe("n1")
+    assert net.run_until(lambda: net.leaders() == ["n2"], 5.0), net.log()
+    assert net.call("n2", "c", 2, "read", "x").result == 5
+
+
 def test_what_cannot_be_done_is_refused():
     net = network({"server": 1, "spare": 1})
     for f, member, reason in [

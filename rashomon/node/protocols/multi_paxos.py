@@ -59,8 +59,8 @@ Members that join and leave
 
 What is on disk
     The promised ballot and every accepted decree, before the answer that tells of them. Accepted decrees are written with
-    the last applied slot; if the newest such note is lost, the other replicas know. Every `snapshot_every` decrees the
-    journal becomes one snapshot and the decrees that are not applied yet.
+    the last applied slot; if the newest such note is lost, the other replicas know. Every `snapshot_every` decrees, and
+    when the members change, the journal becomes one snapshot and the decrees that are not applied yet.
 
 What it survives, and where it stops
     Multi-Paxos stays linearizable under any crashes, restarts, pauses, partitions, lost, repeated, late and reordered
@@ -390,7 +390,10 @@ class MultiPaxos(Protocol):
         if not change.replica:
             return
         if (change.f == "join") == (change.replica in self.members):
-            change.end(Outcome.ok(None))
+            if self._is_known_to_a_member(change):
+                change.end(Outcome.ok(None))
+            elif change.is_late:
+                change.end(Outcome.info("the new members are chosen, and none of them has said that it knows"))
         elif change.is_late:
             change.end(Outcome.info("the new members are proposed") if change.place else Outcome.fail(_NOT_IN_TIME))
         elif self.leading and not change.place and not self.awaits_members and self._has_caught_up(change):
@@ -404,6 +407,11 @@ class MultiPaxos(Protocol):
             change.place, self.next_slot = self.next_slot, self.next_slot + 1
             self.awaits_members = True
             self._propose([(change.place, [[None, 0, disks]])])
+
+    def _is_known_to_a_member(self, change: MemberChange) -> bool:
+        """Whether a member has applied the change. Who has left may be gone once that is confirmed, with what only it knew."""
+        peers = (self.peer_states[peer] for peer in self.other_members if peer in self.peer_states)
+        return self._is_member or any(peer.applied >= (change.place or self.applied) for peer in peers)
 
     def _has_caught_up(self, change: MemberChange) -> bool:
         """Whether a newcomer has all but the last slots on its present disk. One that leaves needn't."""
@@ -596,9 +604,10 @@ class MultiPaxos(Protocol):
         for client, sequence, _ in self.queue:
             self.pending.fail((client, sequence), "not the leader")
         self.queue.clear()
-        self.change.end(
-            Outcome.info("the new members are proposed") if self.change.place else Outcome.fail("not the leader")
-        )
+        if self._is_member or self.change.replica != self.io.id:  # else `_go_on_with_change` confirms its leaving
+            self.change.end(
+                Outcome.info("the new members are proposed") if self.change.place else Outcome.fail("not the leader")
+            )
 
     def _on_nack(self, message: Message) -> None:
         self._yield_to(_ballot(message["ballot"]))
@@ -681,6 +690,7 @@ class MultiPaxos(Protocol):
 
     def _apply_chosen(self) -> None:
         """Apply the chosen decrees in the order of their slots, up to the first gap."""
+        members = self.members
         while self.applied + 1 in self.chosen:
             self.applied += 1
             decree = self.chosen.pop(self.applied)
@@ -689,7 +699,8 @@ class MultiPaxos(Protocol):
             for command in decree:
                 self._apply(command)
             self.pending.answer_committed(self.applied, ANOTHER_DECREE)
-        if self.applied - self.snapshot_slot >= self.options.snapshot_every:
+        # New members go to disk at once: after a restart, too few of the old ones may be left to say what was chosen.
+        if self.members is not members or self.applied - self.snapshot_slot >= self.options.snapshot_every:
             self._compact()
 
     def _apply(self, command: Command) -> None:
@@ -839,7 +850,11 @@ class MultiPaxos(Protocol):
         """Whether this replica and the peers connected to it in both directions are a majority of the members."""
         members = self.members if members is None else members
         linked = [
-            peer for peer in self._known_alive() if peer in members and self.io.id in self.peer_states[peer].hears
+            peer
+            for peer in self._known_alive()
+            if peer in members
+            and self.io.id in (state := self.peer_states[peer]).hears
+            and state.disk == self.members[peer]
         ]
         return len(linked) + (self.io.id in members) >= _majority(members)
 

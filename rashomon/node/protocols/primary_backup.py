@@ -455,7 +455,8 @@ class PrimaryBackup(RecordCountingProtocol):
 
     def _is_complete(self, change: MemberChange) -> bool:
         if change.replica == self.io.id:
-            return True
+            # If the last backup has died meanwhile, only this replica knows that it leaves, and what was written since.
+            return change.f == "join" or any(peer in self.admitted for peer in self.progress)
         if change.f == "leave":
             return change.replica not in self.progress
         progress = self.progress.get(change.replica)
