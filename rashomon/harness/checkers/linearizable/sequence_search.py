@@ -11,6 +11,7 @@ grow, so the longest read says which value stands at each place, at all times; a
 
 from __future__ import annotations
 
+from bisect import bisect
 from collections.abc import Hashable, Sequence
 
 from rashomon.harness.checkers.limits import Budget
@@ -33,7 +34,7 @@ def search_sequence(operations: Sequence[Operation], model: Model, budget: Budge
 
 
 class _BeginningWith(Model):
-    """A model whose states are tuples that grow. They have to begin with `seen`; the rest is sorted."""
+    """A model whose states are tuples that grow by one value at most. They begin with `seen`; the rest is sorted."""
 
     def __init__(self, model: Model, seen: tuple[Hashable, ...]) -> None:
         self._model = model
@@ -47,10 +48,13 @@ class _BeginningWith(Model):
         if isinstance(states, str):
             return states
         (after,), length = states, len(self._seen)
-        assert isinstance(after, tuple)
-        if after[:length] != self._seen[: len(after)]:
-            return "another value is read at this place"
-        return [(*after[:length], *sorted(after[length:], key=repr))]
+        assert isinstance(after, tuple) and isinstance(state, tuple)
+        if len(after) == len(state):
+            return states
+        if len(after) <= length:
+            return states if after[-1] == self._seen[len(after) - 1] else "another value is read at this place"
+        place = bisect(after, repr(after[-1]), length, len(after) - 1, key=repr)
+        return [(*after[:place], after[-1], *after[place:-1])]
 
     def pure(self, operation: Operation) -> bool:
         return self._model.pure(operation)
