@@ -182,6 +182,18 @@ def test_clients_that_give_up_before_any_answer_can_come_prove_no_standstill(tim
     assert f"took longer than clients wait ({timeout_seconds} s): raise `clients.timeout_seconds`" in result.sentence
 
 
+def test_replicas_that_follow_a_leader_with_a_long_queue_are_no_laggards() -> None:
+    spec = simulated_spec(
+        system={"name": "raft", "options": {"window": 1, "batch": 1}},
+        duration_seconds=6,
+        clients={"concurrency": 24, "rate_per_second": 60, "timeout_seconds": 0.3, "attempts": 1},
+        simulation={"delay_ms": 30, "jitter_ms": 20, "liveness_seconds": 4},
+        recovery_seconds=1,
+    )
+    simulated = simulate(spec)
+    assert simulated.invariant_violations == []
+
+
 class Disturbed(SingleReplica):
     """A replica that hears nobody complains, and no replica answers that has just heard its complaint."""
 

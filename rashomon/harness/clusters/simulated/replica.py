@@ -570,7 +570,7 @@ class SimulatedReplica:
             if waiting is not None:
                 send(self._client_answers, waiting.client, text, _deliver_answer, waiting.on_outcome)
             elif text.startswith(_OK):
-                world.note_late_success()
+                world.note_late_success(request.token)
 
     # ---- log and trace
 

@@ -56,7 +56,8 @@ class World:
         self.on_violation: Callable[[InvariantViolation], None] = lambda violation: None
         self.on_replica_event: OnReplicaEvent | None = None
         self.late_success_ns: int | None = None
-        """When an `ok` last came too late: its client had stopped waiting."""
+        """When an `ok` last came after its client had given up, for a request since `watch_for_late_successes`."""
+        self._unwatched_requests = 0
         self._stop_at_violation = stop_at_violation
         self._reported_violations = 0
         self._requests = 0
@@ -112,8 +113,9 @@ class World:
         self._reads += 1
         return self._reads in _TRIED_READS
 
-    def note_late_success(self) -> None:
-        self.late_success_ns = self.time_ns
+    def note_late_success(self, token: int) -> None:
+        if token > self._unwatched_requests:
+            self.late_success_ns = self.time_ns
 
     def make_protocol(self, io: ReplicaIo, is_judged: bool = True) -> Protocol:
         executions = self.judge.executions if is_judged else None
@@ -158,6 +160,9 @@ class World:
                 self.loop.stop()
 
     # ---- for clients
+
+    def watch_for_late_successes(self) -> None:
+        self.late_success_ns, self._unwatched_requests = None, self._requests
 
     def send(
         self,
@@ -241,4 +246,4 @@ class _PendingRequest:
             self._replica.world.judge.ended(self._replica.id, self._client, self._number, outcome)
             on_outcome(outcome)
         elif outcome.type == "ok":
-            self._replica.world.note_late_success()
+            self._replica.world.note_late_success(self.token)

@@ -271,8 +271,19 @@ class _Simulation:
             up = {name: replicas[name].protocol for name in members if replicas[name].state == "up"}
             return {name: protocol.position() for name, protocol in up.items() if protocol is not None}
 
-        if not self.runtime.run_loop(seconds, lambda: len(set(positions().values())) <= 1, every_ms=10):
-            applied = ", ".join(f"{name} {position}" for name, position in positions().items())
+        def are_equal() -> bool:
+            return len(set(positions().values())) <= 1
+
+        if self.runtime.run_loop(seconds / 2, are_equal, every_ms=10):
+            return
+        before = positions()
+        if self.runtime.run_loop(seconds / 2, are_equal, every_ms=10):
+            return
+        # A leader may still be working off the requests of clients that have given up: those that follow it are not stuck.
+        after = positions()
+        furthest = max(position or 0 for position in after.values())
+        if any(position == before.get(name) and position != furthest for name, position in after.items()):
+            applied = ", ".join(f"{name} {position}" for name, position in after.items())
             sentence = (
                 f"{seconds:g} s after everything was healed replicas have applied different parts of the log: {applied}"
             )
@@ -318,6 +329,7 @@ class _Simulation:
         self.world.network.stop_baseline_faults()
         minority, others = self.spec.simulation.minority, [replica for replica in replicas if replica not in drawn]
         self._impair(others, minority)
+        self.world.watch_for_late_successes()
         meanwhile = "" if minority == "killed" or not others else f" while {', '.join(others)} {_IMPAIRED[minority]}"
         # Not at once: a replica may have helped with an operation just before it was killed.
         grace_ns = round(LIVENESS_GRACE_SECONDS * SECOND)
