@@ -390,3 +390,22 @@ def test_members_change_among_random_faults_at_length(protocol: type[Protocol]) 
 def test_members_change_among_random_faults(seed: int) -> None:
     print(f"seed {seed}")
     run(seed)
+
+
+@pytest.mark.parametrize("protocol", [Raft, LeasedPrimary])
+def test_a_leader_that_joined_later_stands_after_a_restart_if_only_it_knows_that_it_leaves(
+    protocol: type[Protocol],
+) -> None:
+    net = network({"server": 1, "spare": 1}, protocol)
+    assert net.change_for_good("join", "n2")
+    for f in ("leave", "join"):
+        assert net.change_for_good(f, "n1")
+    assert net.leaders() == ["n2"]
+    net.cut("n2", "n1")
+    net.change("n2", "leave", "n2")
+    net.run(0.05)
+    assert net["n2"].status()["members"] == ["n1"]
+    net.kill("n2")
+    net.heal()
+    net.restart("n2")
+    assert net.run_until(lambda: net.leaders() == ["n1"], 10.0), net.log()

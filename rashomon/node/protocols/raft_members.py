@@ -214,7 +214,9 @@ class ChangesMembers(Protocol):
 
         The entry with which it leaves may be in its log alone. Then the others can't elect anybody without it.
         """
-        return self.is_member or self.members.at(self.applied).disks.get(self.io.id) == self.disk
+        # Only the last change can be open. After a restart `applied` may be from before this replica has joined.
+        committed = self.members.at(max(self.applied, self.members.index - 1))
+        return self.is_member or committed.disks.get(self.io.id) == self.disk
 
     # ---- a replica without its data
 
