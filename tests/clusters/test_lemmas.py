@@ -105,6 +105,13 @@ def test_a_decree_is_proposed_only_if_no_other_can_be_chosen() -> None:
     )
 
 
+def test_the_promise_of_a_replica_that_was_replaced_still_counts() -> None:
+    cluster = accept(multi_paxos(), "n1", 1, A).append("n2 n3", type="promise", ballot=(2, 2))
+    cluster.judge.wiped(0, "n3", is_newcomer=True)
+    cluster.judge.start(0, "n3", [])
+    assert not cluster.send("n2", "n1", "accept", ballot=(2, 2), entries=[[1, B]], commit=0).violated
+
+
 def test_a_leader_needs_the_promises_of_a_majority() -> None:
     cluster = multi_paxos().append("n3", type="promise", ballot=(2, 3))
     cluster.send("n3", "n2", "accept", ballot=(2, 3), entries=[[1, B]], commit=0)

@@ -59,6 +59,8 @@ class MultiPaxosLemmas(LogLemmas):
     ) -> None:
         super().__init__(replicas, machine, options, violated, agreed)
         self.acceptors = {replica: Acceptor() for replica in replicas}
+        self.lost_promises = dict.fromkeys(replicas, NO_BALLOT)
+        """What each had promised when it lost its disk. That promise is kept: a new disk has no vote in the old one's slots."""
         self.votes: dict[int, Votes] = {}
         """By slot and ballot."""
         self.chosen: dict[int, Decree] = {}
@@ -81,6 +83,9 @@ class MultiPaxosLemmas(LogLemmas):
     def on_start(self, replica: str, records: Sequence[Record]) -> None:
         self.incarnations[replica] += 1
         self._read_journal(replica, records)
+
+    def on_newcomer(self, replica: str) -> None:
+        self.lost_promises[replica] = max(self.lost_promises[replica], self.acceptors[replica].promised)
 
     def on_compact(self, replica: str, records: Sequence[Record]) -> None:
         before = self.acceptors[replica]
@@ -254,7 +259,8 @@ class MultiPaxosLemmas(LogLemmas):
         if is_unrivalled and not is_first:
             return
         members = self._members_at(slot)
-        promised, majority = {name: self.acceptors[name].promised for name in members}, len(members) // 2 + 1
+        promised = {name: max(self.acceptors[name].promised, self.lost_promises[name]) for name in members}
+        majority = len(members) // 2 + 1
         if is_first:
             voters = [name for name, promise in promised.items() if promise >= ballot]
             if len(voters) < majority:
