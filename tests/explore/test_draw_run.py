@@ -235,6 +235,14 @@ def test_no_equal_values_are_drawn_for_a_checker_that_skips_their_keys() -> None
     assert not any(draw_run(measured, seed).workload.options.get("near_values") for seed in SEEDS)
 
 
+def test_timeouts_of_the_protocol_are_not_shortened_on_a_slow_network() -> None:
+    def heartbeats(delay_ms: float) -> set[float]:
+        case = case_with("kill").model_copy(update={"simulation": SimulationSpec(delay_ms=delay_ms)})
+        return {draw_run(case, seed).system.options.get("heartbeat_seconds", 0.15) for seed in SEEDS}
+
+    assert sorted(heartbeats(110)) == sorted(heartbeats(1))[2:]
+
+
 def test_bursts_begin_when_a_leader_is_cut_off() -> None:
     drawn = [run for seed in SEEDS if (run := draw_run(case_with("partition"), seed)).clients.bursts_at]
     assert drawn

@@ -72,6 +72,7 @@ _QUIET_FACTOR = 1.5  # from one injection of a fault to the next, times its dura
 _INTERVAL_SECONDS = (0.4, 5.0)  # between injections of one fault
 _FAULT_SECONDS = (0.02, 3.0)
 _TIMEOUT_FACTORS = (0.3, 0.5, 1.0, 1.0, 2.0)
+_USUAL_TIMEOUT_MS = 400  # the shortest after which a shipped protocol gives up an election, before the factor
 _ATTEMPTS = {"leader": (1, 2, 3, 5, 15, 15), "pinned": (1, 1, 2, 3)}  # by mode of the clients
 _BURSTS_SHARE = 0.4  # of the runs with an isolated leader
 _BURST_CLIENTS = (4, 4, 16)  # times as many as the campaign has
@@ -106,6 +107,9 @@ def draw_run(case: RunSpec, seed: int) -> RunSpec:
         cut_at = [injection.at_seconds for injection in plan_injections(cuts, duration, seed)]
         clients = _draw_bursts(case.clients, clients, cut_at, run_rng(seed, "burst clients"))
     simulation = _draw_network(case, system, has_two_leaders, seed)
+    round_trip_ms = 2 * (_delay_ms(simulation) + simulation.uneven_ms) + simulation.sync_ms
+    if round_trip_ms > _draw_timeout_factor(allowed, seed) * _USUAL_TIMEOUT_MS:  # no election would ever end in time
+        system, _ = _draw_protocol(case, allowed, seed, least_factor=1.0)
     least_timeout = min(_seconds_of_an_operation(simulation), case.clients.timeout_seconds)
     if clients.timeout_seconds < least_timeout:
         clients = clients.model_copy(update={"timeout_seconds": least_timeout})
@@ -218,7 +222,13 @@ def describe_contradictions(case: RunSpec, seeds: Sequence[int]) -> str | None:
     )
 
 
-def _draw_protocol(case: RunSpec, allowed: ExploreSpec, seed: int) -> tuple[Named, str | None]:
+def _draw_timeout_factor(allowed: ExploreSpec, seed: int) -> float:
+    return run_rng(seed, "tempo").choice(_TIMEOUT_FACTORS) if allowed.timeouts else 1.0
+
+
+def _draw_protocol(
+    case: RunSpec, allowed: ExploreSpec, seed: int, least_factor: float = 0.0
+) -> tuple[Named, str | None]:
     """Draw timeouts and sizes of the protocol that nobody has set, and the options in `allowed.options`.
 
     Some are left out if they contradict each other, or what the campaign states. Then the second value says why.
@@ -227,7 +237,7 @@ def _draw_protocol(case: RunSpec, allowed: ExploreSpec, seed: int) -> tuple[Name
     defaults = model().model_dump(mode="json")
     options = dict(case.system.options)
     drawn: dict[str, Any] = {}
-    factor = run_rng(seed, "tempo").choice(_TIMEOUT_FACTORS) if allowed.timeouts else 1.0
+    factor = max(_draw_timeout_factor(allowed, seed), least_factor)
     possible = free_options(model)
     for name, default in defaults.items():
         if not is_free(case.system, name, model):
@@ -314,10 +324,15 @@ def _draw_bursts(limits: ClientsSpec, clients: ClientsSpec, cut_at: Sequence[flo
 
 def _seconds_of_an_operation(simulation: SimulationSpec) -> float:
     """Estimate how long six messages in a row take, and two syncs. Clients that give up sooner may never see a success."""
+    others_ms = simulation.jitter_ms + simulation.uneven_ms + simulation.sync_ms
+    return round((6 * _delay_ms(simulation) + 2 * others_ms) / 1000, 2)
+
+
+def _delay_ms(simulation: SimulationSpec) -> float:
+    """The least delay of a message between the replicas that are farthest apart."""
     placed = [name for names in simulation.places.values() for name in names]
     farthest_ms = max((simulation.distance_ms(one, other) for one in placed for other in placed), default=0.0)
-    delay_ms = simulation.delay_ms + farthest_ms
-    return round((6 * delay_ms + 2 * (simulation.jitter_ms + simulation.uneven_ms + simulation.sync_ms)) / 1000, 2)
+    return simulation.delay_ms + farthest_ms
 
 
 def _draw_network(case: RunSpec, system: Named, has_two_leaders: bool, seed: int) -> SimulationSpec:
