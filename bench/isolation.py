@@ -104,7 +104,7 @@ def judge(file: Path) -> None:
     """Print the CPU seconds that the verdict took after reading, and the strongest models."""
     history = read_file(open_history(file), lambda count: None)
     began = time.process_time()
-    result = check_transactions(history, None, Limits(time_seconds=600, memory_mb=8000))
+    result = check_transactions(history, "isolation", Limits(time_seconds=600, memory_mb=8000))
     print(json.dumps([time.process_time() - began, " and ".join(result.statistics["strongest"])]))
 
 

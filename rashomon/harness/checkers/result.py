@@ -86,6 +86,8 @@ class CheckResult:
     """For each key an order of its operations that explains them all. Only of a `valid` history, and if asked for."""
     gone: str = ""
     """How many acknowledged operations are gone, and when they were acknowledged, in words. Empty if none certainly is."""
+    allowed: list[Finding] = field(default_factory=list)
+    """Anomalies that occurred, but that the demanded consistency level allows. They do not affect the verdict."""
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "sentence", round_times(self.sentence, are_compared=False))

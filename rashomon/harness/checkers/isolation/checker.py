@@ -48,7 +48,7 @@ def check_file(
         from rashomon.harness.checkers.isolation.reading import read_file
         from rashomon.harness.checkers.isolation.report import check_transactions
 
-        return check_transactions(read_file(reader, report), MODEL_OF.get(model), limits, initial)
+        return check_transactions(read_file(reader, report), model, limits, initial)
 
 
 def read_events(reader: HistoryReader) -> Iterator[Event]:
@@ -77,4 +77,4 @@ def check_list(
         transactions = (
             transactions_from(history) if isinstance(history, PairedOperations) else read_list(history, is_run)
         )
-        return check_transactions(transactions, MODEL_OF.get(model), limits, initial)
+        return check_transactions(transactions, model, limits, initial)

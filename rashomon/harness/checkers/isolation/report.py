@@ -6,26 +6,23 @@ from collections.abc import Sequence
 from typing import Any
 
 from rashomon.harness.checkers.checker import Limits
+from rashomon.harness.checkers.isolation.findings import NAME, OUTCOME_NAMES, finding_from_proof
 from rashomon.harness.checkers.isolation.judge import Judge, judge_all
-from rashomon.harness.checkers.isolation.models import LEVELS, MODELS, Model, strongest, weakest
-from rashomon.harness.checkers.isolation.proofs import Proof
-from rashomon.harness.checkers.isolation.sentences import Names, explain_contradiction, explain_proof, proof_name
-from rashomon.harness.checkers.isolation.transactions import FAIL, INFO, OK, Transactions
+from rashomon.harness.checkers.isolation.models import LEVELS, MODEL_OF, MODELS, Model, strongest, weakest
+from rashomon.harness.checkers.isolation.transactions import Transactions
 from rashomon.harness.checkers.limits import Budget, Stopped
 from rashomon.harness.checkers.result import CheckResult, Finding, Verdict
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.events import BadHistory
 
-NAME = "isolation"
-_OUTCOMES = {OK: "ok", INFO: "info", FAIL: "fail"}
 
-
-def check_transactions(history: Transactions, wanted: Model | None, limits: Limits, initial: Any = None) -> CheckResult:
+def check_transactions(history: Transactions, level: str, limits: Limits, initial: Any = None) -> CheckResult:
     """Return whether a history fits the wanted model, or if there is none, which ones it fits.
 
     `initial` is what registers hold at first. Raises `BadInput` if the history can't be judged.
     """
-    counts = {name: int((history.outcome == code).sum()) for code, name in _OUTCOMES.items()}
+    wanted = MODEL_OF.get(level)
+    counts = {name: int((history.outcome == code).sum()) for code, name in OUTCOME_NAMES.items()}
     statistics: dict[str, Any] = {
         "operations": len(history),
         "ok": counts["ok"],
@@ -55,7 +52,7 @@ def _check_one(judge: Judge, model: Model, statistics: dict[str, Any]) -> CheckR
     try:
         if judge.fits(model):
             return CheckResult(NAME, "valid", f"{_count(statistics)} {model.name}", statistics=statistics)
-        finding = _finding(judge, judge.prove(model))
+        finding = finding_from_proof(judge, judge.prove(model))
         return CheckResult(NAME, "violation", f"the transactions don't fit {model.name}", [finding], statistics)
     except Stopped as stopped:
         sentence = f"{model.name} is undecided: {stopped.sentence}: {stopped.remedy}"
@@ -74,7 +71,7 @@ def _find_strongest(judge: Judge, statistics: dict[str, Any]) -> CheckResult:
     findings: dict[str, Finding] = {}
     for model in broken:
         try:
-            finding = _finding(judge, judge.prove(model))
+            finding = finding_from_proof(judge, judge.prove(model))
         except Stopped:
             continue
         findings.setdefault(finding.sentence, finding)
@@ -95,43 +92,3 @@ def _join(models: Sequence[Model], word: str = "and") -> str:
 def _count(statistics: dict[str, Any]) -> str:
     count = statistics["ok"] + statistics["crashed"]
     return f"all {count:,} transactions fit" if count > 1 else "the one transaction fits"
-
-
-def _finding(judge: Judge, proof: Proof) -> Finding:
-    history = judge.history
-    names = Names(history)
-    if proof.contradiction is not None:
-        name: str = proof.contradiction.kind
-        sentence = explain_contradiction(history, proof.contradiction, names)
-        transactions = [int(history.step_transaction[step]) for step in proof.contradiction.steps]
-    else:
-        name, sentence = proof_name(history, proof), explain_proof(history, proof, names)
-        cycles = [proof.cycle, *(lemma.cycle for lemma in proof.lemmas)]
-        transactions = [link.source for cycle in cycles for link in cycle]
-    before: dict[int, list[str]] = {}
-    for link in proof.cycle:
-        before.setdefault(link.source, []).append(f"T{names.numbers[link.target]}")
-    shown = [
-        {**_as_json(history, one), "name": f"T{names.numbers[one]}", "before": before.get(one, [])}
-        for one in sorted(dict.fromkeys(transactions), key=lambda one: int(history.called[one]))
-    ]
-    end = max((one["return"] for one in shown if one["return"] is not None), default=None)
-    return Finding(NAME, name, sentence, None, shown, end, proof.is_shortest)
-
-
-def _as_json(history: Transactions, transaction: int) -> dict[str, Any]:
-    """Return a transaction as findings have operations."""
-    returned = int(history.return_ns[transaction])
-    return {
-        "process": history.process_names[int(history.process[transaction])],
-        "f": "txn",
-        "key": "",
-        "value": [history.as_written(step) for step in history.steps_of(transaction)],
-        "result": None,
-        "type": _OUTCOMES[int(history.outcome[transaction])],
-        "replica": None,
-        "call": int(history.call_ns[transaction]),
-        "return": None if returned < 0 else returned,
-        "index": int(history.line[transaction]),
-        "place": history.place(transaction),
-    }

@@ -89,6 +89,8 @@ class Transactions:
     """What `line` counts: `line`, `event` or `operation`. Empty if processes and times say more, as in a run."""
     call_ns: Numbers
     return_ns: Numbers
+    replicas: Sequence[str | None] = ()
+    """The replica that each transaction was sent to. Empty if the history names no replicas."""
 
     def __len__(self) -> int:
         return len(self.outcome)
@@ -103,6 +105,10 @@ class Transactions:
             name = self.process_names[int(self.process[transaction])]
             return f"{f'p{name}' if isinstance(name, int) else name} at {seconds(int(self.call_ns[transaction]))}"
         return f"{self.line_name} {self.line[transaction]}"
+
+    def replica(self, transaction: int) -> str | None:
+        """Return the replica that the transaction was sent to, or None if the history does not name it."""
+        return self.replicas[transaction] if self.replicas else None
 
     def value(self, code: int) -> Any:
         """Return the value with this code."""
