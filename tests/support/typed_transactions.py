@@ -1,0 +1,69 @@
+"""Small histories of transactions in a short notation, and their files."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+from typing import Any
+
+from click.testing import CliRunner, Result
+
+from rashomon.harness.cli.main import main
+from rashomon.harness.history.formats import edn
+
+
+def transactions(text: str) -> list[list[list[Any]]]:
+    """`+x1 x=1,2 | x=`: the first one appends 1 to x and reads [1, 2], the second one reads an empty x.
+
+    Registers: `x:1 x~1 y~` writes 1 to x and reads it, and finds nothing in y.
+    """
+    return [[step(word) for word in one.split()] for one in text.split("|")]
+
+
+def step(word: str) -> list[Any]:
+    if word[0] == "+":
+        return ["append", word[1], int(word[2:])]
+    if word[1] == ":":
+        return ["w", word[0], int(word[2:])]
+    if word[1] == "~":
+        return ["r", word[0], int(word[2:]) if word[2:] else None]
+    return ["r", word[0], [int(one) for one in word[2:].split(",") if one]]
+
+
+def events(text: str, overlapping: bool = True) -> list[dict[str, Any]]:
+    """Return a history in which all transactions overlap, or each begins when the last one has returned.
+
+    `!` before a transaction: it failed; `?`: its outcome is unknown.
+    """
+    calls, ends = [], []
+    for process, one in enumerate(text.split("|")):
+        mark = one.strip()[0]
+        (steps,) = transactions(one.strip().lstrip("!?"))
+        asked = [[f, key, None if f == "r" else value] for f, key, value in steps]
+        kind = {"!": "fail", "?": "info"}.get(mark, "ok")
+        calls.append({"process": process, "type": "invoke", "f": "txn", "value": asked})
+        ends.append({"process": process, "type": kind, "f": "txn", "value": steps if kind == "ok" else asked})
+    return [*calls, *ends] if overlapping else [event for pair in zip(calls, ends, strict=True) for event in pair]
+
+
+def rashomon(*arguments: str | Path) -> Result:
+    return CliRunner().invoke(main, [str(argument) for argument in arguments])
+
+
+SKEW = "x= +y1 | y= +x2"
+
+
+def as_map(event: dict[str, Any]) -> str:
+    parts = [f":{name} {f':{one}' if name in ('type', 'f') else edn.dumps(one)}" for name, one in event.items()]
+    return f"{{{', '.join(parts)}}}".replace('["append"', "[:append").replace('["r"', "[:r")
+
+
+def write(folder: Path, kind: str, history: list[dict[str, Any]]) -> Path:
+    file = folder / f"history.{kind}"
+    if kind == "edn":
+        file.write_text("\n".join(map(as_map, history)))
+    elif kind == "jsonl":
+        file.write_text("".join(f"{json.dumps(one)}\n" for one in history))
+    else:
+        file.write_text(json.dumps(history, indent=1))
+    return file
