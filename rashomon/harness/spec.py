@@ -500,7 +500,7 @@ class CodeFile(Spec):
 class RunSpec(GrownSpec):
     """Everything that is needed to repeat a run."""
 
-    added = ("parts",)
+    added = ("parts", "patient_final_reads")
 
     campaign: str
     case: str = Field(description="a name for tables and folders: `raft, register, kill, seed 1`")
@@ -520,6 +520,11 @@ class RunSpec(GrownSpec):
     duration_seconds: float = Field(default=20.0, gt=0, description="how long clients and faults work")
     recovery_seconds: float = Field(
         default=60.0, gt=0, description="after healing, how long the cluster may take to answer"
+    )
+    patient_final_reads: bool = Field(
+        default=False,
+        description="whether final reads wait for every replica, and are repeated while an acknowledged write is missing, for "
+        "up to `recovery_seconds`. Campaigns always set it; runs stored by earlier versions lack it, and are replayed without",
     )
     minimum_operations: int = Field(default=50, ge=0, description="with fewer `ok` operations the verdict is `unknown`")
     simulation: SimulationSpec = Field(default_factory=SimulationSpec)

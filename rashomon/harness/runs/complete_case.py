@@ -42,6 +42,7 @@ def complete_case(case: RunSpec, system: System) -> RunSpec:
             "nemesis": case.nemesis.model_copy(update={"streams": streams}),
             "clients": _complete_clients(case, system),
             "checks": _complete_checks(case, system),
+            "patient_final_reads": case.scenario is None,  # a scenario lists all of its reads itself
         }
     )
 
@@ -177,8 +178,10 @@ def _complete_checks(case: RunSpec, system: System) -> ChecksSpec:
     options = dict(case.checks.options)
     level = system.isolation_level(case.system.options)
     for name in checker_names(case):
-        if level and "level" in getattr(CHECKERS[name].Options, "model_fields", {}):
-            options[name] = {"level": level, **options.get(name, {})}
+        fields = getattr(CHECKERS[name].Options, "model_fields", {})
+        if level and "level" in fields and "level" not in options.get(name, {}):
+            reason = {"reason": system.isolation_level_reason(case.system.options)} if "reason" in fields else {}
+            options[name] = {"level": level, **reason, **options.get(name, {})}
     return case.checks.model_copy(update={"options": options})
 
 

@@ -22,8 +22,13 @@ from rashomon.node.registry import unknown_name
 class IsolationOptions(CheckerOptions):
     level: str = Field(
         default="",
-        description="the isolation level that transactions have to fit (see `rashomon list models`); default: what the "
-        "literature calls the system's option `isolation`, or else the strongest level is only named",
+        description="the isolation level that transactions have to fit (see `rashomon list models`); default: the level that "
+        "the system's option `isolation` stands for, or else read-committed",
+    )
+    reason: str = Field(
+        default="",
+        max_length=400,
+        description="why that level is demanded, for the output; filled in when the level comes from the system",
     )
 
     @field_validator("level")

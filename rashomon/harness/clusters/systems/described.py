@@ -50,6 +50,7 @@ import rashomon
 from rashomon.faults.cluster import CLIENT, ClusterError
 from rashomon.harness.checkers.client_errors import ENDED, OVERRUN
 from rashomon.harness.checkers.isolation.models import MODEL_OF
+from rashomon.harness.checkers.isolation.settings import level_of_setting
 from rashomon.harness.clusters.redact import redact
 from rashomon.harness.clusters.systems.client import Client, RequestId
 from rashomon.harness.clusters.systems.client_class import ClientClass, read_class
@@ -94,14 +95,6 @@ _NEEDED = {
 }
 """The arguments that the request of an operation must have, besides the key."""
 _NEED_RESULT = ("read", "cas", "contains", "dequeue", "list", "look")
-_LEVELS = {
-    "read uncommitted": "read-uncommitted",
-    "read committed": "read-committed",
-    "repeatable read": "read-committed",
-    "snapshot": "snapshot-isolation",
-    "serializable": "serializable",
-}
-"""What every database keeps at least that has a level of this name. A description can promise more."""
 _PLACEHOLDER = re.compile(r"(?<!\$)\{(\w+)\}")
 _VARIABLE = re.compile(r"\$(?:(\w+)|\{(\w+)\})")
 _PROGRAM_SUFFIXES = (".py", ".js", ".mjs", ".cjs", ".ts", ".jar", ".sh", ".rb", ".pl", ".php", ".lua", ".exs", ".dll")
@@ -331,9 +324,10 @@ class DescribedSystem(System):
         return None
 
     def isolation_level(self, options: Mapping[str, Any]) -> str:
-        name = str(options.get("isolation", "")).lower()
-        levels = {**_LEVELS, **{known.lower(): level for known, level in self.description.levels.items()}}
-        return levels.get(name, name if name in MODEL_OF else "")
+        return level_of_setting(str(options.get("isolation", "")), self.description.levels).level
+
+    def isolation_level_reason(self, options: Mapping[str, Any]) -> str:
+        return level_of_setting(str(options.get("isolation", "")), self.description.levels).reason
 
     @property
     def programs(self) -> dict[str, str]:

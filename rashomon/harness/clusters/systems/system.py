@@ -172,6 +172,10 @@ class System(ABC):
         """Return what the literature calls the isolation level of the system with these options; empty if that isn't known."""
         return ""
 
+    def isolation_level_reason(self, options: Mapping[str, Any]) -> str:
+        """Return why `isolation_level` is demanded of the system, as a clause that follows "because"."""
+        return "the system promises it"
+
     @abstractmethod
     def command(self, place: Place) -> Sequence[str]:
         """Return the command that runs a replica, in the foreground, until it is killed."""

@@ -1,0 +1,46 @@
+"""Maps the isolation setting of a database to the level that its transactions are checked against."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from typing import Final, NamedTuple
+
+from rashomon.harness.checkers.isolation.models import MODEL_OF
+from rashomon.harness.history.values import show
+
+_GUARANTEED_LEVELS: Final = {
+    "read-uncommitted": "read-uncommitted",
+    "read-committed": "read-committed",
+    "repeatable-read": "read-committed",
+    "snapshot": "snapshot-isolation",
+    "serializable": "serializable",
+}
+"""The level that is demanded for a setting of this name, unless the system's description says otherwise."""
+
+
+class DemandedLevel(NamedTuple):
+    level: str
+    """Empty if the setting is unknown."""
+    reason: str
+    """A clause that follows "because"."""
+
+
+def level_of_setting(setting: str, levels: Mapping[str, str]) -> DemandedLevel:
+    """Return the level that a setting such as `REPEATABLE READ` stands for. `levels` is that key of the description."""
+    name = _normalize(setting)
+    option = f"the system's option `isolation` is {show(setting)}"
+    for known, level in levels.items():
+        if _normalize(known) == name:
+            return DemandedLevel(level, f"{option}, which `levels` in its description maps to {level}")
+    if name == "repeatable-read":
+        advice = (
+            "databases give that name different meanings, so name a stronger level under `levels` in the description"
+        )
+        return DemandedLevel(_GUARANTEED_LEVELS[name], f"{option}, which is taken as read-committed: {advice}")
+    return DemandedLevel(_GUARANTEED_LEVELS.get(name, name if name in MODEL_OF else ""), option)
+
+
+def _normalize(setting: str) -> str:
+    """Return one spelling for `REPEATABLE READ`, `REPEATABLE-READ`, `repeatable_read` and `RepeatableRead`."""
+    return re.sub(r"[\s_-]+|(?<=[a-z])(?=[A-Z])", "-", setting.strip()).lower()
