@@ -67,25 +67,30 @@ class Level(NamedTuple):
 
 
 LEVELS: Final = (
-    Level("read-uncommitted", "all keys are written in one order of the transactions", WRITES_ONLY, ("element twice",)),
+    Level(
+        "read-uncommitted",
+        "all keys are written in one order of the transactions, and only written values are read",
+        WRITES_ONLY,
+        ("element twice", "value from nowhere"),
+    ),
     Level(
         "read-committed",
-        "a transaction reads what was committed, and none that saw it",
+        "a transaction reads only committed values and its own writes",
         WITHOUT_RW,
         (
-            "value from nowhere",
             "aborted read",
             "intermediate read",
             "future read",
             "lists differ",
             "appends out of order",
+            "own write missed",
         ),
     ),
     Level(
         "read-atomic",
         "who sees a transaction sees all that it wrote",
         WITHOUT_RW,
-        ("own write missed", "read changed"),
+        ("read changed",),
     ),
     Level("causal", "who sees a transaction sees also what that one saw", WITHOUT_RW),
     Level("parallel-snapshot-isolation", "no update of a key is lost", ONE_RW),
