@@ -5,8 +5,9 @@ snapshot-isolation      each sees what was committed at its start; two that over
 parallel-snapshot-...   each sees a set of others, with all that these saw; of two writers of a key one saw the other
 causal, read-atomic     of all writers of a key that it sees, a transaction reads the last one in one order of all; it sees from
                         whom it read, and for causal also whom these saw
-read-committed          each read sees the state after some earlier transaction, or that before its own and some of its writes
-read-uncommitted        all keys were written in one order of the transactions
+read-committed          each read sees the state after some earlier transaction; once the transaction has written the key, it
+                        sees the state before the transaction with all of its own writes so far
+read-uncommitted        all keys were written in one order of the transactions, and every value that is read was written
 
 `order` says which transactions must see which: none, those before it in its process, or all that had returned.
 """
@@ -66,7 +67,8 @@ def fits(history: Sequence[Transaction], level: str, order: str, versions: Mappi
     """
     certain = [one for one in history if one.type == "ok"]
     if level == "read-uncommitted":
-        return _read_uncommitted(certain, _before(certain, order) | _numbered(certain, versions or {}))
+        before = _before(certain, order) | _numbered(certain, versions or {})
+        return _reads_only_written_values(history) and _read_uncommitted(certain, before)
     unknown = [one for one in history if one.type == "info"]
     for count in range(len(unknown) + 1):
         for happened in combinations(unknown, count):
@@ -294,21 +296,33 @@ def _read_committed(history: Sequence[Transaction], before: Pairs) -> bool:
         states: list[dict[Any, Any]] = [{}]
         for number in order:
             one = history[number]
-            own = [states[-1]]
-            """The state before the transaction, and after each of its writes."""
+            own: dict[Any, Any] = {}
             for f, key, value in one.steps:
                 if f != "r":
-                    held = own[-1].get(key, ())
-                    own.append({**own[-1], key: value if f == "w" else (*held, value)})
-                elif one.type == "ok" and not any(_same(value, state.get(key)) for state in (*states, *own)):
-                    break
+                    own[key] = value if f == "w" else (*own.get(key, states[-1].get(key, ())), value)
+                elif one.type == "ok":
+                    visible = [own] if key in own else states
+                    if not any(_same(value, state.get(key)) for state in visible):
+                        break
             else:
-                states.append(own[-1])
+                states.append(states[-1] | own)
                 continue
             break
         else:
             return True
     return False
+
+
+def _reads_only_written_values(history: Sequence[Transaction]) -> bool:
+    """Whether each value that was read was written to that key by some transaction, even a failed one."""
+    steps = [(transaction.type, *step) for transaction in history for step in transaction.steps]
+    written = {(key, value) for _, f, key, value in steps if f != "r"}
+    return all(
+        (key, element) in written
+        for outcome, f, key, value in steps
+        if outcome == "ok" and f == "r" and value is not None
+        for element in (value if isinstance(value, list) else [value])
+    )
 
 
 def _read_uncommitted(history: Sequence[Transaction], before: Pairs) -> bool:

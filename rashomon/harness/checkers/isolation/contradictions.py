@@ -73,19 +73,25 @@ def _other_lists(lists: Lists, writers: Writers) -> Iterator[Found]:
     found = set()
     for step, codes in history.other_lists.items():
         written = writers.find(np.full(len(codes), history.step_key[step]), np.array(codes, np.int64))
-        for place, append in enumerate(map(int, written)):
-            kind = _problem(lists, append, append in map(int, written[:place]))
-            if kind is not None and kind not in found:
+        is_written = written != NOWHERE
+        is_repeated = is_written.copy()
+        is_repeated[np.unique(written, return_index=True)[1]] = False
+        kinds: tuple[tuple[Contradiction, Flags], ...] = (
+            ("value from nowhere", ~is_written),
+            ("aborted read", is_written & (history.outcome[history.step_transaction[written]] == FAIL)),
+            ("element twice", is_repeated),
+        )
+        for kind, wrong in kinds:
+            if kind not in found and wrong.any():
                 found.add(kind)
+                append = int(written[wrong][0])
                 yield Found(kind, (step, append) if append != NOWHERE else (step,))
 
 
-def _problem(lists: Lists, append: int, is_repeated: bool) -> Contradiction | None:
-    if append == NOWHERE:
-        return "value from nowhere"
-    if lists.history.outcome[lists.history.step_transaction[append]] == FAIL:
-        return "aborted read"
-    return "element twice" if is_repeated else None
+def previous_writes(groups: Numbers, is_write: Flags) -> Numbers:
+    """Return for each position the position of the latest write in the same group, or `NOWHERE`. `groups` is sorted."""
+    latest = np.maximum.accumulate(np.where(is_write, np.arange(len(groups)), NOWHERE))
+    return np.where((latest != NOWHERE) & (groups[latest] == groups), latest, NOWHERE)
 
 
 def _intermediate_reads(lists: Lists) -> Iterator[Found]:
@@ -117,19 +123,21 @@ def _within_transactions(lists: Lists) -> Iterator[Found]:
     places = lists.element_of[appends] + 1 - lists.first[history.step_key[appends]]
     ends[appends] = np.where(lists.element_of[appends] == NOWHERE, 0, places)
     appended, read = is_append[before], ~is_append[after]
-    missed = appended & read & ((ends[before] == 0) | (ends[after] < ends[before]))
+    latest = previous_writes(groups, is_append[steps])
+    is_checked = (latest != NOWHERE) & ~is_append[steps]
+    reads, own_appends = steps[is_checked], steps[latest[is_checked]]
+    if (missed := np.flatnonzero((ends[own_appends] == 0) | (ends[reads] < ends[own_appends]))).size:
+        yield Found("own write missed", (int(reads[missed[0]]), int(own_appends[missed[0]])))
     changed = ~appended & read & (ends[before] != ends[after])
     swapped = appended & ~read & (ends[after] > 0) & ((ends[before] == 0) | (ends[after] < ends[before]))
     kinds: tuple[tuple[Contradiction, Flags], ...] = (
-        ("own write missed", missed),
         ("read changed", changed),
         ("appends out of order", swapped),
     )
     for kind, wrong in kinds:
         if wrong.any():
             first = int(np.flatnonzero(wrong)[0])
-            pair = int(before[first]), int(after[first])
-            yield Found(kind, pair[::-1] if kind == "own write missed" else pair)
+            yield Found(kind, (int(before[first]), int(after[first])))
     yield from _future_reads(lists, steps, groups, ends, is_append[steps])
 
 

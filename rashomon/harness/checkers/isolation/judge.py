@@ -35,7 +35,15 @@ from rashomon.harness.checkers.isolation.orders import order_without_cycle
 from rashomon.harness.checkers.isolation.proofs import Lemma, Proof, prove_by_cycles
 from rashomon.harness.checkers.isolation.registers import Registers
 from rashomon.harness.checkers.isolation.settle import settle, with_choices
-from rashomon.harness.checkers.isolation.transactions import INFO, OK, Flags, Numbers, Transactions
+from rashomon.harness.checkers.isolation.transactions import (
+    INFO,
+    OK,
+    OTHER_LIST,
+    READ_LIST,
+    Flags,
+    Numbers,
+    Transactions,
+)
 from rashomon.harness.checkers.isolation.visibility import Visibility, arrows_of_registers, find_reads
 from rashomon.harness.checkers.isolation.writers import Writers
 from rashomon.harness.checkers.limits import Budget, Stopped
@@ -57,6 +65,9 @@ class Judge:
         self._lists, self._registers = Lists(history, writers), Registers(history, writers)
         self.contradictions = [*find_in_lists(self._lists, writers), *self._registers.contradictions()]
         without_other_lists(self._lists)
+        is_other_list = (history.step_kind == READ_LIST) & (history.step_value == OTHER_LIST)
+        self._unchecked_lists = int(is_other_list.sum()) - len(history.other_lists)
+        """The number of contradictory lists whose elements were not kept. Only read uncommitted depends on them."""
         self._all_orders: dict[int, _Knot] = {}
         """By level."""
         self._knots: dict[tuple[int, int], _Knot] = {}
@@ -82,6 +93,12 @@ class Judge:
         knot, shape = self._knot(model), LEVELS[model.level].cycles
         if has_cycle(knot.certain(), len(knot.nodes), shape, self._budget):
             return False
+        if self._unchecked_lists:
+            raise Stopped(
+                "size",
+                f"{self._unchecked_lists:,} of the lists that contradict other lists were not searched for unwritten values",
+                "check a shorter history",
+            )
         if not knot.arrows.choice.any() and knot.is_complete:
             return True
         if not knot.is_complete:

@@ -13,7 +13,7 @@ from itertools import pairwise
 import numpy as np
 
 from rashomon.harness.checkers.isolation.arrows import Arrows, join, make_arrows
-from rashomon.harness.checkers.isolation.contradictions import Found
+from rashomon.harness.checkers.isolation.contradictions import Found, previous_writes
 from rashomon.harness.checkers.isolation.models import RW, WR, WW, Contradiction
 from rashomon.harness.checkers.isolation.transactions import (
     FAIL,
@@ -111,22 +111,22 @@ class Registers:
         yield from self._within_transactions()
 
     def _within_transactions(self) -> Iterator[Found]:
-        """Yield reads that don't fit to the step before them of the same transaction on the same key."""
+        """Yield reads that contradict an earlier step of the same transaction on the same key."""
         history = self.history
         is_ok = history.outcome[history.step_transaction] == OK
         steps = np.flatnonzero(is_ok & np.isin(history.step_kind, (WRITE, READ_VALUE, READ_NULL)))
         groups = history.step_transaction[steps] * len(history.key_names) + history.step_key[steps]
         order = np.argsort(groups, kind="stable")
-        before, after = steps[order][:-1], steps[order][1:]
-        is_pair = (groups[order][1:] == groups[order][:-1]) & (history.step_kind[after] != WRITE)
-        before, after = before[is_pair], after[is_pair]
-        is_null = history.step_kind[before] == READ_NULL, history.step_kind[after] == READ_NULL
-        differ = (history.step_value[before] != history.step_value[after]) | (is_null[0] != is_null[1])
-        wrote = history.step_kind[before] == WRITE
-        if (missed := np.flatnonzero(differ & wrote)).size:
-            yield Found("own write missed", (int(after[missed[0]]), int(before[missed[0]])))
-        if (changed := np.flatnonzero(differ & ~wrote)).size:
-            yield Found("read changed", (int(before[changed[0]]), int(after[changed[0]])))
+        steps, groups = steps[order], groups[order]
+        is_write, is_null = history.step_kind[steps] == WRITE, history.step_kind[steps] == READ_NULL
+        values = history.step_value[steps]
+        latest = previous_writes(groups, is_write)
+        if (missed := np.flatnonzero((latest != NOWHERE) & (is_null | (values != values[latest])))).size:
+            yield Found("own write missed", (int(steps[missed[0]]), int(steps[latest[missed[0]]])))
+        is_reread = (groups[1:] == groups[:-1]) & ~is_write[1:] & ~is_write[:-1]
+        differs = (values[1:] != values[:-1]) | (is_null[1:] != is_null[:-1])
+        if (changed := np.flatnonzero(is_reread & differs)).size:
+            yield Found("read changed", (int(steps[changed[0]]), int(steps[changed[0] + 1])))
 
     def arrows(self, happened: Flags, with_orders: bool) -> tuple[Arrows, bool]:
         """Return the arrows between transactions that happened, and whether these are all.

@@ -1,0 +1,39 @@
+"""What read uncommitted and read committed forbid without a cycle."""
+
+from __future__ import annotations
+
+import pytest
+
+from rashomon import check
+from tests.checkers.test_isolation import events
+
+
+@pytest.mark.parametrize(
+    "text",
+    ["x:1 x~", "x:1 x:2 x~1", "x:1 x~1 x~", "x:1 x~1 x~2 | x:2", "+x1 x=", "+x1 x=1 x=", "+x1 +x2 x=1,2 x=1"],
+)
+def test_missing_an_own_write_violates_read_committed(text: str) -> None:
+    (finding,) = check(events(text), "read-committed").findings
+    assert finding.anomaly == "own write missed"
+    assert check(events(text), "read-uncommitted").verdict == "valid"
+
+
+@pytest.mark.parametrize(
+    "text", ["x= +x1 x=2,1 | +x2", "x= x=2 +x1 x=2,1 | +x2", "x~ x~2 x:1 x~1 | x:2", "x=1 x= | +x1"]
+)
+def test_read_committed_allows_a_second_read_to_see_another_commit(text: str) -> None:
+    assert check(events(text), "read-committed").verdict == "valid"
+
+
+@pytest.mark.parametrize("text", ["x~7", "x=7", "+x1 | +x2 | x=1,2 | x=2,7", "+x1 | y=1", "+x1 | ! +x2 | x=1 | x=2,7"])
+def test_an_unwritten_value_violates_read_uncommitted(text: str) -> None:
+    (finding,) = check(events(text), "read-uncommitted").findings
+    assert finding.anomaly == "value from nowhere"
+
+
+def test_read_uncommitted_is_unknown_if_contradictory_lists_were_not_kept() -> None:
+    history = events(" | ".join(["+x1 | +x2 | x=1,2", *["x=2"] * 1000, "x=2,7"]))
+    result = check(history, "read-uncommitted")
+    assert result.verdict == "unknown"
+    assert "were not searched for unwritten values" in result.sentence
+    assert check(history, "read-committed").verdict == "violation"
