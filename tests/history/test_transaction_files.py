@@ -188,3 +188,11 @@ def test_a_list_of_operations_is_judged() -> None:
     assert result.verdict == "violation"
     with pytest.raises(AssertionError, match="stale read: T1"):
         result.assert_valid()
+
+
+def test_transactions_keep_their_replicas(tmp_path: Path) -> None:
+    (tmp_path / "history.csv").write_text("client,transaction,replica\nann,append x 1,n1\nbob,r x [1 1],n2\n")
+    listed = [{**event, "replica": f"n{event['process'] + 1}"} for event in events("+x1 | x=1,1")]
+    histories: list[Any] = [tmp_path / "history.csv", write(tmp_path, "jsonl", listed), listed]
+    for history in histories:
+        assert [operation["replica"] for operation in check(history).findings[0].operations] == ["n1", "n2"]

@@ -23,6 +23,7 @@ class _Open(NamedTuple):
     time: int
     line: int
     steps: Any
+    replica: str | None
 
 
 class EventRecorder:
@@ -39,9 +40,17 @@ class EventRecorder:
     def add(self, line: int, event: Mapping[str, Any]) -> None:
         """Take one event. Raises `BadHistory` if it can't be right."""
         kind = event.get("type")
-        self.take(line, event.get("process"), kind, event.get("value"), event.get("result"), event.get("time"))
+        self.take(
+            line,
+            event.get("process"),
+            kind,
+            event.get("value"),
+            event.get("result"),
+            event.get("time"),
+            event.get("replica"),
+        )
 
-    def take(self, line: int, process: Any, kind: Any, value: Any, result: Any, time: Any) -> None:
+    def take(self, line: int, process: Any, kind: Any, value: Any, result: Any, time: Any, replica: Any) -> None:
         """Do what `add` does, for the parts of an event."""
         if type(process) is not int and type(process) is not str:
             raise BadHistory(f"process {show(process)} is neither a number nor a name")
@@ -58,7 +67,7 @@ class EventRecorder:
                 )
             if type(value) is not list:
                 raise BadHistory(_no_steps(value))
-            self._open[process] = _Open(position, time, line, value)
+            self._open[process] = _Open(position, time, line, value, replica)
             self._has_invocations = True
             return
         outcome = _OUTCOMES.get(kind) if isinstance(kind, str) else None
@@ -68,7 +77,7 @@ class EventRecorder:
         if call is None:
             if self._has_invocations:
                 raise BadHistory(f"process {show(process)} ends a transaction that it didn't begin")
-            call = _Open(position, time, line, value)
+            call = _Open(position, time, line, value, replica)
         steps = call.steps
         if outcome == OK:
             steps = value if result is None else result
@@ -83,6 +92,7 @@ class EventRecorder:
             line=line,
             call_ns=call.time,
             return_ns=time if outcome == OK else -1,
+            replica=replica or call.replica,
         )
 
     def finish(self) -> Transactions:
@@ -97,6 +107,7 @@ class EventRecorder:
                 line=call.line,
                 call_ns=call.time,
                 return_ns=-1,
+                replica=call.replica,
             )
         return self._recorder.finish(self._has_invocations, self._line_name)
 

@@ -36,6 +36,7 @@ class _Event(Struct):
     value: Any = None
     result: Any = None
     time: int | None = None
+    replica: str | None = None
 
 
 def read_file(reader: HistoryReader, report: Callable[[int], None]) -> Transactions:
@@ -60,7 +61,7 @@ def _read_quickly(path: Path, report: Callable[[int], None]) -> Transactions | N
         with path.open("rb") as lines:
             for number, line in enumerate(iter(lambda: lines.readline(MAX_LINE_LENGTH), b""), 1):
                 event = decode(line)
-                recorder.take(number, event.process, event.type, event.value, event.result, event.time)
+                recorder.take(number, event.process, event.type, event.value, event.result, event.time, event.replica)
                 if not number % _EVENTS_PER_REPORT:
                     report(number)
         return recorder.finish()
@@ -121,6 +122,7 @@ def transactions_from(record: PairedOperations) -> Transactions:
                 line=number,
                 call_ns=operation.call_ns,
                 return_ns=-1 if operation.return_ns is None else operation.return_ns,
+                replica=operation.replica,
             )
         except BadHistory as error:
             raise BadInput(f"transaction {number} of the history: {error}") from error

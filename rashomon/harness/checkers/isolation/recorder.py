@@ -47,6 +47,7 @@ class Recorder:
 
     def __init__(self) -> None:
         self._outcome = bytearray()
+        self._replicas: list[str | None] = []
         self._process, self._line = array("q"), array("q")
         self._called, self._returned = array("q"), array("q")
         self._call_ns, self._return_ns = array("q"), array("q")
@@ -74,9 +75,11 @@ class Recorder:
         line: int,
         call_ns: int,
         return_ns: int,
+        replica: str | None = None,
     ) -> None:
         """Add a transaction. Raises `BadHistory` if one of its steps is unknown."""
         self._outcome.append(outcome)
+        self._replicas.append(replica)
         self._process.append(self._processes.setdefault(process, len(self._processes)))
         self._line.append(line)
         self._called.append(called)
@@ -168,6 +171,7 @@ class Recorder:
             line_name=line_name,
             call_ns=_numbers(self._call_ns),
             return_ns=_numbers(self._return_ns),
+            replicas=self._replicas if any(self._replicas) else (),
         )
 
 

@@ -40,7 +40,7 @@ def read_table(path: Path) -> Transactions:
     line, names = next(rows)
     fields = ["transaction" if name.strip().lower() in TRANSACTION_COLUMNS else find_field(name)[0] for name in names]
     for name, field in zip(names, fields, strict=True):
-        if field not in ("transaction", "process", "type", "call", "return", ""):
+        if field not in ("transaction", "process", "type", "call", "return", "replica", ""):
             raise BadLine(
                 line, f"the column {name!r} is unknown: the columns are client, transaction, type, call and return"
             )
@@ -82,6 +82,7 @@ def read_table(path: Path) -> Transactions:
                 line=line,
                 call_ns=call,
                 return_ns=returned,
+                replica=row.get("replica") or None,
             )
         except BadLine:
             raise
