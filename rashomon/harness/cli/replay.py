@@ -24,6 +24,8 @@ from rashomon.harness.runs.replay import check_replayable, compare_runs, read_sp
 from rashomon.harness.runs.run import NoProgress, make_run_folder, run
 from rashomon.harness.spec import RunSpec
 
+_LABEL_STYLE = {"same": "green", "differs": "red", "note": "yellow"}
+
 
 @click.command("replay")
 @run_argument
@@ -36,8 +38,8 @@ from rashomon.harness.spec import RunSpec
 def replay_command(run_folder: Path, cluster: Any, times: int | None, trust: bool, results: Path) -> None:
     """Repeat RUN, the folder of a run: the same faults at the same times, the same operations of each client.
 
-    A simulated run is repeated exactly, to the byte. Real clusters are not deterministic: messages may arrive in another
-    order, and the verdict may differ.
+    A simulated run is repeated exactly, to the byte; one of an earlier version counts as the same if the clients saw the
+    same. Real clusters are not deterministic: messages may arrive in another order, and the verdict may differ.
 
     \b
     rashomon replay results/latest
@@ -66,8 +68,8 @@ def replay_run(folder: Path, cluster: Any, results: Path, interrupt: threading.E
         out.print("[yellow]Interrupted[/]: the repetition was ended early, so it says nothing about the first run.")
         return exit_code([outcome], interrupted=True)
     comparison = compare_runs(folder, repetition)
-    for sentence in comparison.sentences:
-        out.print(f"  {'[green]same[/]' if comparison.same else '[red]differs[/]'}: {escape(sentence)}")
+    for label, sentence in comparison.lines:
+        out.print(f"  [{_LABEL_STYLE[label]}]{label}[/]: {escape(sentence)}")
     return exit_code([outcome]) if comparison.same else EXIT_RUN_FAILED
 
 

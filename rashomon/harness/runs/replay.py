@@ -2,12 +2,11 @@
 
 On real replicas the seed repeats what is planned: the schedule of faults with their targets, and the operations of each
 process. How far a process gets, and what the replicas answer, may differ. A simulated run repeats everything, so the files of
-the two runs are compared byte by byte.
+the two runs are compared line by line (`rashomon.harness.runs.compare_simulated`).
 """
 
 from __future__ import annotations
 
-import json
 import sys
 from collections import Counter
 from collections.abc import Iterable, Iterator
@@ -23,6 +22,7 @@ from rashomon.faults.targets import names_role
 from rashomon.harness.errors import BadInput
 from rashomon.harness.files import refuse_links
 from rashomon.harness.history.events import FINAL_READS, HARNESS, NEMESIS, WORK_OVER, BadHistory, Event, read_history
+from rashomon.harness.runs.compare_simulated import Label, compare_simulated
 from rashomon.harness.runs.earlier_formats import ADDED_KEYS, translate_spec
 from rashomon.harness.runs.judge_case import check_case
 from rashomon.harness.runs.scenario import planned_injections
@@ -33,8 +33,6 @@ from rashomon.harness.yaml_document import explain, read_document
 from rashomon.node.machine import Operation
 from rashomon.node.registry import find_code
 
-_EXACT_FILES = ("history.jsonl", "statuses.jsonl", "trace.jsonl")
-_MAX_LINE_LENGTH = 200
 _MARGIN_NS = 2_000_000_000  # in which a run may miss an injection near its end
 
 
@@ -149,76 +147,38 @@ def _find_where_it_was(name: str, known: CodeFile, trust: bool) -> tuple[Path, s
 class Comparison:
     """Whether two runs did the same, with sentences for people."""
 
-    same: bool = True
-    sentences: list[str] = field(default_factory=list)
+    lines: list[tuple[Label, str]] = field(default_factory=list)
+
+    @property
+    def same(self) -> bool:
+        return all(label != "differs" for label, _ in self.lines)
+
+    @property
+    def sentences(self) -> list[str]:
+        return [sentence for _, sentence in self.lines]
 
     def agree(self, sentence: str) -> None:
-        self.sentences.append(sentence)
+        self.lines.append(("same", sentence))
 
     def differ(self, sentence: str) -> None:
-        self.same = False
-        self.sentences.append(sentence)
+        self.lines.append(("differs", sentence))
 
 
 def compare_runs(first: Path, second: Path) -> Comparison:
     """Compare the runs in two folders: the faults, their targets, and the operations of each process.
 
-    Two simulated runs are compared byte by byte, if they have the same format. If one run was ended early, only their common
+    Two simulated runs are compared line by line, if they have the same format. If one run was ended early, only their common
     beginning counts. Raises `BadInput` if a run can't be read.
     """
     comparison = Comparison()
     specs = read_spec(first), read_spec(second)
     formats = {read_spec_of_any_format(folder)[1] for folder in (first, second)}
     if len(formats) == 1 and all(spec.cluster == "simulated" for spec in specs):
-        _compare_exactly(comparison, first, second)
-        return comparison
+        return Comparison(list(compare_simulated(first, second)))
     histories = _read_events(first), _read_events(second)
     _compare_faults(comparison, specs, histories)
     _compare_operations(comparison, specs, histories)
     return comparison
-
-
-def _compare_exactly(comparison: Comparison, first: Path, second: Path) -> None:
-    """Compare the files that both simulated runs have."""
-    for name in _EXACT_FILES:
-        paths = first / name, second / name
-        if name != _EXACT_FILES[0] and not all(path.exists() for path in paths):
-            continue
-        one, other = (_read_lines(path) for path in paths)
-        if one == other:
-            comparison.agree(f"{name} is byte-identical: {len(one)} lines")
-            continue
-        place = next(
-            (number for number, lines in enumerate(zip(one, other, strict=False)) if len(set(lines)) > 1), None
-        )
-        if place is not None:
-            comparison.differ(
-                f"{name} differs from line {place + 1} on: {_shorten(one[place])} against {_shorten(other[place])}"
-            )
-        elif _was_interrupted(first) or _was_interrupted(second):
-            comparison.agree(f"{name} is byte-identical as far as both go: {min(len(one), len(other))} lines")
-        else:
-            comparison.differ(f"{name} has {len(one)} lines in the one run and {len(other)} in the other")
-
-
-def _read_lines(path: Path) -> list[bytes]:
-    """Return the lines, without samples of changed roles: runs of earlier versions have none."""
-    try:
-        return [line for line in path.read_bytes().splitlines() if not line.endswith(b'"changed":true}')]
-    except OSError as error:
-        raise BadInput(f"cannot read {path} ({error.strerror}): a run without it can't be compared") from error
-
-
-def _shorten(line: bytes) -> str:
-    text = line.decode("utf-8", "replace")
-    return text if len(text) <= _MAX_LINE_LENGTH else f"{text[:_MAX_LINE_LENGTH]}..."
-
-
-def _was_interrupted(folder: Path) -> bool:
-    try:
-        return bool(json.loads((folder / "results.json").read_text("utf-8"))["interrupted"])
-    except (OSError, ValueError, KeyError, TypeError):
-        return True  # it ended before it wrote its results
 
 
 def _read_events(folder: Path) -> list[Event]:

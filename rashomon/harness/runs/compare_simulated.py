@@ -1,0 +1,123 @@
+"""Compares the files of two simulated runs.
+
+The same version writes the same bytes. Another version may record more: new fields, new notes of the harness, other internal
+steps. The runs count as the same if the clients saw the same under the same faults. Any other difference is only noted.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any, Literal, NamedTuple
+
+from rashomon.harness.errors import BadInput
+from rashomon.harness.history.events import HARNESS, NEMESIS
+
+Label = Literal["same", "differs", "note"]
+
+_HISTORY = "history.jsonl"
+_INTERNAL_FILES = ("statuses.jsonl", "trace.jsonl")
+_CLIENT_FIELDS = ("time", "type", "process", "f", "key", "value", "result", "replica")
+_FAULT_FIELDS = ("time", "type", "process", "f", "fault", "number", "targets", "links")
+_MAX_LINE_LENGTH = 200
+
+
+class _Line(NamedTuple):
+    number: int
+    text: bytes
+    data: Any
+    """The parsed line; its text if it is no JSON."""
+
+
+def compare_simulated(first: Path, second: Path) -> Iterator[tuple[Label, str]]:
+    """Yield a sentence about each file that both runs have. Raises `BadInput` if a history can't be read."""
+    was_interrupted = _was_interrupted(first) or _was_interrupted(second)
+    for name in (_HISTORY, *_INTERNAL_FILES):
+        if name != _HISTORY and not ((first / name).exists() and (second / name).exists()):
+            continue
+        left, right = _read_lines(first / name), _read_lines(second / name)
+        common = min(len(left), len(right))
+        if left == right:
+            yield "same", f"{name} is byte-identical: {len(left)} lines"
+        elif was_interrupted and left[:common] == right[:common]:
+            yield "same", f"{name} is byte-identical as far as both go: {common} lines"
+        elif name == _HISTORY:
+            yield _compare_histories(_parse(left), _parse(right), was_interrupted)
+        else:
+            yield _compare_internals(name, _parse(left), _parse(right), was_interrupted)
+
+
+def _compare_histories(left: list[_Line], right: list[_Line], was_interrupted: bool) -> tuple[Label, str]:
+    lengths = f"{len(left)} lines in the one run and {len(right)} in the other"
+    left, right = ([line for line in lines if _field(line, "process") != HARNESS] for lines in (left, right))
+    for old, new in zip(left, right, strict=False):
+        if _what_happened(old) != _what_happened(new):
+            return "differs", _describe_difference(_HISTORY, old, new)
+    if len(left) != len(right) and not was_interrupted:
+        return "differs", f"{_HISTORY} has {lengths}"
+    return "same", f"{_HISTORY} has the same operations, results and faults: {min(len(left), len(right))} events"
+
+
+def _what_happened(line: _Line) -> str:
+    """Return the part of an event that no version may change. As JSON text, in which 0 and false differ."""
+    if not isinstance(line.data, dict):
+        return repr(line.text)
+    fields = _FAULT_FIELDS if line.data.get("process") == NEMESIS else _CLIENT_FIELDS
+    return json.dumps([line.data.get(name) for name in fields], sort_keys=True)
+
+
+def _compare_internals(name: str, left: list[_Line], right: list[_Line], was_interrupted: bool) -> tuple[Label, str]:
+    # Earlier versions took no samples when a role changed.
+    left, right = ([line for line in lines if _field(line, "changed") is not True] for lines in (left, right))
+    for old, new in zip(left, right, strict=False):
+        if not _agree_on_common_fields(old.data, new.data):
+            return "note", _describe_difference(name, old, new)
+    if len(left) != len(right) and not was_interrupted:
+        return "note", f"{name} has {len(left)} lines in the first run and {len(right)} in the second"
+    return "same", f"{name} is the same in all that both runs record: {min(len(left), len(right))} lines"
+
+
+def _agree_on_common_fields(left: Any, right: Any) -> bool:
+    if isinstance(left, dict) and isinstance(right, dict):
+        return all(_agree_on_common_fields(left[name], right[name]) for name in left.keys() & right.keys())
+    if isinstance(left, list) and isinstance(right, list):
+        return len(left) == len(right) and all(map(_agree_on_common_fields, left, right))
+    return bool(left == right)
+
+
+def _field(line: _Line, name: str) -> Any:
+    return line.data.get(name) if isinstance(line.data, dict) else None
+
+
+def _describe_difference(name: str, old: _Line, new: _Line) -> str:
+    return f"{name} differs from line {old.number} on: {_shorten(old.text)} against {_shorten(new.text)}"
+
+
+def _read_lines(path: Path) -> list[bytes]:
+    try:
+        return path.read_bytes().splitlines()
+    except OSError as error:
+        raise BadInput(f"cannot read {path} ({error.strerror}): a run without it can't be compared") from error
+
+
+def _parse(lines: list[bytes]) -> list[_Line]:
+    parsed = []
+    for number, text in enumerate(lines, 1):
+        try:
+            parsed.append(_Line(number, text, json.loads(text)))
+        except (ValueError, RecursionError):
+            parsed.append(_Line(number, text, text))
+    return parsed
+
+
+def _shorten(line: bytes) -> str:
+    text = line.decode("utf-8", "replace")
+    return text if len(text) <= _MAX_LINE_LENGTH else f"{text[:_MAX_LINE_LENGTH]}..."
+
+
+def _was_interrupted(folder: Path) -> bool:
+    try:
+        return bool(json.loads((folder / "results.json").read_text("utf-8"))["interrupted"])
+    except (OSError, ValueError, KeyError, TypeError):
+        return True  # it ended before it wrote its results

@@ -1,0 +1,75 @@
+"""A simulated run of an earlier version counts as repeated if the clients saw the same."""
+
+from __future__ import annotations
+
+import json
+import shutil
+import threading
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from rashomon.harness.cli.replay import replay_run
+from rashomon.harness.runs.campaign import parse_campaign
+from rashomon.harness.runs.run import NoProgress, run
+
+Lines = list[dict[str, Any]]
+
+
+@pytest.fixture(scope="module")
+def stored(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    campaign = {
+        "systems": "raft",
+        "cluster": "simulated",
+        "replicas": 3,
+        "duration_seconds": 2,
+        "minimum_operations": 1,
+        "clients": {"concurrency": 2, "rate_per_second": 10},
+        "faults": {"kill": {"at_seconds": [1], "for_seconds": 0.2}},
+    }
+    folder = tmp_path_factory.mktemp("stored")
+    run(parse_campaign(campaign, Path("campaign.yaml"))[0], folder, NoProgress(), threading.Event())
+    return folder
+
+
+def without(field: str) -> Callable[[Lines], Lines]:
+    return lambda lines: [{name: value for name, value in line.items() if name != field} for line in lines]
+
+
+def with_field(field: str, value: Any) -> Callable[[Lines], Lines]:
+    return lambda lines: [{**line, field: value} if field in line else line for line in lines]
+
+
+@pytest.mark.parametrize(
+    ("file", "change", "code", "printed"),
+    [
+        ("statuses.jsonl", without("member"), 0, "same: statuses.jsonl is the same in all that both runs record"),
+        ("statuses.jsonl", with_field("term", 99), 0, "note: statuses.jsonl differs from line 1 on"),
+        ("history.jsonl", lambda lines: [{**line, "old": 1} for line in lines], 0, "same: history.jsonl has the same"),
+        (
+            "history.jsonl",
+            lambda lines: [line for line in lines if line["process"] != "harness"],
+            0,
+            "same: history.jsonl has the same",
+        ),
+        ("history.jsonl", without("result"), 4, "differs: history.jsonl differs from line"),
+        ("history.jsonl", with_field("result", 7), 4, "same: statuses.jsonl is byte-identical"),
+        ("history.jsonl", with_field("targets", ["n9"]), 4, "differs: history.jsonl differs from line"),
+    ],
+)
+def test_only_what_clients_saw_and_the_faults_decide(
+    stored: Path,
+    tmp_path: Path,
+    capsys: pytest.CaptureFixture[str],
+    file: str,
+    change: Callable[[Lines], Lines],
+    code: int,
+    printed: str,
+) -> None:
+    path = shutil.copytree(stored, tmp_path / "earlier") / file
+    lines = change([json.loads(line) for line in path.read_text().splitlines()])
+    path.write_text("".join(f"{json.dumps(line)}\n" for line in lines))
+    assert replay_run(path.parent, None, tmp_path / "results", threading.Event()) == code
+    assert printed in " ".join(capsys.readouterr().out.split())
