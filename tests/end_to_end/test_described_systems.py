@@ -801,3 +801,32 @@ def require_program(name: str) -> None:
         if os.environ.get("CI") == "true" and name != PATRONI:
             pytest.fail(f"{name} is required here, and isn't installed", pytrace=False)
         pytest.skip(f"{name} IS NOT INSTALLED, SO IT IS NOT TESTED")
+
+
+BREAKING = """
+    def write(self, key, value):
+        self.send("PUT", key, json.dumps(value))
+        WRITES.append(value)
+
+    def read(self, key):
+        return self.send("GET", key)
+
+    correct_send = send
+
+    def send(self, *request):
+        return [self.correct_send(*request)][len(WRITES) > 20]
+
+ATTEMPTS, WRITES = 1, []
+"""
+
+
+def test_a_bug_in_the_client_is_no_lack_of_progress(trial: Trial) -> None:
+    (trial.folder / "client.py").write_text(CLIENT + BREAKING)
+    (trial.folder / "dictionary.yaml").write_text(
+        f"client: client.py:Client\nrun: exec python3 {SERVER} 0.0.0.0 8000\n"
+    )
+    campaign = f"{dictionary(1, 'none')}    recovery_seconds: 2\n        expect: violation\n"
+    results = results_of(trial, campaign, codes=[2])
+    assert results["verdict"] == "unknown" and results["findings_total"] == 0
+    assert "IndexError (client.py:" in results["reason"] and "Fix the client" in results["reason"]
+    assert trial.run("check", str(trial.run_folder()))[0] == 2

@@ -68,3 +68,24 @@ Anomaly = Literal[
 ]
 
 ANOMALIES: tuple[Anomaly, ...] = get_args(Anomaly)
+
+OTHER_ANOMALIES: tuple[str, ...] = (
+    # Cycles of transactions; `rashomon.harness.checkers.isolation.models.Contradiction` has the other anomalies of transactions
+    "dirty write",
+    "circular information flow",
+    "read skew",
+    "lost update",
+    "write skew",
+    "long fork",
+    "read from the future",
+    "writes out of order",
+    # Bank
+    "wrong total",
+    # Liveness
+    "no progress",
+    "replica crashed",
+)
+"""The names that the checkers of transactions and of liveness use in addition. A campaign can expect any of them."""
+
+IGNORED_ON_MISSING_KEY = "the system ignored the expected value of a cas on a key that had no acknowledged write yet"
+"""Part of the sentence of a `value from nowhere`. Runs look for it, because it points at the system, not at the client."""

@@ -12,6 +12,10 @@ that leaves an answer unread (`UNREAD`), or returns False from a write, calls op
 it saw proves anything: `statistics["doubt"]` says so, and `rashomon.harness.runs.checks.run_checkers` turns a violation into
 `unknown`.
 
+One violation rests on the absence of answers: `no progress`. An operation that ended with an error in the client's own code may
+have been answered correctly. If such an operation was sent while the run waited for recovery, `statistics["stall_doubt"]` says
+so, and `run_checkers` withdraws that finding.
+
 Some facts are no doubts, but notes (`statistics["note"]`), perhaps with what to ask first (`statistics["question"]`):
 
     operations succeeded though their own replica could not be reached, or was sent fewer requests: another replica has
@@ -29,6 +33,7 @@ An error is recorded as text. These are understood, others are counted as they a
     IndexError (mistake in client.py:14): list index out of range
     RuntimeError (client.py:45): status 500
     TimeoutError: timed out
+    cannot connect: TimeoutError: timed out
 """
 
 from __future__ import annotations
@@ -37,22 +42,39 @@ import json
 import re
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
 from rashomon.faults.cluster import CLIENT
+from rashomon.harness.checkers.anomalies import IGNORED_ON_MISSING_KEY
 from rashomon.harness.checkers.checker import Checker, CheckOptions
 from rashomon.harness.checkers.liveness import CRASHED, NO_PROGRESS, PROGRESS, STALLED
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.result import CheckResult
-from rashomon.harness.history.events import HARNESS, NEMESIS, Event
+from rashomon.harness.history.events import HARNESS, NEMESIS, WORK_OVER, Event
 from rashomon.harness.history.faults import find_injections
 from rashomon.harness.history.operations import TRANSACTION
 
 _ERROR = re.compile(
-    r"(?:(?:NotDone: )?cannot connect: )?(?:ConnectionError: )?([A-Z]\w*)(?: \((mistake in )?([^()]+)\))?(?:: (.*))?",
+    r"(?:ConnectionError: )?([A-Z]\w*|\w+(?= \(mistake in ))(?: \((mistake in )?((?:[^()]|\([^()]*\))+)\))?(?:: (.*))?",
     re.DOTALL,
 )
+_CANNOT_CONNECT = re.compile(r"(?:NotDone: )?cannot connect: ")
+_PROGRAMMING_ERRORS = frozenset(
+    {
+        "AssertionError",
+        "AttributeError",
+        "IndexError",
+        "KeyError",
+        "NameError",
+        "NotImplementedError",
+        "TypeError",
+        "UnboundLocalError",
+        "ZeroDivisionError",
+    }
+)
+"""Errors that describe a program, not a server. Even if the client raises them on purpose, they prove no lack of progress."""
+_RECOVERY_LIMIT = re.compile(r"within (\d[\d.e+-]*) s ")
 OF_THE_NETWORK = re.compile(r"time(d )?out|connect|refused|reset|broken ?pipe|no answer", re.IGNORECASE)
 """Names of errors that faults cause."""
 UNREAD = frozenset({"CannotSendRequest", "CannotSendHeader", "ResponseNotReady"})
@@ -185,18 +207,27 @@ class ErrorCount:
     is_mistake: bool
     """Whether it is a mistake of the client."""
     message: str
-    """What the first one said besides."""
+    """Its most frequent message."""
+    while_connecting: bool = False
+    """Whether it came while the connection was opened, so that the operation was never sent."""
     count: int = 0
     without_fault: int = 0
     """How many of them came while no fault was active."""
     of_missing_keys: int = 0
     """How many of these asked for a key to which nothing was written yet."""
+    messages: Counter[str] = field(default_factory=Counter)
+    """How often each message came."""
 
     @property
     def text(self) -> str:
         """`IndexError (client.py:14): list index out of range`"""
         place = f" ({self.place})" if self.place else ""
-        return f"{self.error}{place}: {self.message}".removesuffix(": ")
+        return f"{'cannot connect: ' * self.while_connecting}{self.error}{place}: {self.message}".removesuffix(": ")
+
+    @property
+    def may_be_client_bug(self) -> bool:
+        """Whether the error comes from the client's own code, and so says nothing about the system."""
+        return self.is_mistake or (bool(self.place) and self.error in _PROGRAMMING_ERRORS) or ENDED in self.text
 
     @property
     def is_of_the_network(self) -> bool:
@@ -212,6 +243,7 @@ class ErrorCount:
             "is_mistake": self.is_mistake,
             "count": self.count,
             "without_fault": self.without_fault,
+            **({"while_connecting": True} if self.while_connecting else {}),
         }
 
 
@@ -221,6 +253,18 @@ class ClientErrors(Checker):
 
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
         errors, found_nothing = _read(history)
+        result = self._check_answers(history, options, errors, found_nothing)
+        doubt = _doubt_about_stall(history) if any(error.may_be_client_bug for error in errors) else None
+        if doubt is None:
+            return result
+        sentence = doubt if result.verdict == "valid" else result.sentence
+        return replace(
+            result, verdict="unknown", sentence=sentence, statistics={**result.statistics, "stall_doubt": doubt}
+        )
+
+    def _check_answers(
+        self, history: Sequence[Event], options: CheckOptions, errors: Sequence[ErrorCount], found_nothing: set[str]
+    ) -> CheckResult:
         for error in errors:
             if error.error in UNREAD:
                 sentence = (
@@ -293,6 +337,56 @@ class ClientErrors(Checker):
         return valid
 
 
+def _doubt_about_stall(history: Sequence[Event]) -> str | None:
+    """Return why a stall may be the client's fault; None if there was no stall, or no client bug while recovery was awaited."""
+    stall = next((event for event in history if event.get("process") == HARNESS and event.get("f") == STALLED), None)
+    if stall is None or stall.get("doubt"):
+        return None
+    errors = count_errors(_operations_while_recovering(history, stall))
+    bugs = [error for error in errors if error.may_be_client_bug]
+    if not bugs:
+        return None
+    count, total = sum(error.count for error in bugs), sum(error.count for error in errors)
+    return (
+        f"no operation succeeded after everything was healed, but {count:,} of {total:,} ended with an error in the client's "
+        f"own code, so the system may have answered them: {bugs[0].text}. Fix the client, then run again"
+    )
+
+
+def _operations_while_recovering(history: Sequence[Event], stall: Event) -> list[Event]:
+    """Return the completions of the operations that were sent while the run waited in vain for a success.
+
+    That wait began after the last healing, and `recovery_seconds` before clients sent their last operation.
+    """
+    operations: list[tuple[int, Event]] = []
+    called_at: dict[Any, int] = {}
+    healed_at = 0
+    for event in history:
+        process, time = event.get("process"), int(event.get("time", 0))
+        if process == NEMESIS:
+            healed_at = time
+        elif process == HARNESS:
+            if event.get("value") == WORK_OVER or event.get("f") == STALLED:
+                break
+        elif event.get("type") == "invoke":
+            called_at[process] = time
+        elif event.get("type") != "ok":
+            operations.append((called_at.get(process, time), event))
+    limit = _RECOVERY_LIMIT.search(str(stall.get("value")))
+    began = max(called_at.values(), default=0) - float(limit[1]) * 1e9 if limit else 0
+    return [event for called, event in operations if called >= max(began, healed_at)]
+
+
+def is_client_bug(error: str) -> bool:
+    """Return whether the recorded error of an operation comes from the client's own code."""
+    return _parse("", error).may_be_client_bug
+
+
+def points_at_system(finding: Mapping[str, Any]) -> bool:
+    """Return whether a finding, as `results.json` has it, is a typical bug of systems, even of a single replica."""
+    return IGNORED_ON_MISSING_KEY in str(finding.get("sentence"))
+
+
 def requests_sent(most: Mapping[str, int]) -> Event:
     """Return the event that says how many requests clients can have sent to each replica."""
     numbers = ", ".join(f"{count:,} to {replica}" for replica, count in most.items())
@@ -334,6 +428,8 @@ def question_of_client(
     `has_passed` says whether the client has passed `rashomon check-client`, `is_http` whether it consists of HTTP requests.
     `followers` are the replicas that acknowledged all that is lost, if none of them led then.
     """
+    if points_at_system(finding):
+        return ""
     anomaly = str(finding.get("anomaly"))
     question = _QUESTION.get(anomaly, _ANY_QUESTION)
     operations = finding.get("operations") or ()
@@ -388,9 +484,9 @@ def count_errors(history: Iterable[Event]) -> list[ErrorCount]:
 
 def _read(history: Iterable[Event]) -> tuple[list[ErrorCount], set[str]]:
     """Return the errors, and the functions that could say of a key that there is nothing."""
-    counts: dict[tuple[str, str], ErrorCount] = {}
-    texts: dict[tuple[str, str], ErrorCount] = {}
-    """The same by their whole text: most texts come often."""
+    counts: dict[tuple[str, str, str, bool, bool], ErrorCount] = {}
+    texts: dict[tuple[str, str], tuple[ErrorCount, str]] = {}
+    """The same, and the message, by their whole text: most texts come often."""
     found_nothing: set[str] = set()
     active: set[Any] = set()
     phase = 0
@@ -425,14 +521,18 @@ def _read(history: Iterable[Event]) -> tuple[list[ErrorCount], set[str]]:
                     found_nothing.add(str(f))
                 continue
             text = str(event.get("error"))
-            error = texts.get((str(f), text))
-            if error is None:
+            if (str(f), text) not in texts:
                 new = _parse(str(f), text)
-                error = texts[str(f), text] = counts.setdefault((new.f, f"{new.error} {new.place}"), new)
+                group = new.f, new.error, new.place, new.is_mistake, new.while_connecting
+                texts[str(f), text] = counts.setdefault(group, new), new.message
+            error, message = texts[str(f), text]
             error.count += 1
+            error.messages[message] += 1
             if is_calm and (phase == 0 or (f, event.get("replica")) in works):
                 error.without_fault += 1
                 error.of_missing_keys += is_missing and not error.is_of_the_network
+    for error in counts.values():
+        error.message = error.messages.most_common(1)[0][0]
     return sorted(counts.values(), key=lambda error: -error.count), found_nothing
 
 
@@ -555,13 +655,16 @@ def _overruns(history: Iterable[Event]) -> int:
 
 
 def _parse(f: str, text: str) -> ErrorCount:
+    while_connecting = False
+    while prefix := _CANNOT_CONNECT.match(text):
+        text, while_connecting = text[prefix.end() :], True
     found = _ERROR.fullmatch(text)
     if found is None:
-        return ErrorCount(f, _shorten(text), "", False, "")
+        return ErrorCount(f, _shorten(text), "", False, "", while_connecting)
     name, mistake, place, message = found.groups()
     if not place and (status := re.match(r"(status \d{3})(?:: )?(.*)", message or "", re.DOTALL)):
         name, message = status.groups()  # of operations under `http`, whose errors have all the same class
-    return ErrorCount(f, name, place or "", mistake is not None, _shorten(message or ""))
+    return ErrorCount(f, name, place or "", mistake is not None, _shorten(message or ""), while_connecting)
 
 
 def _shorten(text: str) -> str:

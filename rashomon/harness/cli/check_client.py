@@ -14,7 +14,14 @@ import click
 from rich.console import Console
 from rich.markup import escape
 
-from rashomon.harness.checkers.client_errors import ENDED, OF_THE_NETWORK, TOO_EARLY, ClientErrors, question_of_client
+from rashomon.harness.checkers.client_errors import (
+    ENDED,
+    OF_THE_NETWORK,
+    TOO_EARLY,
+    ClientErrors,
+    points_at_system,
+    question_of_client,
+)
 from rashomon.harness.checkers.linearizable.checker import NOT_JUDGED
 from rashomon.harness.checkers.liveness import CRASHED, NO_PROGRESS, Liveness
 from rashomon.harness.cli.options import interruptible, results_option
@@ -44,6 +51,7 @@ _NEEDS_OTHERS = re.compile(r"status 5\d\d|unavailable|quorum|majority|leader|rep
 """What a replica may say if it is alone, and wants to be one of several."""
 _OF_THE_SERVICE = re.compile(r"time(d )?out|no answer|refused|reset|disconnected", re.IGNORECASE)
 """Errors of new connections. A connection that was torn long ago has others, such as a BrokenPipeError."""
+_TIMEOUT = re.compile(r"time(d )?out|no answer", re.IGNORECASE)
 
 
 _ALONE = (
@@ -76,25 +84,38 @@ def check_client_command(system: str, results: Path) -> None:
 
 
 def check_client(
-    out: Console, system: str, results: Path, interrupt: threading.Event, workload: Named | None = None
+    out: Console,
+    system: str,
+    results: Path,
+    interrupt: threading.Event,
+    workload: Named | None = None,
+    timeout_seconds: float = 0.0,
 ) -> int:
     """Check the client of one system, and print what to change.
 
-    Returns the exit code: 0 if it has passed; 1 if it has a mistake; 3 if it can't carry out one of its operations at all;
-    another one if the check could not decide. `workload` says what the operations mean; by default the one that they fit best.
+    Returns the exit code: 0 if it has passed; 1 if it has a mistake; 3 if it can't carry out one of its operations at all,
+    or none succeeded; another one if the check could not decide. `workload` says what the operations mean; by default the one
+    that they fit best. If every operation times out and `timeout_seconds` is longer than the check's own timeout, the check is
+    repeated with it.
     """
     stated = None if workload is None else {name: workload.options[name] for name in workload.stated}
     workloads = None if workload is None else [{workload.name: stated}]
     (case,) = load_campaign(_CAMPAIGN, Overrides(systems=[system], workloads=workloads))
     outcome, _ = run_case(out, "checking the client", case, results, interrupt, show=_print_result)
+    is_slow = isinstance(outcome, dict) and not outcome["operations"]["ok"] and _has_timed_out(outcome)
+    if is_slow and timeout_seconds > case.clients.timeout_seconds and not interrupt.is_set():
+        clients = case.clients.model_copy(update={"timeout_seconds": timeout_seconds})
+        title = f"checking the client with the campaign's timeout of {timeout_seconds:g} s"
+        case = case.model_copy(update={"clients": clients})
+        outcome, _ = run_case(out, title, case, results, interrupt, show=_print_result)
     if isinstance(outcome, RashomonError):
         if outcome.exit_code == EXIT_RUN_FAILED and not interrupt.is_set():
             print_indented(out, f"    {escape(_ALONE)}", "      ")
         return outcome.exit_code
     if interrupt.is_set():
         return EXIT_INTERRUPTED
-    if _is_refused(outcome):
-        print_indented(out, f"    {escape(_ALONE)}", "      ")
+    if hint := _hint(outcome, case):
+        print_indented(out, f"    {escape(hint)}", "      ")
     if useless_operation(outcome):
         return EXIT_BAD_INPUT
     if sentence := mistake(outcome):
@@ -103,7 +124,7 @@ def check_client(
     if outcome["verdict"] == "valid":
         mark_passed(system)
         return EXIT_AS_EXPECTED
-    return EXIT_UNKNOWN  # the machine was too busy, or the replica crashed
+    return EXIT_UNKNOWN  # the machine was too busy, the replica crashed, or the system itself is at fault
 
 
 def _print_result(out: Console, result: Mapping[str, Any], folder: Path) -> None:
@@ -113,6 +134,8 @@ def _print_result(out: Console, result: Mapping[str, Any], folder: Path) -> None
         return
     print_indented(out, f"  [bold red]the client has failed its check[/]: {escape(sentence)}", "    ")
     findings = [finding for check in result["checks"] for finding in check["findings"]]
+    if not result["operations"]["ok"]:  # then a lack of progress is no news
+        findings = [finding for finding in findings if finding["anomaly"] != NO_PROGRESS]
     for finding in findings[:2]:
         print_indented(out, f"    [red]{escape(finding['anomaly'])}[/]: {escape(finding['sentence'])}", "      ")
     out.print(f"    report: {folder / 'report.html'}", markup=False, soft_wrap=True)
@@ -128,7 +151,35 @@ def useless_operation(result: Mapping[str, Any]) -> str | None:
             continue
         if error["is_mistake"] or not (OF_THE_NETWORK.search(error["error"]) or _NEEDS_OTHERS.search(error["text"])):
             return f"`{f}` never succeeds: {error['text']}"
-    return None
+    if result["operations"]["ok"]:
+        return None
+    errors = result["client_errors"]
+    total = result["operations"]["fail"] + result["operations"]["info"]
+    return f"none of its {total:,} operations succeeded" + (f": {errors[0]['text']}" if errors else "")
+
+
+def _has_timed_out(result: Mapping[str, Any]) -> bool:
+    """Return whether the most frequent error is a timeout."""
+    return any(_TIMEOUT.search(error["text"]) and not error["is_mistake"] for error in result["client_errors"][:1])
+
+
+def _hint(result: Mapping[str, Any], case: RunSpec) -> str | None:
+    """Return what to try if the replica has carried out no operation of some function, judging by the most frequent error."""
+    if not _is_refused(result):
+        return None
+    functions = result["operations"]["by_function"]
+    error = next((error for error in result["client_errors"] if not functions[error["f"]]["ok"]), None)
+    if error is None or ENDED in error["text"]:
+        return None
+    if not error.get("while_connecting") or _NEEDS_OTHERS.search(error["text"]):
+        return _ALONE
+    if _TIMEOUT.search(error["text"]):
+        return (
+            f"`connect` did not finish within {case.clients.timeout_seconds:g} s while {case.clients.concurrency} clients "
+            "connected at once. Make it do less, or set a longer `clients: {timeout_seconds: ...}` in the campaign: `rashomon "
+            "run` then repeats this check with that timeout."
+        )
+    return "The client could not connect: check the port and the credentials in `connect`, and read logs/n1.log."
 
 
 def _is_refused(result: Mapping[str, Any]) -> bool:
@@ -164,6 +215,9 @@ def mistake(result: Mapping[str, Any]) -> str | None:
     ]
     if not findings:
         return _stuck(result)
+    if all(map(points_at_system, findings)):
+        return None
+    findings = [finding for finding in findings if not points_at_system(finding)]
     operations = [operation for finding in findings for operation in finding["operations"]]
     for operation in operations:
         if operation["type"] == "fail" and operation.get("error"):
@@ -210,7 +264,8 @@ def check_new_clients(
     check was interrupted, a system could not be started, or a client can't carry out one of its operations.
     """
     failed: list[str] = []
-    for name, workload in {case.system.name: case.workload for case in reversed(cases)}.items():
+    for name, case in {case.system.name: case for case in reversed(cases)}.items():
+        workload = case.workload
         if is_described(name) and _can_be_alone(name) and not mark_of(name).exists():
             if sentence := known_failure(name, workload):
                 mine = escape(short_name(name))
@@ -219,7 +274,7 @@ def check_new_clients(
                 out.print(f"  That was its last check: {again}.", markup=False, soft_wrap=True)
                 failed.append(short_name(name))
                 continue
-            code = check_client(out, name, results, interrupt, workload)
+            code = check_client(out, name, results, interrupt, workload, case.clients.timeout_seconds)
             if interrupt.is_set():
                 out.print("[yellow]Interrupted[/]: no run of the campaign was begun.")
                 return code, failed

@@ -7,14 +7,14 @@ import time
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
-from rashomon.harness.checkers.checker import Limits, run_checker
+from rashomon.harness.checkers.checker import Limits
 from rashomon.harness.checkers.liveness import NO_PROGRESS
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.explore.coverage import Coverage, count_circumstances, count_events
 from rashomon.harness.explore.draw_run import draw_run
 from rashomon.harness.history.validate import validate
-from rashomon.harness.runs.checks import check_options, make_checkers
+from rashomon.harness.runs.checks import check_options, make_checkers, run_checkers
 from rashomon.harness.runs.simulated.run import SimulationResult, simulate
 from rashomon.harness.spec import RunSpec
 
@@ -123,7 +123,7 @@ def check_run(
     findings: dict[FindingKind, RunFinding] = {}
     undecided = [f"the history is malformed: {sentence}" for sentence in validate(simulated.events)[:1]]
     for result in _run_checkers(spec, simulated, interrupt):
-        for finding in result.findings:
+        for finding in result.findings if result.verdict == "violation" else ():
             kind = FindingKind(finding.checker, finding.anomaly)
             detector_wrong = simulated.detector_wrong is not None
             findings.setdefault(kind, RunFinding(kind, finding.sentence, finding.prefix_end, detector_wrong))
@@ -137,4 +137,4 @@ def _run_checkers(spec: RunSpec, simulated: SimulationResult, interrupt: threadi
     if interrupt is not None:
         limits = replace(limits, cancelled=interrupt.is_set)
     options = check_options(spec, limits)
-    return [run_checker(checker, simulated.events, options) for checker in make_checkers(spec, without=_MEASUREMENTS)]
+    return run_checkers(make_checkers(spec, without=_MEASUREMENTS), simulated.events, options)

@@ -7,11 +7,11 @@ from dataclasses import replace
 
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import Checker, CheckOptions, ExpectedOperation, Limits, run_checker
-from rashomon.harness.checkers.client_errors import ClientErrors
+from rashomon.harness.checkers.client_errors import ClientErrors, is_client_bug
 from rashomon.harness.checkers.invariants import SIMULATION_CHECKERS
-from rashomon.harness.checkers.liveness import Liveness
+from rashomon.harness.checkers.liveness import NO_PROGRESS, Liveness
 from rashomon.harness.checkers.models import MODELS
-from rashomon.harness.checkers.result import CheckResult
+from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.history.events import Event
 from rashomon.harness.spec import RunSpec, ScenarioSpec
 from rashomon.harness.workloads import WORKLOADS
@@ -70,20 +70,55 @@ def check_options(spec: RunSpec, limits: Limits | None = None) -> CheckOptions:
 
 
 def run_checkers(checkers: Iterable[Checker], history: Sequence[Event], options: CheckOptions) -> list[CheckResult]:
-    """Return the result of each checker.
+    """Return the result of each checker. Every verdict on a run is made here.
 
-    If the client calls operations done that may not be, a violation is only `unknown`, unless the harness itself has seen it.
+    A violation that may be due to the client is only `unknown`; the checker `client` says when that is the case.
     """
+    checkers = list(checkers)
     results = [run_checker(checker, history, options) for checker in checkers]
-    doubt = next((result.statistics.get("doubt") for result in results if result.checker == ClientErrors.name), None)
-    if doubt is None:
+    client = next((result for result in results if result.checker == ClientErrors.name), None)
+    if client is None:
         return results
     return [
-        replace(result, verdict="unknown", sentence=f"{doubt}. Then look again whether this is true: {result.sentence}")
-        if result.verdict == "violation" and result.checker not in SIMULATION_CHECKERS
-        else result
-        for result in results
+        _without_client_errors(result, checker, client) if result.verdict == "violation" else result
+        for checker, result in zip(checkers, results, strict=True)
     ]
+
+
+def _without_client_errors(result: CheckResult, checker: Checker, client: CheckResult) -> CheckResult:
+    """Return what is left of a violation if the client's own errors prove nothing. `client` is the result of that checker.
+
+    Built-in checkers take an operation that ended with an error for an unknown outcome, so their findings hold whatever the
+    error was. The exception is `no progress`. A user's checker may accuse the system of the error itself.
+    """
+    if (doubt := client.statistics.get("doubt")) and result.checker not in SIMULATION_CHECKERS:
+        return replace(
+            result, verdict="unknown", sentence=f"{doubt}. Then look again whether this is true: {result.sentence}"
+        )
+    doubts = [_doubt_about(finding, checker, client) for finding in result.findings]
+    if not any(doubts):
+        return result
+    proved = [finding for finding, doubt in zip(result.findings, doubts, strict=True) if doubt is None]
+    if proved:
+        return replace(result, sentence=proved[0].sentence, findings=proved)
+    return replace(result, verdict="unknown", sentence=str(doubts[0]), findings=[])
+
+
+def _doubt_about(finding: Finding, checker: Checker, client: CheckResult) -> str | None:
+    """Return why a finding may be due to an error in the client's own code, or None."""
+    if finding.anomaly == NO_PROGRESS and "stall_doubt" in client.statistics:
+        return str(client.statistics["stall_doubt"])
+    if is_built_in(type(checker)):
+        return None
+    errors = (str(operation.get("error") or "") for operation in finding.operations)
+    if bug := next(filter(is_client_bug, errors), None):
+        return f"`{finding.anomaly}` rests on an operation that ended with an error in the client's own code: {bug}"
+    return None
+
+
+def is_built_in(checker: type[Checker]) -> bool:
+    """Return whether a checker comes with Rashomon."""
+    return checker.__module__.startswith("rashomon.")
 
 
 def _expected_operations(scenario: ScenarioSpec) -> list[ExpectedOperation]:

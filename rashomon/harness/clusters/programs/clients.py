@@ -34,19 +34,24 @@ This is believed once it was tried: before the first transaction that writes, on
 | error                                                                            | a mistake |
 |----------------------------------------------------------------------------------|-----------|
 | a timeout after less than a tenth of the time that `connect` was given           | yes       |
+| raised in an `except Exception:` of the client that has caught a mistake         | yes       |
 | raised by a `raise` in the client's own file, of any class                       | no        |
 | an answer that can't be read, or a library that is used wrongly (`_NEVER_MEANT`) | yes       |
 | of a class that somebody has defined, such as a library's `KeyNotFoundError`     | no        |
 | IndexError, KeyError, TypeError, ... (`_MISTAKES`)                               | yes       |
 | the same, but raised by a `raise` in a library, and listed in `not_done`         | no        |
 | anything else, such as a timeout                                                 | no        |
+
+`not_done = Exception` doesn't cover Python's own errors that come from the client's file, such as that of an `assert`.
 """
 
 from __future__ import annotations
 
+import ast
 import asyncio
 import binascii
 import dis
+import functools
 import importlib.util
 import inspect
 import json
@@ -195,7 +200,7 @@ class Session:
                 result = self.call(request["f"], *arguments(request))
             return json.dumps({"ok": result})
         except BaseException as error:  # also `SystemExit` and `CancelledError`, after which this thread would just end
-            is_listed = isinstance(error, not_done(self.client))
+            is_listed = _is_listed(error, self.client)
             seconds = time.monotonic() - began
             is_early = _is_timeout(error) and seconds < _TOO_EARLY * self.address[1]
             early = f"it came after {seconds:.3f} s, though `timeout` is {self.address[1]:g} s" if is_early else ""
@@ -286,6 +291,18 @@ def not_done(client: Any) -> tuple[Any, ...]:
     return (errors,) if isinstance(errors, type) else tuple(errors)
 
 
+def _is_listed(error: BaseException, client: Any) -> bool:
+    """Whether `not_done` says that the operation did nothing. A catch-all class does not vouch for the client's own code."""
+    listed = not_done(client)
+    file = _file_of(type(client))
+    cause = _blindly_caught_cause(error, file) or error
+    steps = _steps(cause)
+    is_python_own = type(cause).__module__ == "builtins" and not isinstance(cause, OSError)
+    if is_python_own and steps and _is_own(steps[-1], file):
+        return isinstance(cause, tuple(kind for kind in listed if kind not in (Exception, BaseException)))
+    return isinstance(error, listed)
+
+
 def arguments(operation: dict[str, Any]) -> list[Any]:
     """Return what the method of an operation is called with: `read(key)`, `write(key, value)`, `cas(key, old, new)`."""
     value: Any = operation.get("value")
@@ -318,13 +335,12 @@ def describe(error: BaseException, kind: Any, is_listed: bool = False, mistake: 
     """
     if error.__cause__ is not None and str(error) == "coroutine raised StopIteration":
         error = error.__cause__  # Python has replaced it
-    steps: list[TracebackType] = []
-    step = error.__traceback__
-    while step is not None:
-        steps.append(step)
-        step = step.tb_next
-    file = Path(getattr(sys.modules.get(kind.__module__), "__file__", None) or "?")
-    own = [step for step in steps if Path(step.tb_frame.f_code.co_filename).parent == file.parent]
+    steps, file = _steps(error), _file_of(kind)
+    own = [step for step in steps if _is_own(step, file)]
+    if not mistake and (caught := _blindly_caught_cause(error, file)):
+        text, is_mistake = describe(caught, kind, is_listed)
+        if is_mistake:
+            return text, True
     was_raised = bool(steps) and _is_raise(steps[-1])
     if mistake:
         is_mistake = True
@@ -342,6 +358,62 @@ def describe(error: BaseException, kind: Any, is_listed: bool = False, mistake: 
     elif own and not isinstance(error, OSError) and not _is_http(file):
         name += f" ({_place(own, file)})"
     return f"{name}: {text}".strip(": ")[:3000], is_mistake
+
+
+def _steps(error: BaseException) -> list[TracebackType]:
+    """Return the steps of the error's traceback, from where it was caught to where it was raised."""
+    steps: list[TracebackType] = []
+    step = error.__traceback__
+    while step is not None:
+        steps.append(step)
+        step = step.tb_next
+    return steps
+
+
+def _file_of(kind: Any) -> Path:
+    return Path(getattr(sys.modules.get(kind.__module__), "__file__", None) or "?")
+
+
+def _is_own(step: TracebackType, file: Path) -> bool:
+    """Whether this step of a traceback is in the client's file, or in one next to it."""
+    return Path(step.tb_frame.f_code.co_filename).parent == file.parent
+
+
+def _blindly_caught_cause(error: BaseException, file: Path) -> BaseException | None:
+    """Return the error that led to this one, if the client caught it with a bare `except` or with `except Exception`.
+
+    `except KeyError: raise NotFound` is deliberate. `except Exception: raise NotDone` would turn any bug into a refusal.
+    """
+    cause = error.__cause__ or error.__context__
+    step = cause.__traceback__ if cause is not None and cause is not error else None
+    if step is None or not _is_own(step, file) or _is_http(file):
+        return None
+    names = {kind.__name__ for kind in type(cause).__mro__}
+    for first, last, clauses in _try_statements(step.tb_frame.f_code.co_filename):
+        caught_as = next((clause & names for clause in clauses if clause & names), None)
+        if first <= step.tb_lineno <= last and caught_as:
+            return cause if caught_as <= {"Exception", "BaseException"} else None
+    return None
+
+
+@functools.lru_cache(maxsize=None)  # noqa: UP033 (for older Pythons)
+def _try_statements(path: str) -> list[tuple[int, int, list[set[str]]]]:
+    """Return the first and last line of each `try` block, inner blocks first, and the class names in each of its clauses."""
+    try:
+        tree = ast.parse(Path(path).read_bytes())
+    except (OSError, SyntaxError, ValueError):
+        return []
+    statements = []
+    for node in ast.walk(tree):
+        if isinstance(node, ast.Try):
+            clauses = [
+                {getattr(part, "id", getattr(part, "attr", "")) for part in ast.walk(handler.type)}
+                if handler.type
+                else {"BaseException"}
+                for handler in node.handlers
+            ]
+            statements.append((node.body[0].lineno, node.body[-1].end_lineno or 0, clauses))
+    return statements[::-1]
 
 
 def _is_raise(step: TracebackType) -> bool:

@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Callable, Hashable, Sequence
 from typing import Any
 
-from rashomon.harness.checkers.anomalies import Anomaly
+from rashomon.harness.checkers.anomalies import IGNORED_ON_MISSING_KEY, Anomaly
 from rashomon.harness.checkers.describe import (
     called,
     change,
@@ -175,6 +175,8 @@ class _Explainer:
             has_begun = any(is_writer(one) and precedes(one, observer) for one in self.history)
             at_first = f"`rashomon check --initial {shown}`, but in a run let the client return null for them"
             hint = "" if has_begun else f" (if new keys hold it: {at_first})"
+            if observer.f == "cas" and not has_begun and self.original(observer).f == "cas":
+                hint = f": {IGNORED_ON_MISSING_KEY} (if new keys do hold it: `rashomon check --initial {shown}`)"
             return Explanation("value from nowhere", f"{said}, but nobody ever wrote {shown}{hint}")
         (first, *others) = map(self.original, attempts)
         more = f", and so {'was' if len(others) == 1 else 'were'} {len(others)} more" if others else ""
