@@ -500,7 +500,7 @@ class CodeFile(Spec):
 class RunSpec(GrownSpec):
     """Everything that is needed to repeat a run."""
 
-    added = ("parts", "patient_final_reads")
+    added = ("parts", "patient_final_reads", "expected_anomalies", "tolerated_anomalies")
 
     campaign: str
     case: str = Field(description="a name for tables and folders: `raft, register, kill, seed 1`")
@@ -530,6 +530,12 @@ class RunSpec(GrownSpec):
     simulation: SimulationSpec = Field(default_factory=SimulationSpec)
     checks: ChecksSpec = Field(default_factory=ChecksSpec)
     expect: Literal["valid", "violation", "unknown"] = "valid"
+    expected_anomalies: tuple[str, ...] = Field(
+        default=(), description="the expected violation has at least one of these anomalies, and no others; empty: any"
+    )
+    tolerated_anomalies: tuple[str, ...] = Field(
+        default=(), description="anomalies that may accompany the expected ones"
+    )
     until_violation: bool = Field(
         default=False,
         description="whether a run ends at its first violation, and the other seeds of the case are left out",

@@ -15,6 +15,8 @@ from rashomon.harness import checkers
 from rashomon.harness.checkers.anomalies import ANOMALIES
 from rashomon.harness.checkers.isolation.models import Contradiction
 from rashomon.harness.checkers.isolation.sentences import proof_name
+from rashomon.harness.checkers.liveness import CRASHED, NO_PROGRESS
+from rashomon.harness.runs.expectation import KNOWN_ANOMALIES
 from tests.support import ROOT
 
 CHECKERS = Path(checkers.__file__).parent
@@ -65,3 +67,11 @@ def test_the_manual_explains_all_findings_in_transactions() -> None:
     assert {"write skew", "lost update", "aborted read"} < names
     rows = re.findall(r"^\| ([^|]+) \|", MANUAL.read_text(), re.MULTILINE)
     assert names - {name.strip() for row in rows for name in row.split(",")} == set()
+
+
+def test_a_campaign_can_expect_every_finding_of_the_manual() -> None:
+    section = MANUAL.read_text().partition("### Findings in transactions")[2].partition("\n#")[0]
+    rows = re.findall(r"^\| ([^|]+) \|", section, re.MULTILINE)[1:]
+    names = {name.strip() for row in rows for name in row.split(",")}
+    assert "write skew" in names
+    assert {*names, "wrong total", CRASHED, NO_PROGRESS} - KNOWN_ANOMALIES == set()

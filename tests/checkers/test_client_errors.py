@@ -16,7 +16,7 @@ from typing import Any
 import pytest
 from rich.console import Console
 
-from rashomon.harness.checkers.anomalies import ANOMALIES
+from rashomon.harness.checkers.anomalies import ANOMALIES, IGNORED_ON_MISSING_KEY
 from rashomon.harness.checkers.checker import Checker, CheckOptions
 from rashomon.harness.checkers.client_errors import (
     _QUESTIONS,
@@ -527,7 +527,7 @@ def test_errors_are_counted_by_kind() -> None:
     ]
     assert [(error.count, error.f, error.text) for error in count_errors(history)] == [
         (2, "read", "RuntimeError (client.py:9): status 500"),
-        (2, "write", "TimeoutError: timed out"),
+        (2, "write", "cannot connect: TimeoutError: timed out"),
         (1, "read", "RuntimeError (client.py:11): status 500"),
         (1, "write", "no answer within 2 s"),
         (1, "cas", "status 421"),
@@ -535,6 +535,9 @@ def test_errors_are_counted_by_kind() -> None:
 
 
 # The check of a client, which decides whether runs may begin
+
+
+READS = {"ok": 30, "fail": 0, "info": 0}
 
 
 def checked(text: str = "", is_mistake: bool = False, **changes: Any) -> dict[str, Any]:
@@ -559,7 +562,7 @@ def checked(text: str = "", is_mistake: bool = False, **changes: Any) -> dict[st
         "checks": [],
         "findings_total": 0,
         "notes": [],
-        "operations": {"by_function": {"write": writes}},
+        "operations": {**writes, "ok": writes["ok"] + 30, "by_function": {"write": writes, "read": READS}},
         "client_errors": [error] if text else [],
         **changes,
     }
@@ -576,7 +579,7 @@ def stuck(text: str, outcome: str = "info") -> dict[str, Any]:
     """The results of a check after which no operation succeeded any more, but ended with this error."""
     writes = {"ok": 30, "fail": 0, "info": 0, outcome: 30}
     client_errors = checked(text)["client_errors"]
-    operations = {"by_function": {"write": writes}}
+    operations = {**writes, "by_function": {"write": writes}}
     return {**found("liveness", "no progress"), "client_errors": client_errors, "operations": operations}
 
 
@@ -777,3 +780,89 @@ def test_a_violation_ends_with_a_question_about_the_users_own_client(
     assert (question in path.read_text("utf-8")) == asks
     run.print_verdict(console(), {**result, "question": summary.question}, Path("nowhere"))
     assert (question in " ".join(capsys.readouterr().out.split())) == asks
+
+
+def without_success(text: str, while_connecting: bool = False) -> dict[str, Any]:
+    """The results of a check in which every operation ended with this error."""
+    result, writes = checked(text), {"ok": 0, "fail": 5, "info": 0}
+    result["client_errors"][0]["while_connecting"] = while_connecting
+    return {**result, "operations": {**writes, "by_function": {"write": writes}}}
+
+
+@pytest.mark.parametrize(
+    ("result", "hint", "timeouts"),
+    [
+        (
+            without_success("cannot connect: TimeoutError: timed out", True),
+            "`connect` did not finish within 2 s",
+            [1, 2],
+        ),
+        (without_success("cannot connect: Denied: wrong password", True), "check the port and the credentials", [1]),
+        (without_success("RuntimeError: status 503"), "$COUNT = 1", [1]),
+    ],
+)
+def test_a_check_without_a_single_success_stops_the_run(
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+    result: dict[str, Any],
+    hint: str,
+    timeouts: list[float],
+) -> None:
+    tried = []
+
+    def run_case(out: Console, title: str, case: Any, results: Path, interrupt: threading.Event, show: Any) -> Any:
+        tried.append(case.clients.timeout_seconds)
+        show(out, result, results)
+        return result, results
+
+    monkeypatch.setattr(check_client, "run_case", run_case)
+    monkeypatch.setattr(checked_clients, "state_folder", lambda: tmp_path)
+    (tmp_path / "mine.yaml").write_text(f"run: ls\nhttp: {{port: 80, operations: {{{OPERATIONS}}}}}\n")
+    (tmp_path / "campaign.yaml").write_text("systems: mine.yaml\n")
+    assert run.run_campaign(load_campaign(tmp_path / "campaign.yaml"), tmp_path, threading.Event()) == 3
+    output = " ".join(capsys.readouterr().out.split())
+    assert f"none of its 5 operations succeeded: {result['client_errors'][0]['text']}" in output
+    assert hint in output and "No run of the campaign was begun" in output
+    assert ("$COUNT" in output) == ("$COUNT" in hint)
+    assert tried == timeouts
+
+
+def guarded(statement: str, clause: str) -> str:
+    """The body of a method that turns what `clause` catches into a refusal."""
+    return f"try:\n            {statement}\n        {clause}:\n            raise Refused('no')"
+
+
+@pytest.mark.parametrize(
+    ("read", "not_done", "outcome", "text"),
+    [
+        (guarded("[][0]", "except Exception"), "Refused", "info", "IndexError (mistake in client.py:14)"),
+        (guarded("[][0]", "except"), "Refused", "info", "IndexError (mistake in client.py:14)"),
+        (guarded("assert key == 5", "except Exception"), "Refused", "info", "Refused (client.py:16): no"),
+        (guarded("{}['value']", "except KeyError"), "Refused", "fail", "Refused (client.py:16): no"),
+        (guarded("library.look(key)", "except Exception"), "Refused", "fail", "Refused (client.py:16): no"),
+        (guarded("raise ConnectionRefusedError", "except Exception"), "Refused", "fail", "Refused (client.py:16): no"),
+        ("assert key == 5", "Exception", "info", "AssertionError (client.py:13)"),
+        ("assert key == 5", "AssertionError", "fail", "AssertionError (client.py:13)"),
+    ],
+)
+def test_a_catch_all_does_not_turn_a_bug_of_the_client_into_a_refusal(
+    tmp_path: Path, read: str, not_done: str, outcome: str, text: str
+) -> None:
+    assert answer(tmp_path, read, not_done).get(outcome, "").startswith(text)
+
+
+def test_the_summary_has_the_text_of_errors(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
+    texts = ["OperationalError (client.py:7): gone away", *["OperationalError (client.py:7): deadlock"] * 2]
+    texts.append("cannot connect: TimeoutError: timed out")
+    errors = count_errors({"type": "info", "process": 0, "f": "write", "error": text} for text in texts)
+    run.print_verdict(console(), checked(client_errors=[error.as_json() for error in errors]), tmp_path)
+    output = " ".join(capsys.readouterr().out.split())
+    assert "3 OperationalError (client.py:7): deadlock; 1 cannot connect: TimeoutError: timed out" in output
+
+
+def test_a_system_that_ignores_the_expected_value_does_not_fail_the_check_of_its_client() -> None:
+    result = found("linearizable", "value from nowhere", f="cas", type="ok")
+    assert check_client.mistake(result)
+    result["checks"][0]["findings"][0]["sentence"] = f"nobody ever wrote 9: {IGNORED_ON_MISSING_KEY}"
+    assert check_client.mistake(result) is None

@@ -83,3 +83,11 @@ def test_the_line_of_a_standstill_is_new_and_common_to_all(tmp_path: Path) -> No
         'the last success was at 4.0 s, and from 6.0 s on all replicas logged "WARN stuck at 7"'
     )
     assert line_of_stall(tmp_path, ["n1", "n2"], 8 * SECOND) is None
+
+
+def test_lines_of_a_late_start_do_not_displace_warnings(tmp_path: Path) -> None:
+    banner = ["oO0OoO0OoO0Oo Redis is starting oO0OoO0OoO0Oo", "Redis version=7.0.15, bits=64", "Configuration loaded"]
+    start = [(0.1, f"7:C 25 Dec 2026 18:58:22.553 # {line}") for line in [*banner, "WARNING no overcommit"] * 2]
+    write_logs(tmp_path, n1=[(0, "INFO up"), *start, (3, "ERROR lost n3")])
+    warnings = new_warnings(tmp_path, [], first_success=SECOND)
+    assert [warning["text"] for warning in warnings] == ["ERROR lost n3", "WARNING no overcommit"]

@@ -3,8 +3,12 @@
 from __future__ import annotations
 
 from pathlib import Path
+from typing import Any
+
+import pytest
 
 from rashomon.harness.history.events import HistoryWriter
+from rashomon.harness.runs.checks import check_options
 from rashomon.harness.runs.violation_watch import ViolationWatch
 from tests.support.specs import spec_of
 from tests.support.waiting import wait_for
@@ -68,3 +72,27 @@ def test_other_runs_are_not_watched(tmp_path: Path) -> None:
     watch = ViolationWatch(spec_of(), tmp_path / "history.jsonl")
     watch.stop()
     assert not watch.found.is_set()
+
+
+@pytest.mark.parametrize(
+    ("changes", "error", "is_found"),
+    [
+        ({}, "TimeoutError: timed out", True),
+        ({}, "IndexError (mistake in client.py:9): list index out of range", True),
+        ({}, "ResponseNotReady (mistake in client.py:9): Idle", False),
+        ({"expected_anomalies": ["value from nowhere"]}, "TimeoutError: timed out", True),
+        ({"expected_anomalies": ["lost write"]}, "TimeoutError: timed out", False),
+    ],
+)
+def test_it_waits_for_a_violation_that_the_run_will_accept(
+    tmp_path: Path, changes: dict[str, Any], error: str, is_found: bool
+) -> None:
+    spec = spec_of(system={"name": "mine.yaml"}, **changes)
+    read = {"f": "read", "key": "x", "value": None}
+    history = [
+        {"type": "invoke", "process": 0, **read, "time": 1},
+        {"type": "ok", "process": 0, **read, "result": 5, "time": 2},
+        {"type": "invoke", "process": 1, **read, "time": 3},
+        {"type": "info", "process": 1, **read, "error": error, "time": 4},
+    ]
+    assert ViolationWatch(spec, tmp_path / "history.jsonl")._is_found(history, check_options(spec)) == is_found

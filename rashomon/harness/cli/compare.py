@@ -18,6 +18,7 @@ from rashomon.harness.report import write_index
 from rashomon.harness.report.compare import Lane, align, comparison_page, find_parting, read_lane
 from rashomon.harness.report.index import COMPARISON
 from rashomon.harness.runs.campaign import Overrides, find_campaign, load_campaign
+from rashomon.harness.runs.expectation import Expectation
 from rashomon.harness.runs.run import NoProgress, make_run_folder, run
 
 _NARROW = 80
@@ -60,7 +61,7 @@ def compare_systems(
     """
     cases = load_campaign(campaign, Overrides(cluster="simulated", systems=systems))
     if systems is not None:  # each case of the file is played on these systems: the first one is meant
-        cases = [case.model_copy(update={"expect": "valid"}) for case in cases[: len(systems)]]
+        cases = [case.model_copy(update=Expectation().as_spec_fields()) for case in cases[: len(systems)]]
     if all(case.scenario is None for case in cases):
         raise BadInput(f"{campaign}: has no `scenario`: only operations with times of their own can be played twice")
     if len(cases) != 2 or any(case.scenario is None for case in cases):

@@ -315,7 +315,7 @@ def _print_verdicts(out: Console, cases: Sequence[CaseResult]) -> None:
         table.add_row(
             escape(case.spec.case),
             f"[{VERDICT_STYLE[case.verdict]}]{case.verdict}[/]",
-            "yes" if case.as_expected else f"[bold red]no: {case.spec.expect}[/]",
+            "yes" if case.as_expected else f"[bold red]no: {escape(str(case.expectation))}[/]",
             f"{case.runs:,}",
             f"{case.violations:,}",
             escape(case.reason),

@@ -31,6 +31,7 @@ from rashomon.harness.explore.real.moments import MomentCounter
 from rashomon.harness.explore.real.saved import STATE, campaign_path, find_state, fingerprint, save_state
 from rashomon.harness.explore.real.search import Finding, Outcome, Search, SearchState, Trial
 from rashomon.harness.explore.real.subject import Subject, load_entry, subjects_of
+from rashomon.harness.runs.expectation import Expectation
 from rashomon.harness.runs.run import NoProgress, make_results_folder, make_run_folder, run
 from rashomon.harness.spec import is_described
 
@@ -131,10 +132,7 @@ def _run(out: Console, trial: Trial, results: Path, interrupt: threading.Event) 
             result = run(case, folder, progress if out.is_terminal else NoProgress(), interrupt, observe=observe)
     except RashomonError as error:
         return Outcome("failed", str(error), str(folder))
-    findings = [finding for check in result["checks"] for finding in check["findings"]]
-    anomalies = [*dict.fromkeys(finding["anomaly"] for finding in findings)] or ["violation"]
-    is_violation = result["verdict"] == "violation"
-    return Outcome(result["verdict"], result["reason"], str(folder), anomalies if is_violation else (), moments.counts)
+    return Outcome(result["verdict"], result["reason"], str(folder), result["anomalies"], moments.counts)
 
 
 def _describe(trial: Trial) -> str:
@@ -209,6 +207,9 @@ def _print_summary(out: Console, search: Search, folder: Path, campaign: Path) -
     out.print(
         f"\n{found} in {counted(len(state.runs), 'run')} and {state.seconds / 60:.1f} min{': ' * bool(counts)}{counts}."
     )
+    for number, plan in enumerate(search.plans):
+        if mismatch := Expectation.of(plan.subject.cases[0]).mismatch(search.anomalies(number)):
+            out.print(f"[bold red]Not as expected[/] of {escape(plan.subject.name)}: {escape(mismatch)}.")
     for number in _undecided(search):
         out.print(
             f"[yellow]Too few runs of {escape(search.plans[number].subject.name)} were valid[/] to say anything of it."
@@ -229,12 +230,14 @@ def _undecided(search: Search) -> list[int]:
 
 
 def _exit_code(search: Search, is_interrupted: bool, has_failed_client: bool) -> int:
-    expected = {number for number, plan in enumerate(search.plans) if plan.subject.cases[0].expect == "violation"}
+    expectations = dict(enumerate(Expectation.of(plan.subject.cases[0]) for plan in search.plans))
+    expected = {number for number, expectation in expectations.items() if expectation.verdict == "violation"}
     found = {finding.subject for finding in search.state.findings}
-    if found - expected:
+    if found - expected or any(expectations[number].unexpected(search.anomalies(number)) for number in found):
         return EXIT_VIOLATION
     if is_interrupted:
         return EXIT_INTERRUPTED
     if _undecided(search) or (has_failed_client and not found):
         return EXIT_UNKNOWN
-    return EXIT_VIOLATION if expected - found else EXIT_AS_EXPECTED
+    met = {number for number in found if expectations[number].is_met("violation", search.anomalies(number))}
+    return EXIT_VIOLATION if expected - met else EXIT_AS_EXPECTED

@@ -48,8 +48,10 @@ from rashomon.harness.fault_catalogue import PACKET_FAULTS
 from rashomon.harness.report import write_index, write_junit
 from rashomon.harness.report.log_summary import warning_sentences
 from rashomon.harness.report.page import notes_on_client
+from rashomon.harness.report.summary import allowed_anomalies, silent_sentence
 from rashomon.harness.runs.campaign import Overrides, load_campaign
 from rashomon.harness.runs.checks import checker_names
+from rashomon.harness.runs.expectation import Expectation
 from rashomon.harness.runs.nemesis import TOOK_EFFECT
 from rashomon.harness.runs.run import Simulate, check_results_writable, make_run_folder, run, simulate_here
 from rashomon.harness.spec import RunSpec, is_described, short_name
@@ -165,7 +167,7 @@ def run_campaign(
         seeds = [other for other in cases if case.differs_only_by_seed(other)] if case.until_violation else []
         if len(seeds) > 1 and isinstance(outcome, dict) and not interrupt.is_set():
             tried = f"{seeds.index(case) + 1} of {len(seeds)} seeds tried"
-            if outcome["verdict"] == "violation":
+            if outcome["verdict"] == "violation" and Expectation.of(case).is_decided_by(outcome["anomalies"]):
                 proved = _proof_seconds(outcome)
                 out.print(f"    {tried}" + (f"; the proof was complete after {proved:.1f} s" if proved else ""))
                 waiting = [other for other in waiting if other not in seeds]
@@ -239,7 +241,7 @@ def run_case(
     length = "steps in order" if in_order else f"{case.duration_seconds:g} s"
     out.print(
         f"[bold]{escape(title)}[/]  {escape(case.case)}  "
-        f"[dim]({counted(case.replicas, 'replica')}, {case.cluster}, {length}, expect {case.expect})[/]"
+        f"[dim]({counted(case.replicas, 'replica')}, {case.cluster}, {length}, expect {escape(str(Expectation.of(case)))})[/]"
     )
     try:
         with RunProgress(out, case.duration_seconds, interrupt) as progress:
@@ -255,11 +257,12 @@ def run_case(
 def exit_code(finished: Sequence[Mapping[str, Any]], interrupted: bool = False) -> int:
     """The exit code for these results: an unexpected verdict counts more than an unknown one.
 
-    After an interruption only an unexpected violation counts: a run that was cut short may lack the expected one.
+    After an interruption only an unexpected violation counts: a run that was cut short may lack the expected one, or
+    show it under another name, as a lost write does without the final reads.
     """
     unexpected = [result for result in finished if not result["as_expected"]]
     if interrupted:
-        violated = any(result["verdict"] == "violation" for result in unexpected)
+        violated = any(result["verdict"] == "violation" and not result.get("mismatch") for result in unexpected)
         return EXIT_VIOLATION if violated else EXIT_INTERRUPTED
     if any(result["verdict"] != "unknown" for result in unexpected):
         return EXIT_VIOLATION
@@ -324,17 +327,27 @@ def print_verdict(out: Console, result: Mapping[str, Any], folder: Path) -> None
     """Print the verdict of a run with its reason, the first findings, and the commands to go on with."""
     verdict = result["verdict"]
     findings = [finding for check in result["checks"] for finding in check["findings"]]
-    expected = "as expected" if result["as_expected"] else f"NOT as expected ({result['expect']})"
+    expected = "as expected" if result["as_expected"] else f"NOT as expected ({escape(_expected(result))})"
     # The reason of a violation is its first finding, which is printed below.
     is_proven = findings and verdict == "violation"
     count = counted(result["findings_total"], "finding")
     headline = f"{result['headline']} ({count})" if result.get("headline") else count
     reason = headline if is_proven else result["reason"]
     out.print(f"  [{VERDICT_STYLE[verdict]}]{verdict}[/], {expected}: {escape(reason)}")
+    if result.get("mismatch"):
+        is_shown = not set(result["anomalies"]).isdisjoint(result["expected_anomalies"])
+        hint = "; if the same bug causes them, list them in `expect` under `tolerate`" if is_shown else ""
+        print_indented(out, f"    [bold red]{escape(result['mismatch'])}[/]{hint}", "      ")
     if result.get("gone"):
         print_indented(out, f"    [red]{escape(result['gone'])}[/]", "      ")
     if result.get("rests_on"):
         out.print(f"    rests on {escape(result['rests_on'])}")
+    if silent := silent_sentence(result):
+        print_indented(out, f"    [yellow]{escape(silent)}[/]", "      ")
+    if allowed := dict.fromkeys(anomaly["anomaly"] for anomaly in allowed_anomalies(dict(result))):
+        print_indented(
+            out, f"    allowed anomalies (no violations at this level): {escape(', '.join(allowed))}", "      "
+        )
     for caveat in result.get("caveats", ()):
         print_indented(out, f"    [yellow]{escape(caveat)}[/]", "      ")
     if result.get("kept"):
@@ -370,22 +383,29 @@ def print_verdict(out: Console, result: Mapping[str, Any], folder: Path) -> None
             out.print(f"    shrink: rashomon shrink {place}", markup=False, soft_wrap=True)
 
 
+def _expected(result: Mapping[str, Any]) -> str:
+    """Return the expected anomalies of a run, or else its expected verdict."""
+    return " or ".join(result.get("expected_anomalies", ())) or str(result["expect"])
+
+
 def _print_errors(out: Console, result: Mapping[str, Any]) -> None:
-    """Print a line for each of the first mistakes of the client, and one for all other kinds of errors."""
-    kinds: Counter[str] = Counter()
+    """Print the first mistakes of the client, and the most frequent other errors, each with its text."""
+    kinds: Counter[tuple[str, str, bool]] = Counter()
+    texts: dict[tuple[str, str, bool], str] = {}
     mistakes = []
     for error in result.get("client_errors", ()):
-        name = f"{error['error']} ({error['place']})" if error["place"] else error["error"]
         if not error["is_mistake"]:
-            kinds[name] += error["count"]
+            kind = error["error"], error["place"], bool(error.get("while_connecting"))
+            kinds[kind] += error["count"]
+            texts.setdefault(kind, error["text"])
         elif error["place"] not in result["reason"]:
             operations = counted(error["count"], f"{error['f']} operation")
             mistakes.append(f"{operations} ended with {error['text']}")
     for mistake in mistakes[:3]:
         print_indented(out, f"    [yellow]mistake of the client[/]: {escape(mistake)}", "      ")
     if kinds:
-        named = ", ".join(f"{count:,} {kind}" for kind, count in kinds.most_common(4))
-        more = f" and {len(kinds) - 4} more kinds" if len(kinds) > 4 else ""
+        named = "; ".join(f"{count:,} {texts[kind]}" for kind, count in kinds.most_common(4))
+        more = f"; and {counted(len(kinds) - 4, 'more kind')}" if len(kinds) > 4 else ""
         print_indented(out, f"    [dim]operations ended with errors: {escape(named)}{more}[/]", "      ")
 
 
@@ -416,7 +436,7 @@ def _print_table(out: Console, results: Sequence[Mapping[str, Any]]) -> None:
         table.add_row(
             escape(result["case"]),
             f"[{VERDICT_STYLE[result['verdict']]}]{result['verdict']}[/]",
-            "yes" if result["as_expected"] else f"[bold red]no: {result['expect']}[/]",
+            "yes" if result["as_expected"] else f"[bold red]no: {escape(_expected(result))}[/]",
             f"{counts['ok']:,} ok, {counts['fail']:,} fail, {counts['info']:,} info",
             _verified(result["faults"]),
         )

@@ -27,6 +27,7 @@ from rashomon.harness.explore.executor import (
     is_time_over,
 )
 from rashomon.harness.explore.simulate_and_check import FindingKind, RunFinding, RunResult, explore_run
+from rashomon.harness.runs.expectation import Expectation, anomaly_name
 from rashomon.harness.spec import RunSpec
 
 RUN_TIMEOUT_SECONDS = 120.0  # real time; an ordinary run takes a tenth of a second
@@ -95,14 +96,29 @@ class CaseResult:
 
     @property
     def as_expected(self) -> bool:
-        return self.verdict == self.spec.expect
+        return self.expectation.is_met(self.verdict, self.anomalies)
+
+    @property
+    def expectation(self) -> Expectation:
+        return Expectation.of(self.spec)
+
+    @property
+    def anomalies(self) -> list[str]:
+        """The anomalies of all runs so far, named as in `expect`."""
+        return [anomaly_name(*kind) for kind in self.findings]
+
+    @property
+    def mismatch(self) -> str | None:
+        """How these anomalies differ from the expected ones."""
+        return self.expectation.mismatch(self.anomalies)
 
     @property
     def reason(self) -> str:
         """The reason for the verdict, in one sentence."""
         if self.findings:
             first = next(iter(self.findings.values()))
-            return f"seed {first.seed}: {first.sentence}"
+            mismatch = f"{self.mismatch}; " if self.mismatch else ""
+            return f"{mismatch}seed {first.seed}: {first.sentence}"
         if self.failed_total:
             seed, why = self.failed[0]
             return f"{self.failed_total} of {self.runs} runs failed; seed {seed}: {why.strip().splitlines()[-1]}"
@@ -285,4 +301,5 @@ class Exploration:
             for seed, result in queue.results_in_order():
                 if new := queue.result.add(seed, result):
                     on_found(queue.result, seed, new)
-                    queue.done = not self.budget.keep_going
+                    is_decided = queue.result.expectation.is_decided_by(queue.result.anomalies)
+                    queue.done = is_decided and not self.budget.keep_going

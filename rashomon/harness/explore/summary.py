@@ -6,6 +6,7 @@ The file is one JSON object::
      "interrupted": true or false, "runs": of all cases, "virtual_seconds": of all runs,
      "verdict": the worst of the cases, "as_expected": true or false,
      "cases": [{"case", "expect", "verdict", "as_expected", "reason": one sentence,
+                "expected_anomalies", "tolerated_anomalies", "mismatch": as in results.json,
                 "first_seed", "runs", "proving": runs with enough operations, "violations": runs with a finding,
                 "virtual_seconds",
                 "findings": [{"checker", "anomaly", "sentence", "seed", "runs": how many had it, "folder": its run,
@@ -45,11 +46,11 @@ def exit_code(exploration: Exploration) -> int:
     if any(case.failed_total or any(finding.problem for finding in case.findings.values()) for case in cases):
         return EXIT_RUN_FAILED
     unexpected = [case for case in cases if not case.as_expected]
-    if any(case.verdict == "violation" for case in unexpected):
+    if any(case.verdict == "violation" and case.expectation.is_decided_by(case.anomalies) for case in unexpected):
         return EXIT_VIOLATION
     if exploration.interrupted:
         return EXIT_INTERRUPTED
-    if any(case.verdict == "valid" for case in unexpected):
+    if any(case.verdict != "unknown" for case in unexpected):
         return EXIT_VIOLATION
     return EXIT_UNKNOWN if unexpected else EXIT_AS_EXPECTED
 
@@ -78,6 +79,9 @@ def _case_as_json(case: CaseResult) -> dict[str, Any]:
         "expect": case.spec.expect,
         "verdict": case.verdict,
         "as_expected": case.as_expected,
+        "expected_anomalies": list(case.spec.expected_anomalies),
+        "tolerated_anomalies": list(case.spec.tolerated_anomalies),
+        "mismatch": case.mismatch,
         "reason": case.reason,
         "first_seed": case.first_seed,
         "runs": case.runs,

@@ -134,9 +134,13 @@ def read_findings(
     operations: Sequence[Operation],
     faults: Sequence[RecordedInjection],
     end: int,
+    field: str = "findings",
 ) -> list[FindingView]:
-    """The findings of all checkers. Their pictures also show other `operations` on the same key, and the `faults`."""
-    found = [(check, finding) for check in results_checks for finding in as_dictionaries(check.get("findings"))]
+    """The findings of all checkers. Their pictures also show other `operations` on the same key, and the `faults`.
+
+    With the `field` "allowed": the anomalies that are no violations.
+    """
+    found = [(check, finding) for check in results_checks for finding in as_dictionaries(check.get(field))]
     return [
         _view(number, plain_text(check.get("checker"), 60), finding, operations, faults, end)
         for number, (check, finding) in enumerate(found)

@@ -2,7 +2,7 @@
 
 the verdict is the expected one             passed
 the run failed, or its verdict is unknown   error
-any other verdict                           failure, with the sentences of the findings
+any other verdict, or another anomaly       failure, with the sentences of the findings
 """
 
 from __future__ import annotations
@@ -64,12 +64,15 @@ def _case(suite: ElementTree.Element, run: Summary) -> str | None:
     properties = ElementTree.SubElement(case, "properties")
     for name in ("seed", "cluster", "system", "workload", "nemesis", "verdict", "expect", "folder"):
         ElementTree.SubElement(properties, "property", name=name, value=valid_xml(str(getattr(run, name))))
+    if run.expected_anomalies:
+        anomalies = valid_xml(", ".join(run.expected_anomalies))
+        ElementTree.SubElement(properties, "property", name="expected_anomalies", value=anomalies)
     kind = _problem(run)
     details = valid_xml("\n".join([*_explanation(run), f"To repeat it: {run.replay}"]))
     if kind is None:
         ElementTree.SubElement(case, "system-out").text = details
     else:
-        message = valid_xml(f"{run.verdict}, expected {run.expect}: {run.reason}")
+        message = valid_xml(f"{run.verdict}, {run.mismatch or f'expected {run.expected}'}: {run.reason}")
         problem = ElementTree.SubElement(case, kind, message=message, type=run.verdict)
         problem.text = details
     return kind
@@ -82,7 +85,7 @@ def _problem(run: Summary) -> str | None:
 
 
 def _explanation(run: Summary) -> list[str]:
-    lines = [line for line in (run.error, run.reason, run.gone) if line]
+    lines = [line for line in (run.error, run.reason, run.gone, run.silent) if line]
     lines += [f"- {sentence}" for sentence in run.sentences]
     if run.findings_total > len(run.findings):
         lines.append(f"- and {run.findings_total - len(run.findings)} more findings")

@@ -32,16 +32,25 @@ _LEVEL = re.compile(
     r"|^[\w.]*(?:Error|Exception)\b"
 )
 """The first level in a line counts: `INFO retrying after ERROR` is no warning."""
+_BANNER = re.compile(
+    r"\.\d{3} # (?:oO0Oo|\w+ version=|Configuration loaded|Server initialized"
+    r"|Warning: no config file|Sentinel ID is|\+monitor )"
+)
+"""Redis logs these lines at every start, at the level of its warnings."""
 
 
 def is_warning(line: str) -> bool:
     """Return whether a line has the level of a warning or worse, or names an exception."""
     level = _LEVEL.search(COLOUR.sub("", line[:_LEVEL_CHARACTERS]))
-    return level is not None and level["minor"] is None
+    return level is not None and level["minor"] is None and not _BANNER.search(line[:_LEVEL_CHARACTERS])
 
 
-def new_warnings(run: Path, faults: Sequence[RecordedInjection]) -> list[dict[str, Any]]:
-    """Return the commonest kinds of new warnings and errors, as `log_warnings` of `results.json` has them."""
+def new_warnings(run: Path, faults: Sequence[RecordedInjection], first_success: int = 0) -> list[dict[str, Any]]:
+    """Return the commonest kinds of new warnings and errors, as `log_warnings` of `results.json` has them.
+
+    Those that began before `first_success`, the time of the first successful operation, come last: a replica may still have
+    been starting.
+    """
     logs = logs_with_times(run)
     usual = {kind_of(readable(line)) for line in _lines_before(logs) if is_warning(line)}
     kinds: dict[str, list[LogLine]] = {}
@@ -50,8 +59,12 @@ def new_warnings(run: Path, faults: Sequence[RecordedInjection]) -> list[dict[st
             if (kind := kind_of(line.text)) not in usual:
                 kinds.setdefault(kind, []).append(line)
     cut = {file.stem for file, samples in logs if samples[-1][0] - samples[0][0] > MOST_BYTES}
+
+    def rank(lines: list[LogLine]) -> tuple[bool, int]:
+        return min(line.time for line in lines) < first_success, -len(lines)
+
     found = []
-    for lines in sorted(kinds.values(), key=len, reverse=True)[:_MOST_KINDS]:
+    for lines in sorted(kinds.values(), key=rank)[:_MOST_KINDS]:
         first = min(lines, key=lambda line: line.time)
         before = [fault for fault in faults if fault.begun_at <= first.time and fault.proof != "failed"]
         active = [fault for fault in before if fault.ended is None or fault.ended >= first.time]

@@ -108,6 +108,7 @@ def report_page(run: RunFolder, most_operations: int = MOST_OPERATIONS) -> tuple
         warnings=_warnings(run, summary),
         log_warnings=warning_sentences(run.results),
         findings=findings,
+        allowed=read_findings(checks(run.results), operations, faults, causes.end, "allowed"),
         faults=faults,
         keys=_key_counts(data),
         processes=data["texts"]["process"],
@@ -277,6 +278,8 @@ def _warnings(run: RunFolder, summary: Summary) -> list[str]:
         warnings.append(f"The run failed: {summary.error}")
     if summary.interrupted:
         warnings.append("The run was interrupted: only the part before that was checked.")
+    if summary.silent:
+        warnings.append(f"{summary.silent}: see the replicas' logs below.")
     warnings += [f"The network can't be trusted: {sentence}" for sentence in as_sentences(run.results.get("tainted"))]
     warnings += [f"{sentence[:1].upper()}{sentence[1:]}" for sentence in as_sentences(run.results.get("caveats"))]
     warnings += [f"The history is invalid: {found}" for found in as_sentences(run.results.get("audit"))]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -60,6 +60,16 @@ class Summary:
     replay: str
     question: str = ""
     """What to ask about the client before the system is blamed; empty if the report wasn't written yet."""
+    expected_anomalies: Sequence[str] = ()
+    mismatch: str = ""
+    """How the anomalies of a violation differ from the expected ones; empty if they don't."""
+    silent: str = ""
+    """A sentence about the replicas that served no operation after healing; empty if there are none."""
+
+    @property
+    def expected(self) -> str:
+        """The expected anomalies, or else the expected verdict."""
+        return " or ".join(self.expected_anomalies) or self.expect
 
     @property
     def sentences(self) -> list[str]:
@@ -124,7 +134,21 @@ def summarize(
         findings=found,
         findings_total=max(as_integer(results.get("findings_total")) or 0, len(found)),
         replay=_text(results.get("replay"), f"rashomon replay {folder}"),
+        expected_anomalies=as_sentences(known.get("expected_anomalies")),
+        mismatch=_text(results.get("mismatch"), ""),
+        silent=silent_sentence(results),
     )
+
+
+def silent_sentence(results: Mapping[str, Any]) -> str:
+    """Return `n3 served no operation after healing`; empty if every replica served one, or if that wasn't recorded."""
+    replicas = as_sentences(results.get("silent_replicas"))
+    return f"{', '.join(replicas)} served no operation after healing" if replicas else ""
+
+
+def allowed_anomalies(results: dict[str, Any]) -> list[dict[str, Any]]:
+    """Return the anomalies that occurred but that the demanded level allows, in the form of findings."""
+    return [anomaly for check in checks(results) for anomaly in as_dictionaries(check.get("allowed"))]
 
 
 def checks(results: dict[str, Any]) -> list[dict[str, Any]]:

@@ -23,7 +23,7 @@ The whole language, by example::
           mix: [partition, {kill: {weight: 3}}]
           every_seconds: 4
     seeds: [1, 2]                   # an axis; a single number is one seed
-    expect: valid                   # or violation, or unknown
+    expect: valid                   # or violation, or unknown; or with anomalies: {violation: lost write}
     until_violation: false          # true: end a run as soon as it has a violation, and leave out the other seeds
     clients: {concurrency: 10, rate_per_second: 100, mode: leader, timeout_seconds: 2, attempts: 3}  # mode: or pinned, or n2
     minimum_operations: 50
@@ -41,7 +41,7 @@ is a matrix of its own, and takes the keys that it doesn't have from the top of 
 
 A fault takes its own options and those of its schedule: `every_seconds` and `first_seconds`, or `at_seconds` (a list of
 fixed times), or a `trigger` such as `{log: snapshot written}`; `for_seconds` until it is healed; `weight`
-inside a `mix`.
+inside a `mix`. Next to a `mix`, `for_seconds` applies to each of its faults that doesn't state its own.
 """
 
 from __future__ import annotations
@@ -60,7 +60,6 @@ import rashomon
 from rashomon.faults.targets import part_problem
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import Checker
-from rashomon.harness.checkers.result import Verdict
 from rashomon.harness.clusters.hosts.docker.compose import MOST_REPLICAS
 from rashomon.harness.clusters.systems.by_name import make_system
 from rashomon.harness.clusters.systems.described import SHIPPED_SYSTEMS
@@ -68,6 +67,7 @@ from rashomon.harness.clusters.systems.system import System
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.values import show
 from rashomon.harness.runs.complete_case import complete_case, complete_scenario, usual_workload
+from rashomon.harness.runs.expectation import Expectation, check_anomaly_names, parse_expectation
 from rashomon.harness.runs.judge_case import (
     check_checker_options,
     check_client,
@@ -230,7 +230,17 @@ def _parse_mix(content: Mapping[str, Any]) -> FaultStream:
         if schedule:
             raise validation_error(f"{sorted(schedule)[0]} belongs beside `mix`, not inside it", "mix", number)
         choices.append(choice)
-    return _make_stream(choices, {key: value for key, value in content.items() if key != "mix"})
+    if "weight" in content:
+        raise validation_error(
+            "`weight` belongs to a fault inside `mix`, as in `mix: [kill: {weight: 3}, pause]`", "weight"
+        )
+    if "for_seconds" in content:  # the default of the faults that don't have their own
+        shared = FaultChoice.model_validate({"fault": "", "for_seconds": content["for_seconds"]}).for_seconds
+        choices = [
+            choice if "for_seconds" in choice.model_fields_set else choice.model_copy(update={"for_seconds": shared})
+            for choice in choices
+        ]
+    return _make_stream(choices, {key: value for key, value in content.items() if key not in ("mix", "for_seconds")})
 
 
 def _make_stream(choices: Sequence[FaultChoice], schedule: Mapping[str, Any]) -> FaultStream:
@@ -279,7 +289,7 @@ class _Entry(BaseModel):
         NemesisSpec()
     ]
     seeds: Annotated[list[Annotated[int, PlainValidator(_parse_seed)]], BeforeValidator(_parse_axis)] = [1]
-    expect: Verdict = "valid"
+    expect: Annotated[Expectation, PlainValidator(parse_expectation)] = Expectation()
     until_violation: bool = False
     cluster: Literal["local", "docker", "simulated"] = "local"
     replicas: int = Field(default=5, ge=1, le=MOST_REPLICAS_IN_ALL)
@@ -564,7 +574,7 @@ def _make_cases(
         sentence = f"a campaign can't have more than {MOST_CASES:,} cases, and here are {count + MOST_CASES - most:,}"
         raise validation_error(sentence, "seeds")
     shared = {key: value for key, value in entry if key in RunSpec.model_fields}  # such as `cluster` and `clients`
-    shared["parts"] = parts
+    shared |= {"parts": parts, **entry.expect.as_spec_fields()}
     axes = enumerate(entry.systems), workloads, enumerate(nemeses)
     for (system_number, (named, system)), stated_workload, (nemesis_number, nemesis) in itertools.product(*axes):
         workload = stated_workload or usual_workload(system, entry.machine)
@@ -578,6 +588,7 @@ def _make_cases(
         stated = RunSpec.model_validate(dict(given, system=named, workload=workload, nemesis=nemesis))
         case = complete_case(stated, system)
         check_fit(case, system, system_number, nemesis_number)
+        check_anomaly_names(case)
         if case.scenario is not None:
             check_scenario(case, system)
             case = complete_scenario(case, own)
@@ -587,7 +598,7 @@ def _make_cases(
 
 def _check_entry(entry: _Entry, own: Mapping[str, Any]) -> None:
     """Refuse keys that exclude each other, clusters that a system doesn't have, and unknown checkers."""
-    if entry.until_violation and entry.expect != "violation":
+    if entry.until_violation and entry.expect.verdict != "violation":
         raise validation_error("`until_violation` needs `expect: violation`", "until_violation")
     if entry.cluster == "docker" and entry.replicas > MOST_REPLICAS:
         sentence = f"the docker cluster has {MOST_REPLICAS} replicas, not {entry.replicas}: use fewer, or cluster local"

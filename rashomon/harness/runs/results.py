@@ -8,6 +8,10 @@ The file is one JSON object::
      "nemesis":                its name,
      "verdict":                "valid", "violation" or "unknown",
      "as_expected":            true or false,
+     "expected_anomalies", "tolerated_anomalies":   those that `expect` names, as lists,
+     "anomalies":              the names of the anomalies of a violation, as `expect` would name them,
+     "mismatch":               how these differ from the expected ones, one sentence, or null,
+     "silent_replicas":        the replicas that served no operation after healing, as ["n3"],
      "reason":                 the reason of the verdict, one sentence,
      "rests_on":               what a `valid` rests on, one sentence; null for other verdicts,
      "caveats":                why a verdict without a violation proves less than that, sentences,
@@ -27,10 +31,12 @@ The file is one JSON object::
                                [{"f": "read", "error": "IndexError", "place": "client.py:14",
                                  "text": "IndexError (client.py:14): list index out of range",
                                  "is_mistake": true, "count": 771, "without_fault": 702}],
+                               and "while_connecting": true if the error came before the operation was sent,
      "log_warnings":           the 10 most frequent kinds of warnings and errors that replicas logged only during the run:
                                [{"text": the first one, "count": 14, "may_be_more": whether a log was too long to be read,
                                  "replicas": ["n1"], "first_seconds": 3.2, "faults": those before that, as "kill n3"}],
-     "checks":                 the result of each checker, see rashomon.harness.checkers.result.CheckResult,
+     "checks":                 the result of each checker, see rashomon.harness.checkers.result.CheckResult; its "allowed"
+                               has the anomalies that the demanded isolation level allows,
      "findings_total":         how many findings they have,
      "faults":                 {"injected", "verified", "ineffective", "unverified"},
      "audit":                  why the history is invalid, sentences,
@@ -59,6 +65,7 @@ from pathlib import Path
 from typing import Any
 
 from rashomon.harness.checkers.client_errors import ErrorCount, count_errors
+from rashomon.harness.checkers.liveness import Liveness
 from rashomon.harness.checkers.result import CheckResult, Verdict, worst
 from rashomon.harness.clusters.systems.by_name import make_system
 from rashomon.harness.errors import RunFailed
@@ -68,6 +75,7 @@ from rashomon.harness.history.faults import find_injections
 from rashomon.harness.history.operations import count_operations
 from rashomon.harness.report.log_summary import new_warnings
 from rashomon.harness.runs.checked_clients import has_passed
+from rashomon.harness.runs.expectation import Expectation, anomalies_of
 from rashomon.harness.runs.rests_on import CRASH, LEADER, NETWORK, caveats, rests_on
 from rashomon.harness.spec import RunSpec
 
@@ -121,13 +129,16 @@ class RunRecord:
         self.caveats = caveats(history)
         self.faults = count_faults(others)
         with suppress(OSError):
-            self.log_warnings = new_warnings(self.folder, find_injections(others))
+            self.log_warnings = new_warnings(self.folder, find_injections(others), min(successes, default=0))
         self.notes = [*notes_in(others), *self.notes]
 
     def results(self) -> dict[str, Any]:
         """Return the content of `results.json`."""
         spec = self.spec
         verdict, reason = self._verdict(self.operations["ok"])
+        expectation = Expectation.of(spec)
+        anomalies = anomalies_of(self.checks) if verdict == "violation" else []
+        liveness = next((check.statistics for check in self.checks if check.checker == Liveness.name), {})
         return {
             "format": FORMAT,
             "campaign": spec.campaign,
@@ -141,7 +152,12 @@ class RunRecord:
             "nemesis": spec.nemesis.name,
             "expect": spec.expect,
             "verdict": verdict,
-            "as_expected": verdict == spec.expect and self.error is None,
+            "as_expected": expectation.is_met(verdict, anomalies) and self.error is None,
+            "expected_anomalies": list(expectation.anomalies),
+            "tolerated_anomalies": list(expectation.tolerated),
+            "anomalies": anomalies,
+            "mismatch": expectation.mismatch(anomalies),
+            "silent_replicas": list(liveness.get("silent_replicas", ())),
             "reason": reason,
             "rests_on": self.rests_on if verdict == "valid" else None,
             "caveats": self.caveats if verdict != "violation" else [],

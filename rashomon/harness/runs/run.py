@@ -374,6 +374,11 @@ class _Run:
         monitoring = monitor_replicas(cluster, history, write_samples, leaders=leaders)
         watch = ViolationWatch(spec, self.folder / "history.jsonl")
         order = step_order(spec, cluster)
+
+        def is_enough() -> bool:
+            # The name of an anomaly is final only after the final reads. So a case that expects one ends only its work early.
+            return watch.found.is_set() and not (spec.expected_anomalies and phases.seconds["work"] is not None)
+
         phases = Phases(
             spec,
             workload,
@@ -383,7 +388,7 @@ class _Run:
             monitoring,
             self.progress,
             order,
-            is_enough=watch.found.is_set,
+            is_enough=is_enough,
             leaders=leaders,
         )
         setup = self._elapsed()

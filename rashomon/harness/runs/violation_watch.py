@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import threading
 import time
+from collections.abc import Sequence
 from pathlib import Path
 
-from rashomon.harness.checkers.checker import Checker, Limits, run_checker
+from rashomon.harness.checkers.checker import Checker, CheckOptions, Limits
+from rashomon.harness.checkers.client_errors import ClientErrors
 from rashomon.harness.checkers.isolation.of_runs import Isolation
 from rashomon.harness.checkers.linearizable.checker import Linearizable
-from rashomon.harness.history.events import SavedHistory
-from rashomon.harness.runs.checks import check_options, make_checkers
+from rashomon.harness.history.events import Event, SavedHistory
+from rashomon.harness.runs.checks import check_options, checker_names, make_checkers, run_checkers
+from rashomon.harness.runs.expectation import anomalies_of
 from rashomon.harness.spec import RunSpec
 
 _PAUSE_SECONDS = 0.5
@@ -20,7 +23,8 @@ _MOST_OF_THE_TIME = 0.2  # may go into judging: it takes processor time from the
 class ViolationWatch:
     """Sets `found` when no order explains the operations so far: then none explains the whole history either.
 
-    The same holds for transactions that fit no level, or not the one that is demanded.
+    The same holds for transactions that fit no level, or not the one that is demanded. If the case expects certain
+    anomalies, only these count: a stale read may come long before the same fault loses a write.
     """
 
     def __init__(self, spec: RunSpec, history: Path) -> None:
@@ -39,7 +43,11 @@ class ViolationWatch:
 
     def _checkers(self) -> list[Checker]:
         """Return new checkers of the run whose violations are final."""
-        checkers = [one for one in make_checkers(self._spec) if isinstance(one, Linearizable | Isolation)]
+        checkers: list[Checker] = [
+            checker for checker in make_checkers(self._spec) if isinstance(checker, Linearizable | Isolation)
+        ]
+        if self._spec.expected_anomalies:  # only findings have names
+            return checkers
         return [Linearizable(verdict_only=True) if isinstance(one, Linearizable) else one for one in checkers]
 
     def _watch(self) -> None:
@@ -48,8 +56,19 @@ class ViolationWatch:
             began = time.monotonic()
             limits = Limits(time_seconds=10, cancelled=self._stop.is_set, jobs=1)
             history, options = SavedHistory(self._history), check_options(self._spec, limits)
-            results = (run_checker(checker, history, options) for checker in self._checkers())
-            if any(result.verdict == "violation" for result in results):
+            if self._is_found(history, options):
                 self.found.set()
                 return
             pause = max(_PAUSE_SECONDS, (time.monotonic() - began) / _MOST_OF_THE_TIME)
+
+    def _is_found(self, history: Sequence[Event], options: CheckOptions) -> bool:
+        """Return whether the history has the awaited violation. The client's errors are only examined once it seems to."""
+        if not self._shows_violation(self._checkers(), history, options):
+            return False
+        if ClientErrors.name not in checker_names(self._spec):
+            return True
+        return self._shows_violation([*self._checkers(), ClientErrors()], history, options)
+
+    def _shows_violation(self, checkers: Sequence[Checker], history: Sequence[Event], options: CheckOptions) -> bool:
+        found, expected = anomalies_of(run_checkers(checkers, history, options)), self._spec.expected_anomalies
+        return any(name in expected for name in found) if expected else bool(found)

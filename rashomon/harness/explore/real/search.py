@@ -62,6 +62,7 @@ class Run(BaseModel):
     verdict: Verdict | Literal["failed"]
     reason: str
     folder: str
+    anomalies: list[str] = []
 
 
 class Moment(BaseModel):
@@ -158,7 +159,7 @@ class Search:
     def record(self, trial: Trial, outcome: Outcome) -> Finding | None:
         """Count the run. Returns the finding that it has shown first, or that it has tried to show again."""
         state = self.state
-        said = {name: getattr(outcome, name) for name in ("verdict", "reason", "folder")}
+        said = {name: getattr(outcome, name) for name in ("verdict", "reason", "folder", "anomalies")}
         state.runs.append(
             Run(subject=trial.subject, purpose=trial.purpose, case=load_entry(trial.entry)[0].case, **said)
         )
@@ -178,6 +179,13 @@ class Search:
             state.moments[trial.number].next_reaction = trial.reaction + 1
             self._skip_moments_that_need_others(trial, outcome)
         return self._add_finding(trial, outcome) if outcome.verdict == "violation" else None
+
+    def anomalies(self, subject: int) -> list[str]:
+        """Return the anomalies of all runs of a subject, except for first tries, whose violations are no findings."""
+        state = self.state
+        names = [name for finding in state.findings if finding.subject == subject for name in finding.anomalies]
+        runs = [run for run in state.runs if run.subject == subject and run.purpose != "first try"]
+        return list(dict.fromkeys([*names, *(name for run in runs for name in run.anomalies)]))
 
     def workloads(self) -> list[tuple[int, str]]:
         """Return the numbers of the subjects with each of their workloads that isn't left out."""

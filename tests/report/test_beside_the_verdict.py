@@ -1,0 +1,51 @@
+"""What a valid run still has to say: the anomalies that its level allows, and the replicas that never came back."""
+
+from __future__ import annotations
+
+import json
+from datetime import UTC, datetime
+from pathlib import Path
+
+import pytest
+
+from rashomon.harness.checkers.result import CheckResult, Finding
+from rashomon.harness.cli.run import print_verdict
+from rashomon.harness.cli.terminal import console
+from rashomon.harness.report import make_report
+from rashomon.harness.runs.results import RunRecord, write_results
+from tests.support.specs import spec_of
+
+TRANSACTION = {"process": 3, "f": "transaction", "value": [["w", "left", 1]], "type": "ok", "call": 1, "return": 2}
+SKEW = Finding("isolation", "write skew", "T1 and T2 missed each other's writes", None, [TRANSACTION])
+CHECKS = [
+    CheckResult("isolation", "valid", "snapshot isolation", allowed=[SKEW]),
+    CheckResult("liveness", "valid", "it recovered", statistics={"silent_replicas": ["n3"]}),
+]
+
+
+def test_both_are_in_the_results_the_summary_and_the_report(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    write_results(
+        tmp_path, RunRecord(spec_of(minimum_operations=0), tmp_path, datetime.now(UTC), checks=CHECKS).results()
+    )
+    results = json.loads((tmp_path / "results.json").read_text())
+    assert (results["verdict"], results["findings_total"], results["silent_replicas"]) == ("valid", 0, ["n3"])
+    assert results["checks"][0]["allowed"][0]["anomaly"] == "write skew"
+
+    print_verdict(console(), results, tmp_path)
+    summary = capsys.readouterr().out
+    assert "n3 served no operation after healing" in summary
+    assert "allowed anomalies (no violations at this level): write skew" in summary
+
+    page = make_report(tmp_path)[0].read_text()
+    section = page.partition('<section id="allowed"')[2].partition("</section>")[0]
+    assert "write skew" in section and "left" in section and "They are not violations" in section
+    assert "n3 served no operation after healing" in page.partition("</header>")[0]
+    assert '<section id="findings"' not in page
+
+
+def test_results_of_earlier_versions_have_neither(tmp_path: Path) -> None:
+    write_results(
+        tmp_path, {"verdict": "valid", "checks": [{"checker": "isolation", "verdict": "valid", "findings": []}]}
+    )
+    page = make_report(tmp_path)[0].read_text()
+    assert "Allowed anomalies" not in page and "served no operation" not in page

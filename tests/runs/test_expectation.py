@@ -1,0 +1,145 @@
+"""`expect: {violation: lost write}`: how it is read, and what it accepts in runs, reports and explorations."""
+
+from __future__ import annotations
+
+import json
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+
+from rashomon.harness.checkers.result import CheckResult, Finding
+from rashomon.harness.cli import run as run_command
+from rashomon.harness.errors import BadInput
+from rashomon.harness.explore.exploration import Budget, Exploration
+from rashomon.harness.explore.simulate_and_check import FindingKind, RunFinding, RunResult
+from rashomon.harness.explore.summary import exit_code
+from rashomon.harness.report import make_report, write_index
+from rashomon.harness.runs.campaign import load_campaign, parse_campaign
+from rashomon.harness.runs.replay import read_spec
+from rashomon.harness.runs.results import RunRecord, write_results
+from rashomon.harness.spec import RunSpec
+
+LOST, STALE, INVARIANT = "lost write", "stale read", "a slot holds one decree"
+
+
+def cases_of(expect: str, **keys: Any) -> list[RunSpec]:
+    campaign = {"systems": "raft", "cluster": "simulated", "minimum_operations": 0, "expect": yaml.safe_load(expect)}
+    return parse_campaign({**campaign, **keys}, Path("campaign.yaml"))
+
+
+def checker_of(anomaly: str) -> str:
+    return "invariants" if anomaly == INVARIANT else "linearizable"
+
+
+def results_of(case: RunSpec, folder: Path, found: list[str]) -> dict[str, Any]:
+    checks = [CheckResult(checker_of(name), "violation", "", [Finding(checker_of(name), name, "so")]) for name in found]
+    return RunRecord(case, folder, datetime.now(UTC), checks=[CheckResult("faults", "valid", ""), *checks]).results()
+
+
+@pytest.mark.parametrize(
+    ("expect", "found", "code", "mismatch"),
+    [
+        ("violation", [STALE], 0, None),
+        ("{violation: lost write}", [LOST], 0, None),
+        ("{violation: lost write}", [], 1, None),
+        ("{violation: lost write}", [STALE], 1, "expected lost write, but found stale read"),
+        ("{violation: lost write}", [LOST, STALE], 1, "expected lost write, but also found stale read"),
+        ("{violation: lost write}", [LOST, INVARIANT], 0, None),
+        ("{violation: lost write}", [INVARIANT], 1, "expected lost write, but found broken invariant"),
+        ("{violation: broken invariant}", [INVARIANT], 0, None),
+        ("{violation: [lost write, stale read]}", [STALE], 0, None),
+        ("{violation: [lost write, stale read]}", [LOST, STALE], 0, None),
+        ("{violation: lost write, tolerate: stale read}", [LOST, STALE], 0, None),
+        ("{violation: lost write, tolerate: stale read}", [STALE], 1, "expected lost write, but found stale read"),
+    ],
+)
+def test_a_run_and_its_reports(tmp_path: Path, expect: str, found: list[str], code: int, mismatch: str | None) -> None:
+    folder = tmp_path / "run"
+    folder.mkdir()
+    results = results_of(cases_of(expect)[0], folder, found)
+    assert (run_command.exit_code([results]), results["mismatch"], results["expect"]) == (code, mismatch, "violation")
+    write_results(folder, results)
+    pages = [make_report(folder)[0].read_text(), write_index(tmp_path).read_text(), (folder / "junit.xml").read_text()]
+    assert f'failures="{code}"' in pages[2]
+    assert all((mismatch or "") in page for page in pages)
+
+
+@pytest.mark.parametrize(
+    ("expect", "sentence"),
+    [
+        ("{violation: lost wirte}", "unknown anomaly 'lost wirte': did you mean 'lost write'?"),
+        ("{violation: lost write, tolerate: [stale-read]}", "did you mean 'stale read'?"),
+        ("lost write", "write `expect: {violation: lost write}`"),
+        ("{violation: []}", "`violation` takes the name of an anomaly"),
+        ("{violation: }", "`violation` takes the name of an anomaly"),
+        ("{violation: [[5]]}", "`violation` takes the name of an anomaly"),
+        ("{valid: lost write}", "only a violation has anomalies"),
+        ("{violations: lost write}", "did you mean 'violation'?"),
+        ("{tolerate: lost write}", "`expect` lacks `violation`"),
+        ("[violation]", "write valid, violation or unknown"),
+    ],
+)
+def test_a_mistake_is_rejected_with_its_line(tmp_path: Path, expect: str, sentence: str) -> None:
+    (tmp_path / "bad.yaml").write_text(f"systems: raft\nexpect: {expect}\n")
+    with pytest.raises(BadInput, match=r"bad\.yaml:2: ") as error:
+        load_campaign(tmp_path / "bad.yaml")
+    assert sentence in str(error.value)
+
+
+def test_a_user_s_checker_chooses_its_own_names(tmp_path: Path) -> None:
+    checks = {"checkers": ["tests.runs.test_client_bugs:AlwaysAnswers"]}
+    assert results_of(cases_of("{violation: unanswered}", checks=checks)[0], tmp_path, ["unanswered"])["as_expected"]
+    (case,) = cases_of("{violation: answers}", checks=checks)
+    without_findings = RunRecord(case, tmp_path, datetime.now(UTC), checks=[CheckResult("answers", "violation", "")])
+    assert without_findings.results()["as_expected"]
+
+
+def test_anomalies_are_stored_only_if_they_are_named(tmp_path: Path) -> None:
+    assert "anomalies" not in cases_of("violation")[0].as_yaml()
+    (case,) = cases_of("{violation: lost write, tolerate: stale read}")
+    case.save(tmp_path / "run.yaml")
+    stored = read_spec(tmp_path)
+    assert (stored.expect, stored.expected_anomalies, stored.tolerated_anomalies) == ("violation", (LOST,), (STALE,))
+
+
+SEARCHES = [
+    ("{violation: lost write, tolerate: stale read}", 3, 0),
+    ("{violation: lost write}", 2, 1),
+    ("{violation: [stale read, lost write]}", 2, 0),
+    ("violation", 1, 0),
+]
+"""What is expected, how many seeds of `FOUND_BY_SEED` a search tries, and its exit code."""
+FOUND_BY_SEED = {1: [INVARIANT], 2: [STALE], 3: [LOST, STALE], 4: []}
+
+
+@pytest.mark.parametrize(("expect", "tried", "code"), SEARCHES)
+def test_until_violation_passes_over_what_is_only_tolerated(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, expect: str, tried: int, code: int
+) -> None:
+    seeds = []
+
+    def run(case: RunSpec, folder: Path, *_: Any, **__: Any) -> dict[str, Any]:
+        seeds.append(case.seed)
+        results: dict[str, Any] = json.loads(json.dumps(results_of(case, folder, FOUND_BY_SEED[case.seed])))
+        return results
+
+    monkeypatch.setattr(run_command, "run", run)
+    cases = cases_of(expect, seeds=[*FOUND_BY_SEED], until_violation=True)
+    assert (run_command.run_campaign(cases, tmp_path, threading.Event()), len(seeds)) == (code, tried)
+
+
+def found_by_seed(case: RunSpec, seed: int) -> RunResult:
+    return RunResult(tuple(RunFinding(FindingKind(checker_of(name), name), "so") for name in FOUND_BY_SEED[seed]))
+
+
+@pytest.mark.parametrize(("expect", "tried", "code"), SEARCHES)
+def test_explore_does_the_same(expect: str, tried: int, code: int) -> None:
+    with ThreadPoolExecutor(1) as executor:
+        exploration = Exploration(cases_of(expect), Budget(4), jobs=1, run_function=found_by_seed, executor=executor)
+        exploration.run(threading.Event(), lambda *_: None, lambda: None)
+    assert (exit_code(exploration), exploration.total_runs) == (code, tried)
