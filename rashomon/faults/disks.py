@@ -31,9 +31,16 @@ class DiskFault(Fault):
 
     def unsupported_reason(self, run: RunContext) -> str | None:
         if run.cluster != "simulated":
+            if run.can_be_simulated:
+                advice = "use `cluster: simulated`, or the fault kill or pause"
+            elif run.is_attached:
+                advice = "only the links to clients can be impaired, by partition, latency or reset"
+            else:
+                power = "`kill: {power: true}`, which loses what was not synced" if run.records_syncs else "kill"
+                advice = f"{run.system} can't have disk faults; the nearest are pause and {power}"
             return (
                 f"{self.name}: the replicas of a {run.cluster} cluster use the machine's own disk, which must not be "
-                "harmed: use `cluster: simulated`, or the fault kill or pause"
+                f"harmed: {advice}"
             )
         return target_problem(self.options.target, run)
 

@@ -60,6 +60,10 @@ class RunContext:
     """Whether replicas can join and leave."""
     roles: tuple[str, ...] = ()
     """The roles that replicas may report, as far as they are known. Each is a target."""
+    can_be_simulated: bool = True
+    """Whether the system also runs on a simulated cluster. Advice must not name one otherwise."""
+    is_described: bool = False
+    """Whether the system is described in a YAML file, with a client of its own."""
 
     @property
     def members(self) -> tuple[str, ...]:

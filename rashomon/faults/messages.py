@@ -57,7 +57,7 @@ class MessageFault(Fault):
         if run.cluster != "simulated":
             return (
                 f"{self.name}: the proxies of a {run.cluster} cluster carry bytes and can't single out messages: "
-                "use `cluster: simulated`, or the fault partition, latency or reset"
+                f"use {'`cluster: simulated`, or ' * run.can_be_simulated}the fault partition, latency or reset"
             )
         return links_problem(self.name, self.options, run) or target_problem(self.options.target, run)
 

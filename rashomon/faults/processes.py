@@ -153,7 +153,8 @@ class Wipe(ProcessFault):
 
     def unsupported_reason(self, run: RunContext) -> str | None:
         if self.options.unnoticed and run.cluster != "simulated":
-            return f"{self.name}: only simulated replicas don't notice that: leave out `unnoticed`, or use `cluster: simulated`"
+            other = ", or use `cluster: simulated`" if run.can_be_simulated else ""
+            return f"{self.name}: only simulated replicas don't notice that: leave out `unnoticed`{other}"
         return super().unsupported_reason(run)
 
     def inject(self, context: FaultContext, number: int, random: random.Random) -> Injection:

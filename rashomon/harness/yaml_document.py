@@ -191,6 +191,10 @@ def explain(error: ValidationError, model: type[BaseModel]) -> tuple[str, KeyPat
         return f"{name!r} is missing", place
     if isinstance(given, str) and (sentence := renamed(given, re.findall(r"[\w-]+", message))):
         return sentence, place
+    if (
+        first["type"] == "value_error" and not place
+    ):  # about several keys together: the whole input would only hide the cause
+        return message.removeprefix("Value error, "), place
     if isinstance(name, int):
         name = f"item {name + 1}"
     if given is None and place:

@@ -45,6 +45,14 @@ from rashomon.node.machines import MACHINES
 from rashomon.node.protocol import SPARE
 from rashomon.node.registry import UnknownName, unknown_name
 
+_BY_START = (
+    "use `kill`, and let the `run` script of a described system choose the version by `$START`, which counts its starts"
+)
+_NO_FAULTS = {
+    "upgrade": _BY_START,
+    "downgrade": _BY_START,
+    "restart": "use `kill`, which restarts the replica when it is healed",
+}
 _STEPS = ("r", "w", "append")
 _OF_THE_CLUSTER = {"connect", "close", "role", "members", "join", "leave"}
 """Methods of a client's class that are no operations."""
@@ -130,7 +138,7 @@ def check_scenario(case: RunSpec, system: System) -> None:
     assert case.scenario is not None
     for number, fault in enumerate(case.scenario.faults):
         place = "scenario", "faults", number
-        model = find_class(FAULTS, Fault, fault.fault, *place, "fault").Options
+        model = _find_fault(fault.fault, *place, "fault").Options
         check_options(model, "fault", fault.fault, fault.options, *place, "options")
         if not fault.at_seconds < fault.until_seconds <= case.duration_seconds:
             sentence = (
@@ -167,7 +175,14 @@ def check_workload(name: str, options: Mapping[str, Any]) -> None:
 
 
 def check_fault_options(name: str, options: Mapping[str, Any]) -> None:
-    check_options(find_class(FAULTS, Fault, name).Options, "fault", name, options)
+    check_options(_find_fault(name).Options, "fault", name, options)
+
+
+def _find_fault(name: str, *place: str | int) -> Any:
+    """Return the class of a fault. For an operator's task that is no fault, the error says how to come near it."""
+    if name not in FAULTS.paths and name.removeprefix("rolling-") in _NO_FAULTS:
+        raise validation_error(f"there is no fault {name!r}: {_NO_FAULTS[name.removeprefix('rolling-')]}", *place)
+    return find_class(FAULTS, Fault, name, *place)
 
 
 def check_checker_options(checks: ChecksSpec, *place: str | int) -> None:
@@ -305,6 +320,8 @@ def _check_fault(case: RunSpec, system: System, choice: FaultChoice | ScenarioFa
         case.part_of if case.parts else {},
         system.changes_members,
         system.roles,
+        can_be_simulated="simulated" in system.clusters,
+        is_described=isinstance(system, DescribedSystem),
     )
     kind = FAULTS[choice.fault]
     if reason := kind(kind.Options.model_validate(choice.options)).unsupported_reason(context):

@@ -227,6 +227,22 @@ class Description(BaseModel):
     )
     ready_seconds: float = Field(default=30.0, gt=0, le=3600, description="how long the system may take to start")
 
+    @field_validator("run", mode="before")
+    @classmethod
+    def _has_scripts(cls, run: Any) -> Any:
+        # Pydantic would report a mistake once for each of the two types, and name the type in place of the key.
+        example = "write the shell script that runs a replica, as in `run: exec my-server --name $ME`"
+        if run is None:
+            raise validation_error(f"`run` is empty: {example}")
+        if not isinstance(run, str | dict):
+            raise validation_error(f"`run` is a shell script, or several by name, not {run!r:.60}: {example}")
+        for name, script in run.items() if isinstance(run, dict) else ():
+            if not isinstance(name, str) or not isinstance(script, str):
+                raise validation_error(
+                    f"the program {name!r} of `run` needs a name and a shell script, both as text", name
+                )
+        return run
+
     @model_validator(mode="after")
     def _has_one_client(self) -> Description:
         if bool(self.client) == (self.http is not None):
@@ -249,6 +265,12 @@ class Description(BaseModel):
 
     @model_validator(mode="after")
     def _says_what_runs(self) -> Description:
+        if not (self.run or self.compose or self.addresses):
+            problem = "empty" if "run" in self.model_fields_set else "missing"
+            raise ValueError(
+                f"`run` is {problem}: a system has one of `run`, the script that runs a replica, `compose`, a compose file, "
+                "and `addresses`, if its replicas run already"
+            )
         if [bool(self.run), bool(self.compose), bool(self.addresses)].count(True) != 1:
             raise ValueError(
                 "a system has one of `run`, the script that runs a replica, `compose`, a compose file, and `addresses`, if "
@@ -466,6 +488,11 @@ class DescribedSystem(System):
             self.key_prefix = f"rashomon-{run}-"
 
     def hint_for_death(self, place: Place, exit_code: int | None, reason: str) -> str:
+        if (user := self.description.user) and "Permission denied" in reason and Path(self._python).name in reason:
+            return (
+                f"; the user {user} may not run $PYTHON, which leads to {Path(self._python).resolve()}: use a Python that "
+                "every user can reach, such as /usr/bin/python3, in the script or as `python:`"
+            )
         for script in self.programs.values():
             for name in files_without_here(script, self.path.parent):
                 if Path(name).name in reason and not (place.folder / name).exists():
