@@ -136,7 +136,7 @@ def test_damaged_histories_are_judged_or_refused(tmp_path: Path, kind: str) -> N
 def test_a_process_has_one_transaction_at_a_time(tmp_path: Path) -> None:
     begun = {"process": 0, "type": "invoke", "value": [["append", "x", 1]]}
     file = write(tmp_path, "jsonl", [begun, {**begun, "value": [["append", "x", 2]]}])
-    with pytest.raises(BadInput, match=r"jsonl:2: process 0 begins a transaction while that of line 1 is open"):
+    with pytest.raises(BadInput, match=r"jsonl:2: .* process 0 invokes while its operation of event 0 is open"):
         check(file)
 
 

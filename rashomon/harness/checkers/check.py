@@ -17,8 +17,8 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterable, Mapping
-from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from itertools import filterfalse
 from os import PathLike
 from pathlib import Path
@@ -27,22 +27,25 @@ from typing import TYPE_CHECKING, Any
 from msgspec import structs
 
 from rashomon.harness.checkers.checker import CheckProgress, Limits, crashed
+from rashomon.harness.checkers.cut_files import check_cut_file
 from rashomon.harness.checkers.isolation import MODEL_NAMES as ISOLATION_LEVELS
 from rashomon.harness.checkers.isolation import STRONGEST, check_file, check_list
-from rashomon.harness.checkers.isolation.recognize import file_has_transactions, look_for_transactions
 from rashomon.harness.checkers.limits import SECONDS_PER_REPORT
 from rashomon.harness.checkers.linearizable import Linearizable
 from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.checkers.models.lock import Lock, ReentrantLock
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.user_model import guard_model, model_by_name, model_from_class
+from rashomon.harness.checkers.reading_notes import add_reading_notes, name_positions
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.errors import BadInput
-from rashomon.harness.history.formats import HistoryReader, open_history
+from rashomon.harness.history.formats import open_history
 from rashomon.harness.history.formats.jepsen import JEPSEN_FORMATS, is_read_of_nil
 from rashomon.harness.history.formats.python import record_from
 from rashomon.harness.history.formats.rows import interpret_results
+from rashomon.harness.history.formats.transactions import look_for_transactions
 from rashomon.harness.history.operations import Operation, PairedOperations
+from rashomon.node.registry import unknown_name
 
 if TYPE_CHECKING:
     from rashomon.harness.checkers.consistency import Consistency
@@ -60,6 +63,9 @@ _MAY_BE_REENTRANT = (
 )
 _WITH_INITIAL_VALUE = ("register", "kv")
 """Models that take an initial value."""
+_ELLE_WORKLOADS = ("list-append", "rw-register", "txn-list-append", "txn-rw-register")
+"""What Elle and Maelstrom call their workloads of transactions. As a model, each stands for `isolation`."""
+_CONSISTENCY_MODELS = ("linearizable", "sequential", "causal")
 
 
 def check(
@@ -80,7 +86,8 @@ def check(
 
     In a test, call `check(history).assert_valid()`. It fails unless the verdict is `valid` and there was something to judge.
 
-    `history`: the path of a file or a pipe, or a list of operations or events (see `history.formats.python.record_from`).
+    `history`: the path of a file, of a pipe, or of a directory that Rashomon, Jepsen or Maelstrom wrote; or a list of
+    operations or events (see `history.formats.python.record_from`).
     `model`: a name of `checkers.models.MODELS`, `package.module:Class`, a class, or an object. "auto" is the only built-in
     model that has all functions of the history. For transactions it is an isolation level, such as "serializable", or
     "isolation", which names the strongest ones that the history fits.
@@ -100,16 +107,12 @@ def check(
     limits = limits or Limits()
     limits = replace(limits, jobs=jobs or limits.jobs, progress=progress or limits.progress)
     checker: Linearizable | Consistency = Linearizable(linearization, verdict_only)
+    if consistency in ISOLATION_LEVELS and consistency not in _CONSISTENCY_MODELS:
+        raise BadInput(f"--consistency: {consistency} is an isolation level of transactions: use --model {consistency}")
     if consistency is not None:
         from rashomon.harness.checkers import consistency as strongest  # slow to import
 
         checker = strongest.Consistency(consistency)
-
-    def refuse_consistency() -> None:
-        if consistency is not None:
-            raise BadInput(
-                "--consistency is for single operations: for transactions name an isolation level with --model"
-            )
 
     def judge(record: PairedOperations, name: str, locate: _Locate, usual_initial: Any = None) -> Result:
         if _is_built_in(model):
@@ -127,24 +130,24 @@ def check(
             return replace(result, verdict="unknown", sentence=_MAY_BE_REENTRANT, findings=[])
         return result
 
-    level = model if isinstance(model, str) and model in ISOLATION_LEVELS else None
     if not isinstance(history, str | PathLike):
-        if model == AUTO:
-            items = history.operations if isinstance(history, PairedOperations) else _iterable(history)
-            found, items = look_for_transactions(items)
-            level = STRONGEST if found else None
-            history = history if isinstance(history, PairedOperations) else items
-        if level is not None:
-            refuse_consistency()
+        if isinstance(history, PairedOperations):
+            has_transactions, _ = look_for_transactions(history.operations or history.failed)
+        else:
+            has_transactions, history = look_for_transactions(_iterable(history))
+        if level := _isolation_level(model, consistency, lambda: has_transactions):
             return check_list(history, level, limits, initial)
-        record = history if isinstance(history, PairedOperations) else record_from(_iterable(history))
-        return judge(record, "the history", _locate_event)
+        record = history if isinstance(history, PairedOperations) else record_from(history)
+        result = judge(record, "the history", _locate_event)
+        return result if record.has_times else name_positions(result)
     progress_of_reading = _ReadingProgress(limits)
     try:
         reader = open_history(Path(history), format, progress_of_reading.report_bytes)
-        if level is not None or (model == AUTO and file_has_transactions(reader)):
-            refuse_consistency()
-            return check_file(reader, level or STRONGEST, limits, progress_of_reading.report_operations, initial)
+        if level := _isolation_level(model, consistency, lambda: reader.has_transactions):
+            check_transactions = partial(
+                check_file, reader, level, limits, progress_of_reading.report_operations, initial
+            )
+            return check_cut_file(reader, check_transactions) if reader.may_be_cut else check_transactions(True)
         if nil_is_unknown and reader.format not in JEPSEN_FORMATS:
             raise BadInput(f"{history}: nil can only be unknown in Jepsen's formats, and this is {reader.format}")
 
@@ -153,12 +156,40 @@ def check(
             nil_reads = sum(map(is_read_of_nil, record.operations)) if reader.format in JEPSEN_FORMATS else 0
             if nil_reads and nil_is_unknown:
                 record.operations = list(filterfalse(is_read_of_nil, record.operations))
-            result = judge(record, str(history), reader.locate, reader.initial_value)
+            result = judge(record, str(reader.path), reader.locate, reader.initial_value)
+            if not record.has_times:
+                result = name_positions(result, record.lines)
             return _explain_nil(result, nil_reads, nil_is_unknown) if nil_reads else result
 
-        return _judge_cut_file(reader, judge_file) if reader.may_be_cut else judge_file(True)
+        return check_cut_file(reader, judge_file) if reader.may_be_cut else judge_file(True)
     except _Cancelled:
         return Result(Linearizable.name, "unknown", f"the check was called off while {history} was being read")
+
+
+def _isolation_level(
+    model: Model | type[Model] | str, consistency: str | None, has_transactions: Callable[[], bool]
+) -> str | None:
+    """Return the isolation level to check, or None if the history is to be checked against a model of single operations.
+
+    Raises `BadInput` if the names in `model` and `consistency` don't suit the history, and says which option takes them.
+    """
+    if not isinstance(model, str) or ":" in model or (model != AUTO and model in MODELS):
+        return None
+    if model in _CONSISTENCY_MODELS and model not in ISOLATION_LEVELS and not has_transactions():
+        raise BadInput(f"--model: {model} is a consistency model: use --consistency {model}")
+    if model not in ISOLATION_LEVELS and model not in _ELLE_WORKLOADS and not has_transactions():
+        return None
+    if consistency is not None:
+        raise BadInput("--consistency is for single operations: for transactions name an isolation level with --model")
+    if model == AUTO or model in _ELLE_WORKLOADS:
+        return STRONGEST
+    if model == "linearizable":
+        raise BadInput(
+            "--model: for transactions, linearizability is the isolation level strict-serializable: name that"
+        )
+    if model not in ISOLATION_LEVELS:
+        raise BadInput(str(unknown_name("isolation level", model, ISOLATION_LEVELS)))
+    return model
 
 
 def _explain_nil(result: Result, nil_reads: int, is_unknown: bool) -> Result:
@@ -174,30 +205,6 @@ def _explain_nil(result: Result, nil_reads: int, is_unknown: bool) -> Result:
         )
         result.statistics.setdefault("warning", warning)
     return result
-
-
-def _judge_cut_file(reader: HistoryReader, judge: Callable[[bool], Result]) -> Result:
-    """Check a file that may have been cut in its last line. `judge` checks it whole, or without that line.
-
-    A violation counts if the file shows it without the last line. A table of operations whose last row is cut may lack any of
-    them, so that it proves no violation.
-    """
-    whole = None
-    with suppress(BadInput):  # raised again below, unless it is about the last line
-        whole = judge(True)
-    if whole is not None and (whole.verdict != "violation" or reader.is_complete):
-        return whole
-    rest = judge(False)
-    cut = f"the last line of {reader.path} has no line break, so it may have been cut"
-    if rest.verdict == "violation" and (reader.has_all_rows or not reader.has_intervals):
-        return rest
-    if whole is None and rest.verdict != "violation":
-        rest.statistics.setdefault("warning", f"{cut}: it was left out")
-        return rest
-    sentence = (
-        f"{cut}, and only what is missing may explain what the clients saw: add a line break if the file is complete"
-    )
-    return Result(Linearizable.name, "unknown", sentence, statistics=rest.statistics)
 
 
 def _judge(
@@ -218,12 +225,8 @@ def _judge(
         raise
     except Exception as error:
         result = crashed(checker.name, error)
-    if not any(operation.type == "ok" for operation in record.operations):
-        result.statistics["warning"] = f"{name} holds no operation that was answered: there is nothing to judge"
-    elif record.warning:
-        result.statistics["warning"] = record.warning
-    if record.notes:
-        result.statistics["read_as"] = record.notes
+    has_responses = any(operation.type == "ok" for operation in record.operations)
+    add_reading_notes(result, name, has_responses, record.warning, record.notes)
     result.statistics.setdefault("model", chosen.name)
     result.statistics.setdefault("seconds", round(time.monotonic() - began, 3))
     return result

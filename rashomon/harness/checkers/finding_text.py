@@ -67,6 +67,11 @@ def describe_operation(operation: Mapping[str, Any]) -> str:
 
 
 def time_span(operation: Mapping[str, Any]) -> str:
-    """Format the time of the call and the return: `12.410 - 12.431 s`, or `12.410 - never`."""
+    """Format the time of the call and the return: `12.410 - 12.431 s`, or `12.410 - never`.
+
+    An operation of a history without times has its `span` already, such as `line 3 - 4`.
+    """
+    if "span" in operation:
+        return str(operation["span"])
     end = operation["return"]
     return f"{operation['call'] / 1e9:.3f} - {'never' if end is None else f'{end / 1e9:.3f} s'}"

@@ -21,15 +21,13 @@ from rich.text import Text
 from rashomon.harness.checkers.check import AUTO, check
 from rashomon.harness.checkers.checker import CheckProgress, Limits
 from rashomon.harness.checkers.finding_text import describe_operation, draw_bars, time_span
-from rashomon.harness.checkers.isolation.checker import read_events
-from rashomon.harness.checkers.isolation.recognize import file_has_transactions
 from rashomon.harness.checkers.models.revisions import Revisions
-from rashomon.harness.checkers.result import CheckResult
+from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.cli.options import SECONDS, interruptible
 from rashomon.harness.cli.terminal import VERDICT_STYLE, LiveDisplay, console, print_indented
 from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_UNKNOWN, EXIT_VIOLATION, BadInput
-from rashomon.harness.files import refuse_links
 from rashomon.harness.history.formats import open_history, write_history
+from rashomon.harness.history.formats.directories import RUN_HISTORY, find_history
 from rashomon.harness.history.formats.reader import STANDARD_INPUT
 from rashomon.harness.history.values import parse_json, visible
 
@@ -97,12 +95,14 @@ def check_command(
 ) -> None:
     """Check the history in FILE: is there an order of its operations that explains what every client saw?
 
-    FILE is a history.jsonl, the folder of a run, a history of Jepsen (EDN or log lines), a key-value log of Porcupine, a
-    JSON list, or a CSV table with the columns f, value, result, call and return. It may be a pipe; - is standard input.
+    FILE is a history.jsonl, the directory of a run, a history of Jepsen (EDN or log lines), a store directory of Jepsen or
+    Maelstrom, a key-value log of Porcupine, a JSON list, or a CSV table with the columns f, value, result, call and return.
+    It may be a pipe; - is standard input.
     Transactions are read from Elle's histories, and from a table with the columns client and transaction.
 
     \b
     rashomon check results/latest
+    rashomon check store/latest
     rashomon check history.edn --model register --initial 0 --explain
     rashomon check operations.csv --model queue --time-limit 300 --json
     rashomon check results/latest --consistency sequential
@@ -185,7 +185,7 @@ def convert_command(history: Path, out: Path, to: str, format: str) -> None:
     rashomon convert history.edn history.csv --to csv
     """
     reader = open_history(_history_file(history), format)
-    write_history(read_events(reader) if file_has_transactions(reader) else reader.events(), out, to)
+    write_history(reader.events_to_convert(), out, to)
     click.echo(str(out))
     if reader.initial_value is not None and to != reader.format:
         initial = json.dumps(reader.initial_value)
@@ -212,19 +212,23 @@ def _revisions_with_gaps(model: str, initial: Any) -> Revisions:
 
 
 def _history_file(path: Path) -> Path:
-    """The file to read for an argument: a file, a pipe, the history in a run's folder, or `-` for standard input."""
+    """Return the file to read for an argument: a file, a pipe, the history in a directory, or `-` for standard input."""
     if path == Path("-"):
         return STANDARD_INPUT
-    file = path / "history.jsonl" if path.is_dir() else path
+    file = find_history(path)
+    if file.is_symlink() and not file.exists():
+        raise BadInput(
+            f"{file}: this link leads to {file.readlink()}, which does not exist: name the directory of a run"
+        )
     if not file.exists():
         raise BadInput(f"{file}: there is no such history: name a file or the folder of a run")
-    if path.is_dir():
-        refuse_links(path)
+    if file != path and file.name != RUN_HISTORY:
+        click.echo(f"rashomon: {visible(f'{path}: reading {file}')}", err=True)
     return file
 
 
 def _is_of_run(history: Path) -> bool:
-    return history.name == "history.jsonl" and (history.parent / "run.yaml").is_file()
+    return history.name == RUN_HISTORY and (history.parent / "run.yaml").is_file()
 
 
 @contextmanager
@@ -265,8 +269,15 @@ def _print_result(out: Console, result: CheckResult, explain: bool) -> None:
         print_indented(out, f"  [red]{escape(result.gone)}[/]", "    ")
     for finding in result.findings:
         print_indented(out, f"  [red]{escape(finding.anomaly)}[/]: {escape(finding.sentence)}", "    ")
-        for line in draw_bars(finding.operations) if explain else map(_describe_operation, finding.operations):
-            out.print(f"    {line}", markup=False, soft_wrap=explain)
+        _print_operations(out, finding, explain)
+    for finding in result.allowed:
+        print_indented(out, f"  [yellow]allowed: {escape(finding.anomaly)}[/]: {escape(finding.sentence)}", "    ")
+        _print_operations(out, finding, explain)
+
+
+def _print_operations(out: Console, finding: Finding, explain: bool) -> None:
+    for line in draw_bars(finding.operations) if explain else map(_describe_operation, finding.operations):
+        out.print(f"    {line}", markup=False, soft_wrap=explain)
 
 
 def _describe_operation(operation: Mapping[str, Any]) -> str:
@@ -294,7 +305,8 @@ def _print_linearizations(out: Console, results: Sequence[CheckResult]) -> None:
                 shown = operation.as_json()
                 unknown = "" if operation.type == "ok" else "  (unknown outcome)"
                 text = f"{_process(operation.process)}  {describe_operation(shown)}{unknown}"
-                out.print(f"{place:>6}  {time_span(shown):>22}  {text}", markup=False, soft_wrap=True)
+                when = f"{time_span(shown):>22}  " if result.statistics.get("has_times", True) else ""
+                out.print(f"{place:>6}  {when}{text}", markup=False, soft_wrap=True)
             left -= len(order)
         if (more := sum(map(len, orders.values())) - _MOST_SHOWN) > 0:
             out.print(f"and {more:,} more operations: --json prints all")

@@ -29,6 +29,8 @@ Outcome = Literal["ok", "info", "fail"]
 
 TRANSACTION = "transaction"
 """The function of a transaction of several keys. Its value is a list of steps: `[["r", "x", null], ["append", "y", 5]]`."""
+TXN = "txn"
+"""Elle's name for that function, and the default in a history of transactions."""
 
 
 class Operation(Struct, eq=False, gc=False):
@@ -93,12 +95,26 @@ class PairedOperations:
     """What was taken for what in a table or list, if its names or times are not the documented ones."""
     warning: str = ""
     """Why the operations may prove less than it seems."""
+    has_times: bool = True
+    """Whether the history has times. If not, the time of each event or row is its number, in seconds."""
+    has_invocations: bool = True
+    """Whether the history tells when operations began. If not, it only orders the operations of each process."""
+    lines: Sequence[int] = field(default=(), repr=False, compare=False)
+    """The line in which each event or row ends. Empty if the history is no file, or if several share a line."""
 
 
-def pair_events(events: Iterable[Event], wanted: Callable[[Operation], object] | None = None) -> PairedOperations:
+def pair_events(
+    events: Iterable[Event],
+    wanted: Callable[[Operation], object] | None = None,
+    *,
+    finished: Callable[[Operation, int], None] | None = None,
+    needs_invocations: bool = True,
+) -> PairedOperations:
     """Return the operations of the clients. Events of the nemesis and of the harness are skipped.
 
     `wanted` is called with each operation when it is invoked; only those for which it returns something true are kept.
+    `finished` is called with each operation and the index of its last event, once no later event can change the operation.
+    Without `needs_invocations`, the history may also consist of completions only.
 
     Raises `BadHistory`, with the index of the event, if a process completes an operation that it didn't invoke, or invokes one
     while another is open, if an event lacks a field, or if time runs back.
@@ -107,16 +123,22 @@ def pair_events(events: Iterable[Event], wanted: Callable[[Operation], object] |
     """By process."""
     operations: list[Operation] = []
     last_time = 0
+    first_uninvoked = ""
+    """The error for the first completion of a history that has had no invocation so far."""
+    has_invocations = needs_invocations
     for position, event in enumerate(events):
         process = event.get("process")
         if process in (NEMESIS, HARNESS):
             continue
         time = event.get("time", position)
         if not isinstance(time, int) or time < last_time:
-            raise BadHistory(f"{_event_name(event, position)}: time {time!r} after {last_time}: time must not run back")
+            raise BadHistory(f"{_event_name(event, position)}: {describe_decreasing_time(time, last_time)}")
         last_time = time
         kind = event.get("type")
         if kind == "invoke":
+            if first_uninvoked:
+                raise BadHistory(first_uninvoked)
+            has_invocations = True
             if process in open_operations:
                 raise BadHistory(
                     f"{_event_name(event, position)}: process {process} invokes while its operation of event "
@@ -128,14 +150,33 @@ def pair_events(events: Iterable[Event], wanted: Callable[[Operation], object] |
                 operations.append(operation)
         elif kind in ("ok", "fail", "info"):
             completed = open_operations.pop(process, None)
+            if not has_invocations:
+                first_uninvoked = first_uninvoked or _describe_uninvoked(event, position)
+                completed = _open_operation(event, position, time)
+                operations.append(completed)
             if completed is None or completed.f != event.get("f", completed.f):
-                raise BadHistory(
-                    f"{_event_name(event, position)}: process {process} completes {event.get('f')!r}, which it did not invoke"
-                )
+                raise BadHistory(_describe_uninvoked(event, position))
             complete(completed, kind, event.get("result"), event.get("replica"), position, time, event.get("error"))
+            if finished is not None:
+                finished(completed, event.get("index", position))
         else:
             raise BadHistory(f"{_event_name(event, position)}: type {kind!r} is none of invoke, ok, fail, info")
-    return without_failed(operations)
+    if finished is not None:
+        for operation in open_operations.values():
+            finished(operation, operation.index)
+    record = without_failed(operations)
+    record.has_invocations = not first_uninvoked
+    return record
+
+
+def describe_decreasing_time(time: object, previous: int) -> str:
+    """Return the error message for a time that is earlier than a previous one."""
+    return f"time {time!r} after {previous}: time must not run back (if logs were joined, sort their events by time)"
+
+
+def _describe_uninvoked(event: Event, position: int) -> str:
+    process, f = event.get("process"), event.get("f")
+    return f"{_event_name(event, position)}: process {process} completes {f!r}, which it did not invoke"
 
 
 def without_failed(operations: list[Operation]) -> PairedOperations:

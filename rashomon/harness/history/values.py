@@ -31,12 +31,13 @@ def parse_json(text: str) -> Any:
             value = _DECODER.decode(text)  # raises the right error
     except RecursionError as error:
         raise ValueError("it is nested too deeply") from error
-    if text.count("[") + text.count("{") > MAX_DEPTH and _is_deep(value):
+    if text.count("[") + text.count("{") > MAX_DEPTH and is_too_deep(value):
         raise ValueError("it is nested too deeply")
     return value
 
 
-def _is_deep(value: Any) -> bool:
+def is_too_deep(value: Any) -> bool:
+    """Whether a JSON value is nested more deeply than `MAX_DEPTH`."""
     level = [value]
     for _ in range(MAX_DEPTH):
         inside = [part.values() if isinstance(part, dict) else part for part in level if isinstance(part, dict | list)]

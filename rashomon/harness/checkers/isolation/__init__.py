@@ -1,6 +1,6 @@
 """The checker `isolation`: which isolation level does a history of transactions fit?
 
-recognize, reading, events, table, recorder     make columns of numbers (`transactions`) of a file or a list
+reading, recorder                               make columns of numbers (`transactions`) of a file or a list
 writers, lists, registers                       find out who wrote each value that was read
 contradictions                                  what is wrong without a graph
 arrows, components, cycles                      what must come before what, and where that goes in a circle

@@ -5,15 +5,18 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from importlib.util import find_spec
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from rashomon.harness.checkers.checker import Limits
 from rashomon.harness.checkers.isolation.models import MODEL_OF
+from rashomon.harness.checkers.reading_notes import add_reading_notes, name_positions
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.errors import BadInput
-from rashomon.harness.history.events import Event
 from rashomon.harness.history.formats import HistoryReader
 from rashomon.harness.history.operations import Operation, PairedOperations
+
+if TYPE_CHECKING:
+    from rashomon.harness.checkers.isolation.transactions import Transactions
 
 STRONGEST: Final = "isolation"
 """In place of a model: name the strongest ones that the history fits."""
@@ -38,25 +41,22 @@ def _needs_packages() -> Iterator[None]:
 
 
 def check_file(
-    reader: HistoryReader, model: str, limits: Limits, report: Callable[[int], None], initial: Any = None
+    reader: HistoryReader,
+    model: str,
+    limits: Limits,
+    report: Callable[[int], None],
+    initial: Any = None,
+    whole: bool = True,
 ) -> CheckResult:
     """Return the verdict on the transactions in a file, for one of `MODEL_NAMES`. Raises `BadInput` if they can't be judged.
 
     `report` is called now and then with the number of events read so far. `initial` is what registers hold at first.
+    Without `whole`, a last line that may have been cut is left out.
     """
     with _needs_packages():
         from rashomon.harness.checkers.isolation.reading import read_file
-        from rashomon.harness.checkers.isolation.report import check_transactions
 
-        return check_transactions(read_file(reader, report), model, limits, initial)
-
-
-def read_events(reader: HistoryReader) -> Iterator[Event]:
-    """Return the events of a file with transactions, to write them in another format."""
-    with _needs_packages():
-        from rashomon.harness.checkers.isolation.convert import transaction_events
-
-        return transaction_events(reader)
+        return _check(read_file(reader, report, whole), str(reader.path), model, limits, initial)
 
 
 def check_list(
@@ -72,9 +72,16 @@ def check_list(
     """
     with _needs_packages():
         from rashomon.harness.checkers.isolation.reading import read_list, transactions_from
-        from rashomon.harness.checkers.isolation.report import check_transactions
 
         transactions = (
             transactions_from(history) if isinstance(history, PairedOperations) else read_list(history, is_run)
         )
-        return check_transactions(transactions, model, limits, initial)
+        return _check(transactions, "the history", model, limits, initial)
+
+
+def _check(history: Transactions, name: str, model: str, limits: Limits, initial: Any) -> CheckResult:
+    from rashomon.harness.checkers.isolation.report import check_transactions
+
+    result = check_transactions(history, model, limits, initial)
+    add_reading_notes(result, name, result.statistics.get("ok") != 0, history.warning, history.notes)
+    return result if history.has_clock_times or not history.line_name else name_positions(result)

@@ -35,7 +35,7 @@ WRITE: Final = 1
 READ_LIST: Final = 2
 READ_VALUE: Final = 3
 READ_NULL: Final = 4
-"""An empty list, or a register that was never written."""
+"""An empty list, or the initial value of a register."""
 READ_UNKNOWN: Final = 5
 """A read in a transaction of unknown outcome."""
 
@@ -47,6 +47,12 @@ OTHER_LIST: Final = -1
 """In place of a length: this list contradicts the longest one of its key."""
 FIRST_CODE: Final = 1 << 62
 """Values that aren't small whole numbers have codes from here on."""
+
+
+def own_code(value: Any) -> int | None:
+    """Return the code of a small whole number, which is that number. Other values have no code of their own."""
+    is_whole = type(value) is int or (type(value) is float and value.is_integer())
+    return int(value) if is_whole and abs(value) < FIRST_CODE else None
 
 
 @dataclass
@@ -91,6 +97,14 @@ class Transactions:
     return_ns: Numbers
     replicas: Sequence[str | None] = ()
     """The replica that each transaction was sent to. Empty if the history names no replicas."""
+    has_clock_times: bool = True
+    """Whether `call_ns` and `return_ns` are real times. If not, they count the events or rows, as seconds."""
+    notes: str = ""
+    """How the reader interpreted the columns and times of a table."""
+    warning: str = ""
+    """Why the history may prove less than it seems."""
+    initial: Any = None
+    """The value that every register holds at first, and that a `READ_NULL` of a register returned."""
 
     def __len__(self) -> int:
         return len(self.outcome)
@@ -115,17 +129,40 @@ class Transactions:
         return code if code < FIRST_CODE else self.coded_values[code - FIRST_CODE]
 
     def set_initial(self, value: Any) -> None:
-        """Say what registers hold at first. Raises `BadHistory` if somebody writes it: nobody could tell whose it was."""
-        wanted = canonical(value)
-        codes = [FIRST_CODE + place for place, one in enumerate(self.coded_values) if canonical(one) == wanted]
-        has_it = np.isin(self.step_value, [value] if type(value) is int else codes)
-        for step in np.flatnonzero(has_it & (self.step_kind == WRITE)).tolist():
+        """Set the value that registers hold at first. Raises `BadHistory` if it is also written, which makes reads ambiguous.
+
+        Reads of that value become `READ_NULL`. If it is not null, a read of null becomes a read of an ordinary value.
+        """
+        has_value = self.step_value == self._code_of(value)
+        for step in np.flatnonzero(has_value & (self.step_kind == WRITE)).tolist():
             key, place = show(self.as_written(step)[1]), self.place(int(self.step_transaction[step]))
             raise BadHistory(
                 f"{show(value)} is written to {key} ({place}), which holds it at first: write another value, else nobody can "
                 "tell whose it was"
             )
-        self.step_kind[has_it & (self.step_kind == READ_VALUE)] = READ_NULL
+        if canonical(value) == canonical(self.initial) or value == []:
+            return
+        is_list = np.isin(self.step_key, self.step_key[np.isin(self.step_kind, (APPEND, READ_LIST))])
+        is_register = ~is_list
+        if is_list.any():  # a key that was only read as null may be an empty list
+            is_register &= np.isin(self.step_key, self.step_key[np.isin(self.step_kind, (WRITE, READ_VALUE))])
+        former_reads = is_register & (self.step_kind == READ_NULL)
+        self.step_kind[is_register & has_value & (self.step_kind == READ_VALUE)] = READ_NULL
+        self.step_kind[former_reads] = READ_VALUE
+        self.step_value[former_reads] = self._code_of(self.initial)
+        self.initial = value
+
+    def _code_of(self, value: Any) -> int:
+        """Return the code of a value, and give it one if it does not occur in the history."""
+        code = own_code(value)
+        if code is not None:
+            return code
+        wanted = canonical(value)
+        for code, known in enumerate(self.coded_values, FIRST_CODE):
+            if canonical(known) == wanted:
+                return code
+        self.coded_values = [*self.coded_values, value]
+        return FIRST_CODE + len(self.coded_values) - 1
 
     def as_written(self, step: int) -> list[Any]:
         """Return a step as it stood in the history."""
@@ -137,4 +174,6 @@ class Transactions:
             first = int(self.first_element[key])
             codes = self.other_lists.get(step, []) if code == OTHER_LIST else self.element_value[first : first + code]
             return ["r", name, [self.value(int(one)) for one in codes]]
+        if kind == READ_NULL:
+            return ["r", name, self.initial]
         return ["r", name, self.value(code) if kind == READ_VALUE else None]

@@ -21,7 +21,7 @@ A result that the value can't tell stands in an entry of its own, which Jepsen's
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -51,8 +51,9 @@ _LOG_LINE = re.compile(_PROCESS_AND_TYPE + r"\s+:?(\S+)(?:\s+(.*))?$")
 _LIKE_A_LOG_LINE = re.compile(rf"{_LOGGER}:?[\w.-]+\s*\t|{_PROCESS_AND_TYPE}")
 _MESSAGE = re.compile(r"(?:\d{4}-\d\d-\d\d [^\t]*\t)?(?:TRACE|DEBUG|INFO|WARN|ERROR)\t\[[^\t]*\] \S+: ")
 """The beginning of any message in a `jepsen.log` or on the console. Thousands of them may come before the first operation."""
-_PARTS_OF_TRANSACTION = ("r", "w", "append", "read", "write", ":r", ":w", ":append")
+_PARTS_OF_TRANSACTION = ("r", "w", "append", "read", "write", "R", "W", ":r", ":w", ":append")
 """In JSON, keywords may have kept their colons."""
+_REQUIRED = ("process", "type", "f")
 _CACHE_SIZE = 10_000
 _HEAD_CHARACTERS = 1 << 16
 _NO_TIME = -1
@@ -88,8 +89,19 @@ def is_read_of_nil(operation: Operation) -> bool:
 
 def is_transaction(value: Any) -> bool:
     """Whether the value is a transaction of reads and writes, as Elle and Knossos take them: `[[:append 3 1] [:r 4 nil]]`."""
-    parts = value if isinstance(value, list) and value else [None]
-    return all(isinstance(one, list) and len(one) in (3, 4) and one[0] in _PARTS_OF_TRANSACTION for one in parts)
+    parts = value if isinstance(value, list | tuple) and value else [None]
+    return all(
+        isinstance(part, list | tuple)
+        and len(part) in (3, 4)
+        and isinstance(part[0], str)
+        and part[0] in _PARTS_OF_TRANSACTION
+        for part in parts
+    )
+
+
+def is_keyed_transaction(value: Any) -> bool:
+    """Whether the value is a key and a transaction, as `jepsen.independent` writes them: `[7 [[:r 4 nil]]]`."""
+    return type(value) is list and len(value) == 2 and type(value[0]) is not list and is_transaction(value[1])
 
 
 class ResultTracker:
@@ -122,12 +134,12 @@ class ResultTracker:
 
 def read_edn(path: Path) -> Iterator[tuple[int, Event]]:
     """Yield the events of a file of operation maps, or of a log."""
-    return _with_results(_raw_events(path), keyed=False)
+    return _with_results(raw_events(path), keyed=False)
 
 
 def read_keyed_edn(path: Path) -> Iterator[tuple[int, Event]]:
     """Yield the events of such a file if every value in it is `[key value]`, as `jepsen.independent` writes them."""
-    return _with_results(_raw_events(path), keyed=True)
+    return _with_results(raw_events(path), keyed=True)
 
 
 def read_log(path: Path) -> Iterator[tuple[int, Event]]:
@@ -138,9 +150,12 @@ def read_log(path: Path) -> Iterator[tuple[int, Event]]:
     return _with_results(log_events(path), keyed)
 
 
-def _raw_events(path: Path) -> Iterator[tuple[int, Event]]:
-    """Yield the events as they stand in the file: the `value` of a completion is its result."""
-    return log_events(path) if is_log_file(path) else map_events(path)
+def raw_events(path: Path, required: Sequence[str] = _REQUIRED) -> Iterator[tuple[int, Event]]:
+    """Yield the events as they stand in the file: the `value` of a completion is its result.
+
+    `required` names the entries that every operation map must have.
+    """
+    return log_events(path) if is_log_file(path) else map_events(path, required)
 
 
 def is_log_file(path: Path) -> bool:
@@ -210,6 +225,8 @@ def has_keys(events: Iterable[tuple[int, Event]]) -> bool | None:
             is_cas = f == "cas"
             if "key" in event or "result" in event or not isinstance(value, list) or is_transaction(value):
                 return False
+            if is_keyed_transaction(value):
+                return True
             if len(value) != 2 and not (is_cas and len(value) == 3):
                 return False
             key, part = value[0], value[1:] if len(value) == 3 else value[1]
@@ -233,30 +250,37 @@ def has_keys(events: Iterable[tuple[int, Event]]) -> bool | None:
     return True if kinds == {False} and seems_keyed else None
 
 
-def map_events(path: Path) -> Iterator[tuple[int, Event]]:
+def map_events(path: Path, required: Sequence[str] = _REQUIRED) -> Iterator[tuple[int, Event]]:
     """Yield the events of operation maps as they stand in the file: the `value` of a completion is its result."""
     with open_text(path) as file:
-        has_times: bool | None = None
         for line, item in edn.read_items(file):
-            event = _from_map(line, item)
-            has_time = event.get("time", _NO_TIME) != _NO_TIME
-            if has_times is None:
-                has_times = has_time
-            if not has_times:
-                event.pop("time", None)
-            elif not has_time:
-                event["time"] = 0  # where times run back, the reader takes that of the event before
+            event = _from_map(line, item, required)
+            if event.get("time") == _NO_TIME:
+                del event["time"]
             yield line, event
 
 
-def _from_map(line: int, item: Any) -> Event:
+def is_results_file(path: Path) -> bool:
+    """Whether an EDN file holds Jepsen's verdict on a history, as `results.edn` does."""
+    with suppress(BadLine), open_text(path) as file:
+        _, first = next(edn.read_items(file), (0, None))
+        return isinstance(first, dict) and "valid?" in first and "process" not in first
+    return False
+
+
+def _from_map(line: int, item: Any, required: Sequence[str]) -> Event:
     if not isinstance(item, dict):
         raise BadLine(line, f"{show(item)} is not an operation map such as {{:process 0, :type :invoke, :f :read}}")
-    for name in ("process", "type", "f"):
+    for name in required:
         if name not in item:
             raise BadLine(line, f"the operation {show(item)} has no :{name}")
-    event: Event = {"process": item["process"], "type": item["type"], "f": item["f"], "value": item.get("value")}
-    for name in ("time", "key", "error"):
+    event: Event = {
+        "process": item.get("process"),
+        "type": item.get("type"),
+        "f": item.get("f"),
+        "value": item.get("value"),
+    }
+    for name in ("time", "key", "error", "replica"):
         if item.get(name) is not None:
             event[name] = item[name]
     if OWN_RESULT in item:

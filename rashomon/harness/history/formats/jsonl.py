@@ -10,6 +10,8 @@ history in one loop, which takes a third of the time.
 from __future__ import annotations
 
 import json
+from array import array
+from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from itertools import chain
@@ -37,7 +39,8 @@ from rashomon.harness.history.formats.text import (
     numbered_lines,
     open_text,
 )
-from rashomon.harness.history.operations import Operation, PairedOperations, complete, without_failed
+from rashomon.harness.history.formats.transactions import StepCollector
+from rashomon.harness.history.operations import TXN, Operation, PairedOperations, complete, without_failed
 from rashomon.harness.history.values import MAX_DEPTH, canonical, parse_json, show
 
 _BLOCK_BYTES = 1 << 16
@@ -51,24 +54,26 @@ def read_jsonl(path: Path, rows: Rows) -> Iterator[tuple[int, Event | Operation]
     open_values: dict[Any, Any] = {}
     """By process, the value of its open operation."""
     results: ResultTracker | None = None
-    has_intervals = keyed = False
+    has_intervals = keyed = may_have_gaps = False
     for count, (number, event) in enumerate(json_objects(path)):
         if not count:
             has_intervals = is_operation(event)
-            keyed = not has_intervals and has_keys(json_objects(path)) is True
-            if keyed or (not has_intervals and _has_results_as_values(path)):
-                results = ResultTracker()
+            # Elle's histories keep their indexes when they are filtered, and some count from 1.
+            may_have_gaps = rows.are_transactions and event.get("f", TXN) == TXN
+            if not has_intervals and not rows.are_transactions:
+                keyed = has_keys(json_objects(path)) is True
+                results = ResultTracker() if keyed or _has_results_as_values(path) else None
         if has_intervals:
             yield number, rows.operation(event, number)
             continue
-        if event.get("index", count) != count:
+        if event.get("index", count) != count and not may_have_gaps:
             raise BadLine(
                 number,
                 f"event {show(event['index'])} is number {count} in the file: events are missing or out of order",
             )
         if keyed and event.get("process") != NEMESIS:
             take_key(number, event)
-        if results is None:
+        if results is None and not rows.are_transactions:
             refuse_changed_value(number, event, open_values)
         yield number, event if results is None else add_result(event, results)
 
@@ -82,14 +87,26 @@ def _has_results_as_values(path: Path) -> bool:
 
 def json_objects(path: Path) -> Iterator[tuple[int, dict[str, Any]]]:
     """Yield each JSON object of a file with the line in which it ends: one a line, or the items of a list."""
-    first = next((line for _, line in numbered_lines(path) if line.strip()), "").strip()
-    items = _items_in_any_lines(path) if first.startswith("[") or first == "{" else _items_in_lines(path)
+    items = _items_in_lines(path) if _has_item_per_line(path) else _items_in_any_lines(path)
     for count, (number, item) in enumerate(items):
         if not isinstance(item, dict):
             raise BadLine(number, "not a JSON object: every line, or every item of a list, is one event or operation")
         if not count and (name := _list_in(item)):
             raise BadLine(number, f"an object with the list {name!r}: if that is the history, save the list by itself")
         yield number, item
+
+
+def _has_item_per_line(path: Path) -> bool:
+    first = next((line for _, line in numbered_lines(path) if line.strip()), "").strip()
+    return not first.startswith("[") and first != "{"
+
+
+def has_torn_line(path: Path) -> bool:
+    """Whether a file of JSON lines ends in the middle of a line. Reading leaves that line out without an error."""
+    if not _has_item_per_line(path):
+        return False
+    last = next((line for _, line in deque(numbered_lines(path), maxlen=1)), "")
+    return bool(last.strip()) and not last.endswith("\n") and not _is_json(last.encode(errors="replace"))
 
 
 def _list_in(item: dict[str, Any]) -> str | None:
@@ -167,19 +184,27 @@ class _Line(Struct, gc=False):
     error: Any = None
 
 
-def read_operations(path: Path, report: Callable[[int], None]) -> PairedOperations | None:
+def read_operations(
+    path: Path,
+    report: Callable[[int], None],
+    collector: StepCollector | None = None,
+) -> PairedOperations | None:
     """Return the operations of an ordinary history; None if anything in it is unusual, and `read_jsonl` has to look at it.
 
     The operations are those that `pair_events` makes of the events of `read_jsonl`. All that these refuse is unusual.
-    `report` is called now and then with the number of events so far.
+    `report` is called now and then with the number of events so far. With a `collector` the operations are
+    transactions, and it takes their steps.
     """
+    line_numbers = array("q")
+    lines = _lines(path, report, line_numbers, limits_depth=collector is None)
+    default_f = None if collector is None else TXN
     operations: list[Operation] = []
     open_operations: dict[int | str, Operation] = {}
     """By process."""
     has_times = False
     latest = 0
     try:
-        for position, event in enumerate(chain.from_iterable(_lines(path, report))):
+        for position, event in enumerate(chain.from_iterable(lines)):
             time = event.time
             if not position:
                 has_times = time is not UNSET
@@ -202,15 +227,16 @@ def read_operations(path: Path, report: Callable[[int], None]) -> PairedOperatio
             latest = time
             kind = event.type
             if kind == "invoke":
-                if process in open_operations or event.f is None:
+                f = event.f or default_f
+                if process in open_operations or f is None:
                     return None
                 value = event.value
-                if type(value) is list and not operations and not event.key:
+                if type(value) is list and not operations and not event.key and collector is None:
                     return None  # it may be a key and a value, as in Jepsen's histories
                 replica = event.replica
                 # There are few different functions, keys and replicas.
                 operation = open_operations[process] = Operation(
-                    process, intern(event.f), intern(event.key), None if value is UNSET else value, None, "info", time,
+                    process, intern(f), intern(event.key), None if value is UNSET else value, None, "info", time,
                     None, None if replica is None else intern(replica), position, position, None,
                 )  # fmt: skip
                 operations.append(operation)
@@ -219,30 +245,51 @@ def read_operations(path: Path, report: Callable[[int], None]) -> PairedOperatio
                 if event.f is not None and event.f != operation.f:
                     return None
                 value = event.value
+                if collector is not None:
+                    result = value if event.result is None else event.result
+                    if type(operation.value) is not list or (kind == "ok" and type(result) is not list):
+                        return None
+                    complete(operation, kind, result, event.replica, position, time, event.error)
+                    collector.add(operation, position)
+                    continue
                 if value is not UNSET and value is not operation.value and not _is_same(value, operation.value):
                     return None
                 if event.result is None and kind == "ok" and operation.f == "cas":
                     return None  # its value may be its result, as in Jepsen's histories
                 complete(operation, kind, event.result, event.replica, position, time, event.error)
-    except (ValueError, KeyError, TypeError, AttributeError, MsgspecError):
+        if collector is not None:
+            for operation in open_operations.values():
+                collector.add(operation, operation.index)
+    except (ValueError, KeyError, TypeError, AttributeError, MsgspecError, RecursionError):
         return None
-    return None if latest > MAX_TIME_NS else without_failed(operations)
+    record = without_failed(operations)
+    record.has_times, record.lines = has_times or not operations, line_numbers
+    return None if latest > MAX_TIME_NS else record
 
 
-def _lines(path: Path, report: Callable[[int], None]) -> Iterator[list[_Line]]:
-    """Yield the lines of the file, in parts. Raises `ValueError` or `MsgspecError` if one is unusual."""
+def _lines(
+    path: Path, report: Callable[[int], None], line_numbers: array[int], limits_depth: bool
+) -> Iterator[list[_Line]]:
+    """Yield the lines of the file, in parts. Raises `ValueError` or `MsgspecError` if one is unusual.
+
+    Without `limits_depth`, the caller has to reject values that are nested too deeply.
+    """
     decode = Decoder(_Line).decode_lines
-    count = 0
+    count, first_number = 0, 1
     for block in _blocks(path):
         report(count)
         if count and not block.endswith(b"\n") and not _is_json(block):
             return  # a torn last line
-        lines = list(filter(None, block.split(b"\n")))
-        if any(line.count(b"[") + line.count(b"{") > MAX_DEPTH for line in lines if len(line) > 2 * MAX_DEPTH):
+        lines = block.split(b"\n")
+        numbers = [number for number, line in enumerate(lines, first_number) if line]
+        first_number += len(lines) - 1
+        long_lines = (line for line in lines if len(line) > 2 * MAX_DEPTH)
+        if limits_depth and any(line.count(b"[") + line.count(b"{") > MAX_DEPTH for line in long_lines):
             raise ValueError("it may be nested too deeply")
         events = decode(block)
-        if len(events) != len(lines):
+        if len(events) != len(numbers):
             raise ValueError("an event doesn't have a line of its own")
+        line_numbers.fromlist(numbers)
         yield events
         count += len(events)
 
@@ -265,7 +312,8 @@ def _blocks(path: Path) -> Iterator[bytes]:
             rest += chunk
             end = rest.rfind(b"\n") + 1
             block, rest = rest[:end], rest[end:]
-            if len(rest) > MAX_LINE_LENGTH - _BLOCK_BYTES or block.count(b"\r") != block.count(b"\r\n"):
+            has_lone_return = b"\r" in block and block.count(b"\r") != block.count(b"\r\n")
+            if len(rest) > MAX_LINE_LENGTH - _BLOCK_BYTES or has_lone_return:
                 raise ValueError("a line is very long, or has a line break inside")
             if block:
                 yield block.removeprefix(_BYTE_ORDER_MARK) if is_first else block

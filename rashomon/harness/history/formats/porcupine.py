@@ -43,8 +43,13 @@ def has_operations(head: str) -> bool:
 
 def read_porcupine(path: Path) -> Iterator[tuple[int, Event | Operation]]:
     """Yield the events of a key-value log, or the operations of JSON."""
+    return _read_log(path) if is_porcupine_log(path) else _read_json(path)
+
+
+def is_porcupine_log(path: Path) -> bool:
+    """Whether a file of Porcupine is a key-value log, and not JSON."""
     first = next((line for _, line in numbered_lines(path) if line.strip()), "")
-    return _read_log(path) if re.match(r"\s*\{\s*:", first) or not first else _read_json(path)
+    return not first or re.match(r"\s*\{\s*:", first) is not None
 
 
 def _read_log(path: Path) -> Iterator[tuple[int, Event]]:

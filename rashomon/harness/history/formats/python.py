@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
-from itertools import chain
+from itertools import chain, count
 from typing import Any
+
+from msgspec import structs
 
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.events import NEMESIS, BadHistory, Event
 from rashomon.harness.history.formats.jepsen import ResultTracker, has_keys, take_key
-from rashomon.harness.history.formats.reader import Timestamps, record_from_intervals
+from rashomon.harness.history.formats.reader import record_from_intervals
 from rashomon.harness.history.formats.rows import (
     Rows,
     add_result,
@@ -19,12 +21,19 @@ from rashomon.harness.history.formats.rows import (
     with_plain_values,
 )
 from rashomon.harness.history.formats.text import BadLine
+from rashomon.harness.history.formats.timestamps import TimeOrder, Timestamps
+from rashomon.harness.history.formats.transactions import StepCollector, collect_rows, with_defaults, with_results
 from rashomon.harness.history.operations import Operation, PairedOperations, pair_events
 
 _EVENT_KEYS = ("process", "f", "key", "value", "result", "type", "time", "replica")
+_KEYS_BESIDES_STEPS = ("process", "f", "type", "time", "replica")
 
 
-def record_from(items: Iterable[Mapping[str, Any] | Operation]) -> PairedOperations:
+def record_from(
+    items: Iterable[Mapping[str, Any] | Operation],
+    collector: StepCollector | None = None,
+    time_order: TimeOrder = "sorted",
+) -> PairedOperations:
     """Return the record of a list of operations, or of a list of events in the order in which they happened.
 
     An operation is a mapping:
@@ -40,6 +49,8 @@ def record_from(items: Iterable[Mapping[str, Any] | Operation]) -> PairedOperati
 
     Events are as `rashomon.harness.history.events` describes them, or as Jepsen has them: there the `value` of a completion is
     the result. All fields are what `json_value` takes. Raises `BadInput` if the items are neither.
+
+    With a `collector` the operations are transactions, and it takes their steps.
     """
     rest = iter(items)
     first = next(rest, None)
@@ -48,20 +59,59 @@ def record_from(items: Iterable[Mapping[str, Any] | Operation]) -> PairedOperati
     all_items = chain([first], rest)
     try:
         if isinstance(first, Operation) or is_operation(_mapping(first, 0)):
-            rows = Rows()
-            record = record_from_intervals(
-                [
-                    item if isinstance(item, Operation) else rows.operation(_mapping(item, number), number)
-                    for number, item in enumerate(all_items)
-                ],
-                lambda number: number,
-            )
+            rows = Rows(are_transactions=collector is not None)
+            record = record_from_intervals(_operations(all_items, rows, collector), lambda number: number)
             return record if isinstance(first, Operation) else rows.finish(record)
-        return pair_events(_events(all_items))
+        timestamps = Timestamps(time_order)
+        if collector is None:
+            record = pair_events(_events(all_items, timestamps))
+        else:
+            record = _pair_transactions(all_items, timestamps, collector)
+        record.has_times = timestamps.has_times
+        return record
     except BadLine as error:
         raise BadInput(f"operation {error.line} of the history: {error}") from error
     except BadHistory as error:
         raise BadInput(f"not a history that can be judged: {error}") from error
+
+
+def _operations(
+    items: Iterable[Mapping[str, Any] | Operation], rows: Rows, collector: StepCollector | None
+) -> list[Operation]:
+    def as_operation(item: Mapping[str, Any] | Operation, number: int) -> Operation:
+        if not isinstance(item, Operation):
+            return rows.operation(_mapping(item, number), number)
+        return item if collector is None else structs.replace(item)  # a collector empties the operation
+
+    made = map(as_operation, items, count())
+    operations: list[Operation] = []
+    try:
+        for operation in made if collector is None else collect_rows(made, collector.add):
+            operations.append(operation)
+    except BadLine:
+        raise
+    except BadHistory as error:
+        raise BadLine(len(operations), str(error)) from error
+    return operations
+
+
+def _pair_transactions(
+    items: Iterable[Mapping[str, Any] | Operation], timestamps: Timestamps, collector: StepCollector
+) -> PairedOperations:
+    """Pair the events of transactions as a stream. The collector converts their steps to plain values."""
+    events = (
+        dict(with_plain_values(_mapping(item, number), _KEYS_BESIDES_STEPS, number))
+        for number, item in enumerate(items)
+    )
+
+    def collect(operation: Operation, number: int) -> None:
+        try:
+            collector.add(operation, number)
+        except BadHistory as error:
+            raise BadHistory(f"event {number}: {error}") from error
+
+    timed = map(timestamps.complete, with_defaults(events), count())
+    return pair_events(with_results(timed), finished=collect, needs_invocations=False)
 
 
 def _mapping(item: object, number: int) -> Mapping[str, Any]:
@@ -72,8 +122,7 @@ def _mapping(item: object, number: int) -> Mapping[str, Any]:
     return item
 
 
-def _events(items: Iterable[Mapping[str, Any] | Operation]) -> Iterator[Event]:
-    timestamps = Timestamps(strict=True)
+def _events(items: Iterable[Mapping[str, Any] | Operation], timestamps: Timestamps) -> Iterator[Event]:
     events = [dict(with_plain_values(_mapping(item, number), _EVENT_KEYS, number)) for number, item in enumerate(items)]
     keyed = has_keys(enumerate(events)) is True
     results = ResultTracker() if keyed or has_results_as_values(events) else None

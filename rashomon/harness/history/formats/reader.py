@@ -8,62 +8,73 @@ from __future__ import annotations
 import math
 import os
 import select
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
-from itertools import islice
+from array import array
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from functools import cached_property, partial
+from itertools import chain, count, islice
+from operator import lt
 from pathlib import Path
 from tempfile import NamedTemporaryFile
 from typing import IO, Any
 
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.events import BadHistory, Event
+from rashomon.harness.history.formats.directories import find_history
 from rashomon.harness.history.formats.jepsen import (
     JEPSEN_FORMATS,
     drop_early_results,
     is_log_file,
+    raw_events,
     read_edn,
     read_keyed_edn,
     read_log,
 )
-from rashomon.harness.history.formats.jsonl import read_jsonl, read_operations
-from rashomon.harness.history.formats.porcupine import read_porcupine
+from rashomon.harness.history.formats.jsonl import has_torn_line, read_jsonl, read_operations
+from rashomon.harness.history.formats.porcupine import is_porcupine_log, read_porcupine
 from rashomon.harness.history.formats.recognize import JEPSEN_MAGIC, recognize
 from rashomon.harness.history.formats.rows import Rows, interpret_results
 from rashomon.harness.history.formats.table import read_csv
 from rashomon.harness.history.formats.text import (
-    MAX_TIME_NS,
-    SECOND,
     UTF_16_MARKS,
     BadLine,
     in_seconds,
     numbered_lines,
     open_text,
 )
+from rashomon.harness.history.formats.timestamps import Timestamps
+from rashomon.harness.history.formats.transactions import (
+    ITEMS_TO_RECOGNIZE,
+    StepCollector,
+    as_elle_events,
+    collect_rows,
+    holds_transaction,
+    renumbered_for_elle,
+    with_defaults,
+    with_results,
+    with_unknown_outcome_if_error,
+)
 from rashomon.harness.history.garbage import garbage_collection_paused
 from rashomon.harness.history.operations import Operation, PairedOperations, pair_events, set_positions_by_time
-from rashomon.harness.history.values import show
 from rashomon.node.registry import unknown_name
 
 _Parser = Callable[[Path, Rows], Iterator[tuple[int, Any]]]
 """Yields the events of a file, or its operations, each with the line in which it ends."""
 
 
-def _without_rows(parser: Callable[[Path], Iterator[tuple[int, Any]]]) -> _Parser:
-    return lambda path, rows: parser(path)
+def _jepsen_parser(parser: Callable[[Path], Iterator[tuple[int, Any]]]) -> _Parser:
+    return lambda path, rows: raw_events(path, required=("type",)) if rows.are_transactions else parser(path)
 
 
 _PARSERS: dict[str, _Parser] = {
     "jsonl": read_jsonl,
-    "edn": _without_rows(read_edn),
-    "edn-keyed": _without_rows(read_keyed_edn),
-    "jepsen-log": _without_rows(read_log),
-    "porcupine": _without_rows(read_porcupine),
+    "edn": _jepsen_parser(read_edn),
+    "edn-keyed": _jepsen_parser(read_keyed_edn),
+    "jepsen-log": _jepsen_parser(read_log),
+    "porcupine": lambda path, rows: read_porcupine(path),
     "csv": read_csv,
 }
 FORMATS = tuple(_PARSERS)
-_ORDERED_TIMES = ("jsonl", "csv")
-"""Formats in which times never run back. Jepsen takes the time before it writes the event, so the lines of two processes may be
-swapped: there the order of the lines counts."""
 _BRACKETED = ("jsonl", "edn", "edn-keyed", "porcupine")
 """Formats in which an event ends with a bracket: if that is there, the event is complete."""
 _HEAD_CHARACTERS = 65536
@@ -79,7 +90,6 @@ _PACKED = {
     b"\xd0\xcf\x11\xe0": _SAVE_AS_CSV,
 }
 """By the first bytes of a file that is no text, what to do."""
-_NO_TIME = object()
 STANDARD_INPUT = Path("/dev/stdin")
 _CHUNK_BYTES = 1 << 20
 _POLL_SECONDS = 0.1
@@ -107,12 +117,26 @@ class HistoryReader:
         self.has_all_rows = True
         """Whether no row of a table of operations was left out."""
         self._rows = Rows()
+        self._timestamps = Timestamps("sorted")
+        self._lines: Sequence[int] = ()
+        """The line in which each event or row ends that has been read."""
         self._report: Callable[[int], None] = _ignore
 
     @property
     def file(self) -> Path:
         """The file that holds the history: `path`, or the copy of a pipe."""
         return self._file
+
+    @cached_property
+    def has_transactions(self) -> bool:
+        """Whether the file is a table of transactions, or one of its first operations is a transaction."""
+        rows = Rows(are_transactions=True)
+        # Reading the file will report a bad line.
+        with self._errors_with_place(), suppress(BadLine):
+            items = islice(_PARSERS[self.format](self._file, rows), ITEMS_TO_RECOGNIZE)
+            if any(holds_transaction(item) for _, item in items):
+                return True
+        return rows.has_steps_column
 
     @property
     def may_be_cut(self) -> bool:
@@ -122,6 +146,10 @@ class HistoryReader:
     @property
     def is_complete(self) -> bool:
         """Whether what was read can't change if the last line goes on, so that it needs no line break."""
+        if self.format == "jsonl" or (self.format == "porcupine" and not is_porcupine_log(self._file)):
+            with self._errors_with_place():
+                if has_torn_line(self._file):
+                    return False
         if self._ends_with_bracket:
             return self._end.rstrip(b"\0 \t\r\n")[-1:] in (b"}", b"]", b")")
         return self._rows.ends_with_time and not self.has_intervals
@@ -141,29 +169,69 @@ class HistoryReader:
         """The initial value of a key or a register in this format."""
         return "" if self.format == "porcupine" else None
 
-    def read(self, report: Callable[[int], None] = _ignore, whole: bool = True) -> PairedOperations:
+    def read(
+        self, report: Callable[[int], None] = _ignore, whole: bool = True, collector: StepCollector | None = None
+    ) -> PairedOperations:
         """Return the operations. Raises `BadInput`, with file and line, if they aren't a history that can be checked.
 
         `report` is called now and then with the number of events, or of rows, read so far. Without `whole` the last line is
-        left out, unless it shows that it is complete, as JSON and EDN do by their brackets.
+        left out, unless it shows that it is complete, as JSON and EDN do by their brackets. With a `collector` the
+        operations are transactions, and it takes their steps.
         """
         self._report = report
         with self._errors_with_place(), garbage_collection_paused():
-            if self.format == "jsonl" and (record := read_operations(self._file, report)) is not None:
-                return record
-            items = self._items() if whole else self._items_before_cut()
-            first = next(items, None)
-            self.has_intervals = isinstance(first, Operation)
-            if isinstance(first, Operation):
-                operations = self._operations = [first, *items]
-                self.has_all_rows = whole or self._rows.ends_with_time
-                if not whole and self.has_all_rows:
-                    _return_late(operations[-1], operations)
-                return self._rows.finish(record_from_intervals(operations, self._line_of))
-            record = pair_events(self._with_times(first, items))
+            record = self._read_ordinary_jsonl(collector) or self._read_any(whole, collector)
+        self._lines = record.lines
+        if not all(map(lt, record.lines, islice(record.lines, 1, None))):
+            record.lines = ()
+        return record
+
+    def _read_ordinary_jsonl(self, collector: StepCollector | None) -> PairedOperations | None:
+        if self.format != "jsonl":
+            return None
+        if collector is None:
+            return read_operations(self._file, self._report)
+        record = read_operations(self._file, self._report, collector)
+        if record is None:
+            collector.clear()
+        return record
+
+    def _read_any(self, whole: bool, collector: StepCollector | None) -> PairedOperations:
+        self._rows = Rows(are_transactions=collector is not None)
+        items = self._peek(self._items() if whole else self._items_before_cut())
+        if self.has_intervals:
+            rows = items if collector is None else collect_rows(items, partial(self._collect, collector))
+            record = self._read_rows(rows, whole)
+        else:
+            if collector is None:
+                record = pair_events(self._with_times(items))
+            else:
+                events = with_results(self._with_times(with_defaults(items)))
+                record = pair_events(events, finished=partial(self._collect, collector), needs_invocations=False)
             if self.format in JEPSEN_FORMATS:
                 drop_early_results(record)
-            return record
+            record.has_times = self._timestamps.has_times
+        record.lines = self._lines
+        return record
+
+    def _collect(self, collector: StepCollector, operation: Operation, number: int) -> None:
+        try:
+            collector.add(operation, number)
+        except BadHistory as error:
+            raise BadLine(self._lines[number], str(error)) from error
+
+    def _peek(self, items: Iterator[Any]) -> Iterator[Any]:
+        """Set `has_intervals` by the first item, and return all items."""
+        first = list(islice(items, 1))
+        self.has_intervals = any(isinstance(item, Operation) for item in first)
+        return chain(first, items)
+
+    def _read_rows(self, rows: Iterable[Operation], whole: bool = True) -> PairedOperations:
+        operations = self._operations = list(rows)
+        self.has_all_rows = whole or self._rows.ends_with_time
+        if not whole and self.has_all_rows:
+            _return_late(operations[-1], operations)
+        return self._rows.finish(record_from_intervals(operations, self._lines.__getitem__))
 
     def events(self) -> Iterator[Event]:
         """Yield the events (see `rashomon.harness.history.events`), those of the nemesis included.
@@ -171,14 +239,31 @@ class HistoryReader:
         For a table of operations `events_of` makes the events. Raises `BadInput` as `read` does.
         """
         with self._errors_with_place():
-            items = self._items()
-            first = next(items, None)
-            if isinstance(first, Operation):
-                record = self._rows.finish(record_from_intervals([first, *items], self._line_of))
+            self._rows = Rows()
+            items = self._peek(self._items())
+            if self.has_intervals:
+                record = self._read_rows(items)
                 interpret_results(record)
                 yield from events_of(record)
             else:
-                yield from self._without_early_results(self._with_times(first, items))
+                yield from self._without_early_results(self._with_times(items))
+
+    def events_to_convert(self) -> Iterator[Event]:
+        """Yield the events to write them in another format: without made-up times, and transactions as Elle has them."""
+        for event in renumbered_for_elle(self._transaction_events()) if self.has_transactions else self.events():
+            if not (self._rows.has_times if self.has_intervals else self._timestamps.has_times):
+                del event["time"]
+            yield event
+
+    def _transaction_events(self) -> Iterator[Event]:
+        with self._errors_with_place():
+            self._rows = Rows(are_transactions=True)
+            items = self._peek(self._items())
+            if self.has_intervals:
+                record = self._read_rows(map(with_unknown_outcome_if_error, items))
+                yield from as_elle_events(events_of(record), record.has_invocations)
+            else:
+                yield from self._with_times(with_defaults(items))
 
     def _without_early_results(self, events: Iterator[Event]) -> Iterator[Event]:
         """Do for events what `drop_early_results` does for operations. Reads the file once more if a read has a value."""
@@ -187,8 +272,7 @@ class HistoryReader:
             if event.get("f") == "read" and event.get("value") is not None and self.format in JEPSEN_FORMATS:
                 if drops is None:
                     again = HistoryReader(self.path, self.format, self._copy)
-                    items = again._items()
-                    drops = drop_early_results(pair_events(again._with_times(next(items), items)))
+                    drops = drop_early_results(pair_events(again._with_times(again._items())))
                 event["value"] = None if drops else event["value"]
             yield event
 
@@ -205,15 +289,16 @@ class HistoryReader:
             raise BadInput(f"{self.path}: can't be read ({error.strerror})") from error
 
     def locate(self, operation: Operation) -> str:
-        """Return `file:line` of an operation of the record. Reads the file again up to there."""
+        """Return `file:line` of an operation of the record."""
         numbers = (number for number, one in enumerate(self._operations) if one is operation)
-        return f"{self.path}:{self._line_of(next(numbers, operation.index))}"
+        return f"{self.path}:{self._lines[next(numbers, operation.index)]}"
 
     def _items(self) -> Iterator[Any]:
         """Yield events or operations."""
-        self._rows = Rows()
+        lines = self._lines = array("q")
         for number, (line, item) in enumerate(_PARSERS[self.format](self._file, self._rows)):
             self.line = line
+            lines.append(line)
             yield item
             if number % _ITEMS_PER_REPORT == 0:
                 self._report(number)
@@ -221,7 +306,7 @@ class HistoryReader:
     def _items_before_cut(self) -> Iterator[Any]:
         """Yield events or operations, without what stands in the last line if that may lack its end."""
         last = max((number for number, line in numbered_lines(self._file) if line.strip()), default=0)
-        items, count = self._items(), 0
+        items, is_first = self._items(), True
         last_row: Operation | None = None
         while True:
             try:
@@ -231,58 +316,18 @@ class HistoryReader:
                     yield last_row
                 return
             except BadLine as error:
-                if error.line < last or not count:
+                if error.line < last or is_first:
                     raise
                 return
-            count += 1
+            is_first = False
             if self.line < last or self._ends_with_bracket:
                 yield item
             elif isinstance(item, Operation):
                 last_row = item
 
-    def _with_times(self, first: Event | None, rest: Iterator[Event]) -> Iterator[Event]:
-        if first is None:
-            return
-        timestamps = Timestamps(strict=self.format in _ORDERED_TIMES)
-        yield timestamps.complete(first, 0)
-        for position, event in enumerate(rest, 1):
-            yield timestamps.complete(event, position)
-
-    def _line_of(self, number: int) -> int:
-        """Return the line of an event, or of an operation in a table of operations, by its number (from 0)."""
-        lines = (line for line, _ in _PARSERS[self.format](self._file, Rows()))
-        return next(islice(lines, number, None))
-
-
-class Timestamps:
-    """Gives events their index, and a time if the history has none: one second for each event."""
-
-    def __init__(self, strict: bool) -> None:
-        """If time runs back, `strict` leaves it as it is; otherwise the event gets the time of the event before."""
-        self._strict = strict
-        self._has_times = False
-        self._latest = 0
-
-    def complete(self, event: Event, position: int) -> Event:
-        """Return the event with `index` and `time`. Raises `BadHistory` if its process or time can't be right."""
-        process = event.get("process")
-        if type(process) is not int and type(process) is not str:
-            raise BadHistory(f"process {show(process)} is neither a number nor a name")
-        event["index"] = position
-        time = event.get("time", _NO_TIME)
-        if position == 0:
-            self._has_times = time is not _NO_TIME
-        if self._has_times is (time is _NO_TIME):
-            raise BadHistory(f"event {position} has {'no' if self._has_times else 'a'} time, unlike those before it")
-        if time is _NO_TIME:
-            event["time"] = position * SECOND
-        elif type(time) is not int or time < 0:
-            raise BadHistory(f"event {position}: time {show(time)} is not a whole number of nanoseconds, 0 or more")
-        elif time > MAX_TIME_NS:
-            raise BadHistory(f"event {position}: the time {in_seconds(time)} is too late to be one")
-        elif not self._strict:
-            event["time"] = self._latest = max(self._latest, time)
-        return event
+    def _with_times(self, events: Iterable[Event]) -> Iterator[Event]:
+        self._timestamps = Timestamps("jepsen" if self.format in JEPSEN_FORMATS else "sorted")
+        return map(self._timestamps.complete, events, count())
 
 
 def _return_late(operation: Operation, operations: list[Operation]) -> None:
@@ -351,13 +396,14 @@ def events_of(record: PairedOperations) -> list[Event]:
 
 
 def open_history(path: Path, format: str = "auto", report: Callable[[int], None] = _ignore) -> HistoryReader:
-    """Open a file or a pipe. With the format `auto` the format is recognized.
+    """Open a file, a pipe, or the history in a directory. With the format `auto` the format is recognized.
 
     `report` is called now and then while a pipe is being read. Raises `BadInput` if the path can't be read, or if the format is
     unknown or can't be recognized.
     """
     if format != "auto" and format not in _PARSERS:
         raise BadInput(str(unknown_name("format", format, [*FORMATS, "auto"])))
+    path = find_history(path)
     try:
         copy = _copy_pipe(path, report) if _is_pipe(path) else None
         if format != "auto":

@@ -6,7 +6,8 @@ import re
 from pathlib import Path
 
 from rashomon.harness.errors import BadInput
-from rashomon.harness.history.formats.jepsen import KEYS_UNKNOWN, has_keys, is_log, map_events
+from rashomon.harness.history.formats.directories import jepsen_history_in
+from rashomon.harness.history.formats.jepsen import KEYS_UNKNOWN, has_keys, is_log, is_results_file, map_events
 from rashomon.harness.history.formats.porcupine import LOG_LINE, has_operations
 from rashomon.harness.history.formats.table import is_table
 
@@ -22,7 +23,7 @@ def recognize(path: Path, head: str, file: Path) -> str | None:
     """Return the format of the history `path`, whose text begins with `head`; None if it has none.
 
     `file` holds its contents. It is read further if the beginning doesn't tell whether its values have keys. Raises `BadInput`
-    if nothing in it tells, and for Jepsen's binary files.
+    if nothing in it tells, and for Jepsen's binary files and results.
     """
     if head.startswith(JEPSEN_MAGIC):
         raise BadInput(f"{path}: this is Jepsen's binary file: check the history.edn beside it")
@@ -32,6 +33,9 @@ def recognize(path: Path, head: str, file: Path) -> str | None:
         found = "jsonl"
     if found != "edn":
         return found
+    if is_results_file(file):
+        history = jepsen_history_in(path.parent) or "the history.edn of the same run"
+        raise BadInput(f"{path}: this is Jepsen's verdict, not a history: check {history}")
     keyed = has_keys(map_events(file))
     if keyed is None:
         raise BadInput(f"{path}: {KEYS_UNKNOWN}")

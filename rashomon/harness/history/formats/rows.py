@@ -13,16 +13,28 @@ import re
 from calendar import timegm
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from datetime import datetime
+from functools import lru_cache
 from typing import Any, Literal, NamedTuple
 
-from rashomon.harness.history.events import HARNESS, NEMESIS, Event
+from rashomon.harness.history.events import HARNESS, NEMESIS, BadHistory, Event
 from rashomon.harness.history.formats.jepsen import ResultTracker
-from rashomon.harness.history.formats.text import MAX_TIME_NS, SECOND, BadLine, in_seconds
-from rashomon.harness.history.operations import Operation, PairedOperations
+from rashomon.harness.history.formats.steps import parse_steps
+from rashomon.harness.history.formats.text import MAX_TIME_NS, NOTHING, SECOND, BadLine, in_seconds
+from rashomon.harness.history.operations import TXN, Operation, PairedOperations
 from rashomon.harness.history.values import PLAIN_TYPES, canonical, json_value, show
 
 FIELDS = {
-    "process": ("client", "client_id", "process_id", "thread", "thread_id", "worker", "worker_id"),
+    "process": (
+        "client",
+        "client_id",
+        "process_id",
+        "thread",
+        "thread_id",
+        "worker",
+        "worker_id",
+        "session",
+        "session_id",
+    ),
     "type": ("status", "outcome"),
     "f": ("op", "operation", "function", "func", "method", "command", "action"),
     "key": (),
@@ -35,7 +47,10 @@ FIELDS = {
     "time": ("timestamp", "ts"),
 }
 """The documented name of each column, and others that mean the same."""
+STEPS = "transaction"
+"""The column that holds the steps of a transaction, in place of `f`, `key`, `value` and `result`."""
 _FIELD_OF = {name: field for field, others in FIELDS.items() for name in (field, *others)}
+_FIELD_OF |= dict.fromkeys((STEPS, "txn", "steps"), STEPS)
 _TIMES = ("call", "return", "time")
 _REMARKS = {"comment", "comments", "note", "notes", "remark", "remarks"}
 _HARMLESS = _REMARKS | {
@@ -60,7 +75,7 @@ _UNITS = {
 }
 _UNIT_OF = {name: unit for unit, names in _UNITS.items() for name in names}
 _OUTCOMES = {
-    "ok": ("success", "succeeded", "successful"),
+    "ok": ("success", "succeeded", "successful", "commit", "committed"),
     "info": ("unknown", "indeterminate", "error", "timeout", "timed out", "timed_out", "timedout"),
     "fail": (),
     "failed": ("failure",),
@@ -68,8 +83,8 @@ _OUTCOMES = {
 }
 OUTCOME_OF = {word: outcome for outcome, others in _OUTCOMES.items() for word in (outcome, *others)}
 """By word in the column `type`, in small letters and without a colon."""
-NOTHING = frozenset(("none", "nil", "<nil>", "null", "(null)", "nan", "<na>", "undefined", r"\n"))
-"""What languages, databases and pandas print for nothing, in small letters."""
+_ROLLED_BACK = frozenset(("abort", "aborted", "rollback", "rolled back", "rolled_back", "rolledback"))
+"""Words for a transaction that did not happen. A single operation that was aborted may have taken effect all the same."""
 _NO_ERROR = frozenset(("", "ok", "success", "false", "no", "0", *NOTHING))
 
 RETURNS_VALUE = frozenset(("read", "get", "dequeue", "pop"))
@@ -94,6 +109,7 @@ _ERROR_OF_READ = re.compile(
 
 NUMBER = "a number"
 """A form of time."""
+_UNTIMED = "missing"
 _DATE = re.compile(r"(\d{4}-\d\d-\d\d[T ]\d\d:\d\d(?::\d\d)?)(?:[.,](\d+))? ?(Z|UTC|[+-]\d\d:?\d\d)?")
 _LATEST = 10**10
 """Later times are not measured in seconds: it is the year 2286."""
@@ -125,7 +141,12 @@ class Columns(NamedTuple):
 
 def are_of_operation(fields: Container[str | None]) -> bool:
     """Whether these are the fields of an operation, and of no event. It may lack its `call`: the error will say so."""
-    return "call" in fields or "return" in fields or "type" not in fields
+    return "call" in fields or "return" in fields or "type" not in fields or has_steps_column(fields)
+
+
+def has_steps_column(fields: Container[str | None]) -> bool:
+    """Whether these are the fields of a table of transactions. Next to `f` or `value`, `txn` is rather an identifier."""
+    return STEPS in fields and "f" not in fields and "value" not in fields
 
 
 def is_operation(item: Mapping[str, Any]) -> bool:
@@ -133,6 +154,7 @@ def is_operation(item: Mapping[str, Any]) -> bool:
     return are_of_operation([find_field(str(name))[0] for name in item])
 
 
+@lru_cache(maxsize=1024)
 def find_field(name: str) -> tuple[str | None, int | None]:
     """Return the field that a column holds, and the nanoseconds in the unit that its name ends with.
 
@@ -151,7 +173,12 @@ def find_field(name: str) -> tuple[str | None, int | None]:
 class Rows:
     """Makes operations of the rows of one history, and remembers how it understood them."""
 
-    def __init__(self) -> None:
+    def __init__(self, are_transactions: bool = False) -> None:
+        self.are_transactions = are_transactions
+        """Whether the history is read as transactions: see `rashomon.harness.history.formats.transactions`."""
+        self.has_steps_column = False
+        self._untimed_count = 0
+        """The number of rows without times so far. Only transactions may lack them."""
         self._columns: dict[tuple[str, ...], Columns] = {}
         self._taken: dict[str, str] = {}
         """By foreign name, the field."""
@@ -172,10 +199,15 @@ class Rows:
         positions: dict[str, int] = {}
         units: dict[str, int] = {}
         ignored: list[str] = []
+        fields = [find_field(name)[0] for name in names]
+        allowed = list(FIELDS)
+        if self.are_transactions and has_steps_column(fields):
+            self.has_steps_column = True
+            allowed = ["process", STEPS, "type", "replica", "error", "call", "return"]
         for number, name in enumerate(names):
             field, unit = find_field(name)
-            if field is None:
-                known = ", ".join(FIELDS)
+            if field is None or (field and field not in allowed):
+                known = ", ".join(allowed)
                 raise BadLine(
                     line,
                     f"it has {name.strip()[:40]!r}, which is none of {known}: rename it, or remove it if it doesn't matter",
@@ -190,7 +222,8 @@ class Rows:
                 positions[field] = number
                 units |= {field: unit or SECOND} if field in _TIMES else {}
                 self._has_units = self._has_units or unit is not None
-                if re.split(r"[\W_]", name.strip().lower())[0] != field:
+                is_documented = self.has_steps_column and name.strip().lower() == "client"
+                if re.split(r"[\W_]", name.strip().lower())[0] != field and not is_documented:
                     self._taken[name.strip()] = field
         self._ignored |= dict.fromkeys(ignored)
         nameless = [number for number, name in enumerate(names) if not name.strip()]
@@ -207,7 +240,8 @@ class Rows:
         """Return the operation that a mapping describes, as `record_from` says. Raises `BadLine` with this number."""
         names = tuple(item)
         columns = self.columns(names, number)
-        if "call" not in columns.positions:
+        is_timed = self.is_timed(columns.positions)
+        if is_timed and "call" not in columns.positions:
             raise BadLine(
                 number,
                 "it has no `call`, the time at which it was sent (an event would have a `type`, and no `return`)",
@@ -216,25 +250,60 @@ class Rows:
         if not columns.are_documented:
             row = {field: item[names[position]] for field, position in columns.positions.items()}
         if [value for value in row.values() if type(value) not in PLAIN_TYPES or value != value]:
-            row = self._without_nan(with_plain_values(row, FIELDS, number), number)
+            row = self._without_nan(with_plain_values(row, _FIELD_OF, number), number)
         process, key, returned, error = row.get("process"), row.get("key", ""), row.get("return"), row.get("error")
         if error is not None and is_no_error(str(error)):
             error = None
+        outcome = self.outcome(row.get("type"), returned is not None or not is_timed, error is not None, number)
+        if is_timed:
+            call = self._nanoseconds(row["call"], columns.units["call"], "call", number)
+            if returned is not None:
+                returned = self._nanoseconds(returned, columns.units["return"], "return", number)
+        else:
+            call = returned = self.time_of_untimed_row(number)
+        has_steps = STEPS in columns.positions
         return make_operation(
             line=number,
             process=f"operation {number}" if process is None else process,
-            f=row.get("f"),
+            f=self.function(row.get("f")),
             key=key if isinstance(key, str) else show(key, limit=1 << 20),
-            value=row.get("value"),
+            value=steps_in_cell(row.get(STEPS), outcome, number) if has_steps else row.get("value"),
             result=row.get("result"),
-            type=find_outcome(row.get("type"), returned is not None, error is not None, number),
-            call=self._nanoseconds(row["call"], columns.units["call"], "call", number),
-            returned=None
-            if returned is None
-            else self._nanoseconds(returned, columns.units["return"], "return", number),
+            type=outcome,
+            call=call,
+            returned=returned,
             replica=row.get("replica"),
             error=None if error is None else str(error),
         )
+
+    @property
+    def has_times(self) -> bool:
+        """Whether the rows so far have times."""
+        return self.form != _UNTIMED
+
+    def is_timed(self, fields: Container[str | None]) -> bool:
+        """Whether rows with these fields must have the time of their call."""
+        return not self.are_transactions or any(name in fields for name in _TIMES)
+
+    def time_of_untimed_row(self, line: int) -> int:
+        """Return the number of a row without times, as seconds. Raises `BadLine` if other rows have times."""
+        if self.form not in ("", _UNTIMED):
+            raise BadLine(
+                line, "it has no `call` and `return`, unlike the rows before it: give times to all or to none"
+            )
+        self.form = _UNTIMED
+        self._untimed_count += 1
+        return (self._untimed_count - 1) * SECOND
+
+    def function(self, f: Any) -> Any:
+        """Return the function of a row. A transaction needs none."""
+        return f or TXN if self.are_transactions else f
+
+    def outcome(self, word: object, has_returned: bool, has_error: bool, line: int) -> Literal["ok", "info", "fail"]:
+        """Return the outcome of a row as `find_outcome` does, which a transaction may also have as `aborted` or `rollback`."""
+        if self.are_transactions and str(word).strip().lstrip(":").casefold() in _ROLLED_BACK:
+            return "fail"
+        return find_outcome(word, has_returned, has_error, line)
 
     def _without_nan(self, row: Mapping[str, Any], number: int) -> dict[str, Any]:
         """Return the row without NaN, which pandas has where nothing is. Only a value that was written may be one."""
@@ -249,7 +318,7 @@ class Rows:
         return plain
 
     def _nanoseconds(self, time: Any, unit: int, name: str, number: int) -> int:
-        if type(time) not in (int, float) or not math.isfinite(time * unit):
+        if type(time) is not int and (type(time) is not float or not math.isfinite(time * unit)):
             if isinstance(time, str) and _DATE.fullmatch(time):
                 return self.nanoseconds_of_date(time, name, number)
             raise BadLine(number, f"its {name} is {time!r}, not a number of seconds such as time.monotonic() gives")
@@ -288,6 +357,7 @@ class Rows:
         if self._written_nan is not None and self._has_read_nan:
             raise BadLine(self._written_nan, "it wrote NaN, which may be a number or nothing: use None for nothing")
         record.is_of_rows = True
+        record.has_times = record.has_invocations = self.has_times
         operations = [*record.operations, *record.failed]
         calls = {operation.call_ns for operation in operations}
         start, notes = min(calls), self.notes()
@@ -308,6 +378,19 @@ class Rows:
             if 2 * len(intervals) <= len(operations):
                 record.warning = _SHARED_TIMES
         return record
+
+
+def steps_in_cell(cell: Any, outcome: str, line: int) -> Any:
+    """Return the steps in the column `transaction`, which has them as text or as a list. Raises `BadLine`."""
+    try:
+        steps = parse_steps(cell, needs_results=outcome == "ok") if isinstance(cell, str) else cell
+    except BadHistory as error:
+        raise BadLine(line, str(error)) from error
+    if steps or outcome == "fail":
+        return steps or []
+    raise BadLine(
+        line, "the transaction has no steps: add them, or remove the row if it is none, such as a row of totals"
+    )
 
 
 def _remedy(text: str) -> str:
@@ -417,7 +500,7 @@ def interpret_results(record: PairedOperations, initial: Any = None, write_may_b
         if result is False:
             is_error = f in _NEVER_REFUSED or (f == "write" and not write_may_be_refused)
         elif f in RETURNS_NO_TEXT:
-            is_error = _is_error(result)
+            is_error = is_error_result(result)
             if f not in ("cas", "contains") and str(result).strip().casefold() in _ACKNOWLEDGED:
                 operation.result = None
         elif f in RETURNS_VALUE and type(result) is str and _ERROR_OF_READ.fullmatch(result):
@@ -435,11 +518,12 @@ def interpret_results(record: PairedOperations, initial: Any = None, write_may_b
                 record.notes += f"{'; ' if record.notes else ''}{note}"
 
 
-def _is_error(result: Any) -> bool:
+def is_error_result(result: Any) -> bool:
     """Whether what a function returned that returns no text is an error: `timeout`, or `{"ok": false, "error": "timeout"}`."""
     if isinstance(result, dict):
         return any(
-            _is_error(value) or (value is False if name.lower() in _ACKNOWLEDGED else bool(value) and _is_error(name))
+            is_error_result(value)
+            or (value is False if name.lower() in _ACKNOWLEDGED else bool(value) and is_error_result(name))
             for name, value in result.items()
         )
     return isinstance(result, str) and _ERROR.search(result) is not None

@@ -5,6 +5,7 @@ Each row is an operation, or each row is an event. The columns are:
 | row | needed columns | optional columns |
 |---|---|---|
 | operation | `f`, `call`, `return` (empty: no answer) | `value`, `result`, `key`, `process`, `type`, `replica`, `error` |
+| transaction | `transaction` | `call` and `return`, `process`, `type`, `replica`, `error` |
 | event | `process`, `type`, `f` | `value`, `result`, `key`, `time`, `error`, `replica` |
 
 The `type` of an event is invoke, ok, fail or info; that of an operation ok, fail or info. The
@@ -29,34 +30,36 @@ from operator import itemgetter
 from pathlib import Path
 from typing import Any
 
+from rashomon.harness.errors import BadInput
 from rashomon.harness.history.events import NEMESIS, Event
 from rashomon.harness.history.formats.jepsen import ResultTracker
 from rashomon.harness.history.formats.rows import (
     FIELDS,
-    NOTHING,
     NUMBER,
     RETURNS_NO_TEXT,
     RETURNS_VALUE,
+    STEPS,
     TAKES_NO_VALUE,
     Columns,
     Rows,
     are_of_operation,
     find_field,
-    find_outcome,
+    has_steps_column,
     is_no_error,
     make_operation,
+    steps_in_cell,
 )
-from rashomon.harness.history.formats.text import MAX_TIME_NS, BadLine, numbered_lines
+from rashomon.harness.history.formats.text import MAX_TIME_NS, NOTHING, BadLine, numbered_lines
 from rashomon.harness.history.operations import Operation
-from rashomon.harness.history.values import parse_json
+from rashomon.harness.history.values import parse_json, visible
 
-TRANSACTION_COLUMNS = ("transaction", "txn", "steps")
-"""Names of the column in a table of transactions, which `rashomon.harness.checkers.isolation` reads."""
 _DELIMITERS = ",;\t|"
 _MAX_LINES_ABOVE = 20
 _NO_ROW = re.compile(r"[-+|:=\s]+|\(\d+ rows?\)\s*")
 """Lines that are drawn below the names and at the end of a table."""
 _NO_TIME = frozenset(("", "-", *NOTHING))
+_NOT_IN_NAMES = re.compile("[\0\r\ud800-\udfff]")
+"""Characters that a cell can only hold as JSON escapes."""
 _BOOLEANS = {"true": True, "false": False}
 
 
@@ -65,25 +68,9 @@ def is_table(head: str) -> bool:
     return any(map(_has_names, islice(head.splitlines(), _MAX_LINES_ABOVE)))
 
 
-def names_transactions(line: str) -> bool:
-    """Whether a line has the names of columns, and one of them is that of transactions. Then there is no `f`."""
-    names = [name.strip(' "\r\n') for name in re.split(r"[,;\t|]", line)]
-    has_one = any(name.lower() in TRANSACTION_COLUMNS for name in names)
-    return has_one and "f" not in [find_field(name)[0] for name in names]
-
-
-def find_transactions(path: Path) -> tuple[int, str]:
-    """Return how many lines are above the names of the columns of a table of transactions, and these; "" if it is none."""
-    first = islice(numbered_lines(path), _MAX_LINES_ABOVE)
-    number, names = next((one for one in first if _has_names(one[1])), (1, ""))
-    return number - 1, names if names_transactions(names) else ""
-
-
 def _has_names(line: str) -> bool:
-    if names_transactions(line):
-        return True
     fields = {find_field(name)[0] for name in re.split(r"[,;\t|]", line.replace('"', ""))}
-    return "f" in fields and bool(fields & {"process", "call"})
+    return has_steps_column(fields) or ("f" in fields and bool(fields & {"process", "call"}))
 
 
 def read_csv(path: Path, rows: Rows) -> Iterator[tuple[int, Event | Operation]]:
@@ -124,7 +111,8 @@ def read_csv(path: Path, rows: Rows) -> Iterator[tuple[int, Event | Operation]]:
                 yield line, cells.operation(row, line)
             else:
                 event = cells.event(row, line)
-                yield line, event if cells.has_result or event["process"] == NEMESIS else results.add_result(event)
+                is_final = cells.has_result or rows.are_transactions or event["process"] == NEMESIS
+                yield line, event if is_final else results.add_result(event)
     except csv.Error as error:
         raise BadLine(end + 1, f"not CSV ({error})") from error
     rows.ends_with_time = (
@@ -148,7 +136,13 @@ def _is_drawn(row: list[str]) -> bool:
 
 def _columns(names: list[str], rows: Rows, line: int) -> Columns:
     fields = [find_field(name)[0] for name in names]
-    wanted = ("f", "call", "return") if are_of_operation(fields) else ("process", "type", "f")
+    wanted: tuple[str, ...] = ("f", "call", "return") if are_of_operation(fields) else ("process", "type", "f")
+    if has_steps_column(fields):
+        if not rows.are_transactions:
+            raise BadLine(
+                line, "this is a table of transactions: leave out --model, or name an isolation level with it"
+            )
+        wanted = ("call", "return") if "call" in fields or "return" in fields else ()
     missing = [name for name in wanted if name not in fields]
     if missing:
         raise BadLine(line, f"no column {' and no column '.join(missing)}: the columns are {', '.join(names)[:200]}")
@@ -161,7 +155,9 @@ class _Cells:
     def __init__(self, columns: Columns, rows: Rows, delimiter: str) -> None:
         at = columns.positions
         self.are_of_operation = are_of_operation(at)
-        self.f_position = at["f"]
+        self._steps_position = at.get(STEPS)
+        self.f_position = at["f"] if self._steps_position is None else self._steps_position
+        self._is_timed = rows.is_timed(at)
         self.has_result = "result" in at
         self._pick = itemgetter(*(at.get(field, -1) for field in FIELDS))
         self._units = columns.units
@@ -190,18 +186,27 @@ class _Cells:
             returned = ""
         if error and is_no_error(error):
             error = ""
-        outcome = find_outcome(kind, bool(returned), bool(error), line)
+        outcome = self._rows.outcome(kind, bool(returned) or not self._is_timed, bool(error), line)
         process = parse_cell(process)
+        if self._steps_position is None:
+            value = self._value(f, value, line)
+        else:
+            value = steps_in_cell(row[self._steps_position], outcome, line)
+        if self._is_timed:
+            call = self._nanoseconds(call, "call", line)
+            returned = self._nanoseconds(returned, "return", line) if returned else None
+        else:
+            call = returned = self._rows.time_of_untimed_row(line)
         return make_operation(
             line=line,
             process=f"row {line}" if process is None else process,
-            f=f,
+            f=self._rows.function(f),
             key=key,
-            value=self._value(f, value, line),
+            value=value,
             result=self._result(f, result) if outcome == "ok" else None,
             type=outcome,
-            call=self._nanoseconds(call, "call", line),
-            returned=self._nanoseconds(returned, "return", line) if returned else None,
+            call=call,
+            returned=returned,
             replica=replica or None,
             error=error or None,
         )
@@ -214,7 +219,7 @@ class _Cells:
         process, f = parse_cell(process), f.strip()
         if process != NEMESIS and kind != "invoke":
             is_invocation = kind.strip().lstrip(":").casefold() == "invoke"
-            kind = "invoke" if is_invocation else find_outcome(kind, True, not is_no_error(error), line)
+            kind = "invoke" if is_invocation else self._rows.outcome(kind, True, not is_no_error(error), line)
         event: Event = {"process": process, "type": kind, "f": f, "value": self._value(f, value, line)}
         if time.strip():
             event["time"] = self._nanoseconds(time, "time", line)
@@ -311,9 +316,22 @@ def format_cell(value: Any) -> str:
     """Return the cell that `parse_cell` reads as this value."""
     if value is None:
         return ""
-    if isinstance(value, str) and value and parse_cell(value) == value and value.strip().casefold() not in _BOOLEANS:
-        return value
-    return json.dumps(value, ensure_ascii=False)
+    is_plain = isinstance(value, str) and value and value.isprintable()
+    if is_plain and parse_cell(value) == value and value.strip().casefold() not in _BOOLEANS:
+        return str(value)
+    return visible(json.dumps(value, ensure_ascii=False))  # its escapes are those of JSON
+
+
+def _format_name(event: Event, field: str) -> str:
+    """Return the cell for the key, function or replica of an event. Raises `BadInput` if it can't be read back."""
+    name = event.get(field, "")
+    if not isinstance(name, str):
+        return "" if name is None and field != "key" else json.dumps(name, sort_keys=True)
+    if _NOT_IN_NAMES.search(name):
+        raise BadInput(
+            f"event {event.get('index')}: CSV can't express the {field} {name!r:.60}: convert to jsonl or edn instead"
+        )
+    return name
 
 
 def write_csv(events: Iterable[Event], file: Any) -> None:
@@ -322,7 +340,7 @@ def write_csv(events: Iterable[Event], file: Any) -> None:
     table = csv.writer(file, lineterminator="\n")
     table.writerow(("time_ns", *names[1:]))
     for event in events:
-        row = [event.get(name) for name in names]
         table.writerow(
-            [cell if name in ("key", "replica") else format_cell(cell) for name, cell in zip(names, row, strict=True)]
+            _format_name(event, name) if name in ("f", "key", "replica") else format_cell(event.get(name))
+            for name in names
         )

@@ -19,6 +19,9 @@ SECOND = 1_000_000_000
 MAX_TIME_NS = 10**30
 """Later times are refused. This is enough even for nanoseconds since 1970 that are read as seconds."""
 
+NOTHING = frozenset(("none", "nil", "<nil>", "null", "(null)", "nan", "<na>", "undefined", r"\n"))
+"""What languages, databases and pandas print for nothing, in small letters."""
+
 
 class BadLine(BadHistory):
     """A line that can't be read. The message says why; `line` counts from 1."""

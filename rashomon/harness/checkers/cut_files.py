@@ -1,0 +1,45 @@
+"""Checks a history file whose last line has no line break, and may therefore have been truncated."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import suppress
+
+from rashomon.harness.checkers.result import CheckResult
+from rashomon.harness.errors import BadInput
+from rashomon.harness.history.formats import HistoryReader
+
+_EXPLAINED_BY_MISSING_WRITES = ("value from nowhere", "aborted read")
+"""Anomalies of transactions that a missing row could explain. More transactions can't remove a cycle or a contradiction."""
+_LEVEL_STATISTICS = ("strongest", "broken", "undecided")
+
+
+def check_cut_file(reader: HistoryReader, check: Callable[[bool], CheckResult]) -> CheckResult:
+    """Return the verdict on a file that may have been cut. `check` checks the whole file, or the file without its last line.
+
+    A violation counts if the file shows it without the last line. A table whose last row is cut may lack any operation, because
+    rows can be in any order. Its violation counts only if no missing operation could explain it.
+    """
+    whole = None
+    with suppress(BadInput):  # raised again below, unless it is about the last line
+        whole = check(True)
+    if whole is not None and (whole.verdict != "violation" or reader.is_complete):
+        return whole
+    rest = check(False)
+    cut = f"the last line of {reader.path} has no line break, so it may have been cut"
+    if rest.verdict == "violation" and (reader.has_all_rows or not reader.has_intervals or _survives_more_rows(rest)):
+        return rest
+    if whole is None and rest.verdict != "violation":
+        rest.statistics.setdefault("warning", f"{cut}: it was left out")
+        return rest
+    sentence = (
+        f"{cut}, and only what is missing may explain what the clients saw: add a line break if the file is complete"
+    )
+    statistics = {name: value for name, value in rest.statistics.items() if name not in _LEVEL_STATISTICS}
+    return CheckResult(rest.checker, "unknown", sentence, statistics=statistics)
+
+
+def _survives_more_rows(result: CheckResult) -> bool:
+    return result.checker == "isolation" and any(
+        finding.anomaly not in _EXPLAINED_BY_MISSING_WRITES for finding in result.findings
+    )

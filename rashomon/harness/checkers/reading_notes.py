@@ -1,0 +1,57 @@
+"""Adds to a result what the reader found out about the history: warnings, notes, and positions in place of missing times."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Any
+
+from rashomon.harness.checkers.result import CheckResult, Finding
+from rashomon.harness.history.formats.text import SECOND
+
+_TIME = re.compile(r'"[^"]{0,40}?\d\.0+ s[^" ]*"|(?<![\w.])(?P<seconds>\d+)\.0(?:00)? s\b')
+"""A time in a sentence. The first alternative skips a short string value that ends like a time."""
+
+
+def add_reading_notes(result: CheckResult, name: str, has_responses: bool, warning: str, notes: str) -> None:
+    """Put the reader's warning and notes on the history `name` into the statistics of a result."""
+    if not has_responses:
+        warning = f"{name} holds no operation that was answered: there is nothing to judge"
+    if warning:
+        result.statistics["warning"] = warning
+    if notes:
+        result.statistics["read_as"] = notes
+
+
+def name_positions(result: CheckResult, lines: Sequence[int] = ()) -> CheckResult:
+    """Return the result on a history without times, with lines or event numbers in place of seconds.
+
+    The reader gives such a history one made-up second for each event, and checkers treat these like any other times. `lines`
+    has the line of each event. Without it, events are named by their index.
+    """
+
+    def place(position: int) -> str:
+        return f"line {lines[position]}" if position < len(lines) else f"event {position}"
+
+    def rewrite(sentence: str) -> str:
+        return _TIME.sub(lambda time: place(int(time["seconds"])) if time["seconds"] else time[0], sentence)
+
+    def span(operation: dict[str, Any]) -> str:
+        if "place" in operation:
+            return str(operation["place"])
+        end = "never" if operation["return"] is None else place(operation["return"] // SECOND).partition(" ")[2]
+        return f"{place(operation['call'] // SECOND)} - {end}"
+
+    def rewrite_finding(finding: Finding) -> Finding:
+        operations = [{**operation, "span": span(operation)} for operation in finding.operations]
+        return replace(finding, sentence=rewrite(finding.sentence), operations=operations)
+
+    return replace(
+        result,
+        sentence=rewrite(result.sentence),
+        gone=rewrite(result.gone),
+        findings=list(map(rewrite_finding, result.findings)),
+        allowed=list(map(rewrite_finding, result.allowed)),
+        statistics={**result.statistics, "has_times": False},
+    )

@@ -1,0 +1,70 @@
+"""Finds the history in a directory that Rashomon, Jepsen or Maelstrom wrote.
+
+Jepsen and Maelstrom write this tree, in which `latest` and `current` are symbolic links:
+
+    store/latest, store/current
+    store/TEST/latest, store/TEST/current
+    store/TEST/20260302T100000.000Z/history.edn, history.txt, results.edn, jepsen.log
+"""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+from rashomon.harness.errors import BadInput
+from rashomon.harness.files import refuse_links
+
+RUN_HISTORY = "history.jsonl"
+_JEPSEN_HISTORIES = ("history.edn", "history.txt")
+"""In order of preference: only the first has times."""
+_LINKS = ("latest", "current")
+_START_TIME = re.compile(r"\d{8}T\d{6}")
+"""The beginning of the directory name of one Jepsen run."""
+
+
+def find_history(path: Path) -> Path:
+    """Return the history file that `path` stands for: the path itself unless it is a directory.
+
+    In a directory with several Jepsen runs, the latest run is chosen. Raises `BadInput` if the directory has no history.
+    """
+    try:
+        if not path.is_dir():
+            return path
+        if (path / RUN_HISTORY).exists():
+            refuse_links(path)
+            return path / RUN_HISTORY
+        run = _latest_run(path)
+        if history := jepsen_history_in(run):
+            return history
+        if (run / "jepsen.log").is_file():
+            raise BadInput(
+                f"{run}: this Jepsen run has neither history.edn nor history.txt: to check the operations that it logged, "
+                f"name {run / 'jepsen.log'}"
+            )
+    except OSError as error:
+        raise BadInput(f"{path}: can't be read ({error.strerror})") from error
+    raise BadInput(
+        f"{run}: there is no such history as {RUN_HISTORY}, {' or '.join(_JEPSEN_HISTORIES)} in this directory: name a "
+        "file, the directory of a run, or a store directory of Jepsen or Maelstrom"
+    )
+
+
+def jepsen_history_in(directory: Path) -> Path | None:
+    """Return the history in the directory of one Jepsen run, or None if it has none."""
+    return next((directory / name for name in _JEPSEN_HISTORIES if (directory / name).is_file()), None)
+
+
+def _latest_run(directory: Path) -> Path:
+    """Return the latest Jepsen run in `store` or `store/TEST`, or else the directory itself.
+
+    A copy of a store often has dangling links or none. Then the names of the directories tell which run is the latest.
+    """
+    if jepsen_history_in(directory):
+        return directory
+    for name in _LINKS:
+        link = directory / name
+        if jepsen_history_in(link) or (link / "jepsen.log").is_file():
+            return link
+    runs = [run for pattern in ("*/", "*/*/") for run in directory.glob(pattern) if _START_TIME.match(run.name)]
+    return max(runs, key=lambda run: run.name, default=directory)

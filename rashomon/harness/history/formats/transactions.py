@@ -1,0 +1,141 @@
+"""What distinguishes histories of transactions from other histories when they are read.
+
+They go through the same parsers, and the same rules for rows, times, outcomes and overlapping calls. The differences are:
+
+- `f` and `process` may be missing, as in Elle's examples.
+- The steps of an `ok` event are its `result`, or else its `value`.
+- A history may consist of completions only, and a table may have no times. Then nothing tells which transactions overlapped.
+- A `StepCollector` takes the steps while the history is read, because the lists that transactions read can fill gigabytes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from itertools import chain, islice
+from typing import Any, Protocol, TypeVar
+
+from rashomon.harness.history.events import HARNESS, NEMESIS, BadHistory, Event
+from rashomon.harness.history.formats.jepsen import is_keyed_transaction, is_transaction
+from rashomon.harness.history.formats.rows import find_field, has_steps_column, is_error_result
+from rashomon.harness.history.formats.steps import READ_FUNCTIONS
+from rashomon.harness.history.operations import TRANSACTION, TXN, Operation
+from rashomon.harness.history.values import show
+
+ITEMS_TO_RECOGNIZE = 100
+"""A history has transactions if one of this many first events or operations is a transaction."""
+
+_Item = TypeVar("_Item")
+
+
+class StepCollector(Protocol):
+    """Takes the steps of each transaction as soon as its outcome is known."""
+
+    def clear(self) -> None:
+        """Forget all transactions, because the history is read again from its beginning."""
+
+    def add(self, operation: Operation, number: int) -> None:
+        """Take `value` and `result` out of the operation. Raises `BadHistory` if they are not steps.
+
+        `number` is that of the operation's last event or of its row, from 0. The reader sets the final times and positions of
+        the operation later.
+        """
+
+
+def holds_transaction(item: object) -> bool:
+    """Whether an event, an operation or a row is a transaction."""
+    if isinstance(item, Operation):
+        values = [item.value, item.result]
+    elif isinstance(item, Mapping):
+        fields = {find_field(str(name))[0]: value for name, value in item.items()}
+        if has_steps_column(fields):
+            return True
+        values = [fields.get("value")]
+    else:
+        return False
+    return any(is_transaction(value) or is_keyed_transaction(value) for value in values)
+
+
+def look_for_transactions(items: Iterable[_Item]) -> tuple[bool, Iterable[_Item]]:
+    """Return whether a list of events or operations has transactions, and all its items."""
+    rest = iter(items)
+    first = list(islice(rest, ITEMS_TO_RECOGNIZE))
+    return any(map(holds_transaction, first)), chain(first, rest)
+
+
+def describe_missing_steps(value: Any) -> str:
+    """Return the error message for a value that should be a list of steps."""
+    return (
+        f'{show(value)} is no transaction: its value is a list of steps such as [["append", "x", 1], ["r", "y", null]]'
+    )
+
+
+def with_defaults(events: Iterable[Event]) -> Iterator[Event]:
+    """Yield the events of transactions with `f` and `process`, and with plain lists of steps as their values.
+
+    A transaction without a process gets a process of its own, and its completion must be the next event without one.
+    """
+    anonymous_count = 0
+    is_anonymous_open = False
+    for event in events:
+        if not event.get("f"):
+            event["f"] = TXN
+        if event.get("time") in (None, -1):  # `jepsen.history` writes -1 for no time
+            event.pop("time", None)
+        if event.get("process") is None:
+            is_invocation = event.get("type") == "invoke"
+            if is_invocation and is_anonymous_open:
+                raise BadHistory(
+                    "transactions without a process overlap, so their completions can't be told apart: give every event "
+                    "a process"
+                )
+            anonymous_count += not is_anonymous_open
+            is_anonymous_open = is_invocation
+            event["process"] = f"client {anonymous_count}"
+        if is_keyed_transaction(event.get("value")):
+            outer_key, steps = event["value"]
+            event["value"] = [[f, [outer_key, key], *rest] for f, key, *rest in steps]
+        yield event
+
+
+def with_results(events: Iterable[Event]) -> Iterator[Event]:
+    """Yield the events of transactions with the steps of each `ok` as its `result`. Raises `BadHistory` if it has no steps."""
+    for event in events:
+        kind = event.get("type")
+        if kind in ("invoke", "ok") and event["process"] not in (NEMESIS, HARNESS):
+            steps = event.get("value")
+            if kind == "ok":
+                steps = event["result"] = steps if event.get("result") is None else event["result"]
+            if not isinstance(steps, list | tuple):
+                raise BadHistory(f"event {event['index']}: {describe_missing_steps(steps)}")
+        yield event
+
+
+def with_unknown_outcome_if_error(operation: Operation) -> Operation:
+    """Return the transaction of a row, with an unknown outcome if its result is an error such as `timeout`."""
+    if is_error_result(operation.result):
+        operation.error = str(operation.result)
+        operation.type, operation.result, operation.return_ns = "info", None, None
+    return operation
+
+
+def collect_rows(operations: Iterable[Operation], collect: Callable[[Operation, int], None]) -> Iterator[Operation]:
+    """Yield the transactions of a table or list after passing each to `collect`, with its number."""
+    for number, operation in enumerate(operations):
+        collect(with_unknown_outcome_if_error(operation), number)
+        yield operation
+
+
+def as_elle_events(events: Iterable[Event], has_invocations: bool) -> Iterator[Event]:
+    """Yield the events that `events_of` made of rows as Elle has them: only the value of an `ok` says what was read."""
+    for event in events:
+        steps = event.pop("result", event["value"])
+        if event["type"] != "ok" and is_transaction(steps):
+            steps = [[f, key, None] if f.lower() in READ_FUNCTIONS else [f, key, *rest] for f, key, *rest in steps]
+        if has_invocations or event["type"] != "invoke":
+            yield {**event, "value": steps}
+
+
+def renumbered_for_elle(events: Iterable[Event]) -> Iterator[Event]:
+    """Yield events with consecutive indexes and with Elle's name for the function."""
+    for index, event in enumerate(events):
+        yield {**event, "index": index, "f": TXN if event["f"] == TRANSACTION else event["f"]}
