@@ -5,13 +5,18 @@ from __future__ import annotations
 import itertools
 import random
 from collections import Counter
+from pathlib import Path
+from typing import Any
 
 import pytest
 from pydantic import ValidationError
 
+from rashomon.harness.checkers.check import check
+from rashomon.harness.checkers.client_errors import question_of_client
+from rashomon.harness.runs.campaign import parse_campaign
 from rashomon.harness.workloads import WORKLOADS, make_workload
-from rashomon.harness.workloads.register import Register, RegisterOptions
-from rashomon.harness.workloads.workload import Memory
+from rashomon.harness.workloads.register import NEVER_WRITTEN, Register, RegisterOptions
+from rashomon.harness.workloads.workload import Memory, Workload
 from tests.support.specs import spec_of
 
 
@@ -130,7 +135,7 @@ def test_on_shared_keys_every_replica_has_readers_and_every_group_a_writer() -> 
 
 
 def test_a_cas_compares_with_what_its_process_saw_last_on_the_key() -> None:
-    workload, memory = register(), Memory()
+    workload, memory = register(failing_cas=0), Memory()
     cas = {"f": "cas", "key": "x", "value": [None, 9]}
     assert workload.bind(cas, memory) == {"f": "write", "key": "x", "value": 9}
     workload.observe({"f": "read", "key": "x", "value": None}, None, memory)
@@ -179,3 +184,48 @@ def test_of_very_many_keys_the_latest_and_a_sample_are_read() -> None:
 def test_options_that_make_no_sense_are_refused(options: dict[str, float]) -> None:
     with pytest.raises(ValidationError):
         register(**options)
+
+
+def serial_history(workload: Workload, ignores: str = "") -> list[dict[str, Any]]:
+    """Return 1,500 operations on a store whose cas ignores the expected value of `missing` keys, `existing` keys, or none."""
+    store: dict[str, Any] = {}
+    memories = [Memory() for _ in range(workload.clients)]
+    history: list[dict[str, Any]] = []
+    for step in range(1500):
+        number, process = divmod(step, workload.clients)
+        operation = workload.bind(workload.plan(process, number), memories[process])
+        key, value, result = operation["key"], operation["value"], None
+        if operation["f"] == "read":
+            result = store.get(key)
+        elif operation["f"] == "write":
+            store[key] = value
+        elif result := store.get(key) == value[0] or ignores == ("existing" if key in store else "missing"):
+            store[key] = value[1]
+        workload.observe(operation, result, memories[process])
+        history.append({"type": "invoke", "process": process, **operation, "time": 2 * step})
+        history.append({"type": "ok", "process": process, **operation, "result": result, "time": 2 * step + 1})
+    return history
+
+
+@pytest.mark.parametrize("seed", range(1, 6))
+def test_default_settings_find_a_store_that_ignores_the_expected_value_of_a_missing_key(seed: int) -> None:
+    campaign = {"systems": "raft", "seeds": seed, "workloads": {"register": {"odd_values": 0}}}
+    workload = make_workload(parse_campaign(campaign, Path("campaign.yaml"))[0])
+    assert check(serial_history(workload), "register").verdict == "valid"
+    findings = check(serial_history(workload, "missing"), "register").as_json()["findings"]
+    assert findings
+    for finding in findings:
+        assert "the system ignored the expected value" in finding["sentence"]
+        assert "client" not in finding["sentence"]
+        assert question_of_client(finding) == ""
+
+
+def test_a_cas_that_must_fail_is_also_sent_to_existing_keys() -> None:
+    findings = check(serial_history(register(odd_values=0), "existing"), "register").as_json()["findings"]
+    assert any(str(NEVER_WRITTEN) in finding["sentence"] and question_of_client(finding) for finding in findings)
+
+
+def test_a_run_that_was_stored_without_failing_cas_sends_none() -> None:
+    stored = make_workload(spec_of(workload={"name": "register", "options": {"cas": 2.0}}))
+    assert serial_history(stored) == serial_history(register(stored.clients, stored.seed, failing_cas=0))
+    assert not any(event["f"] == "cas" and event["value"][0] == NEVER_WRITTEN for event in serial_history(stored))

@@ -29,6 +29,10 @@ WORKLOADS = Registry(
 
 
 def make_workload(spec: RunSpec) -> Workload:
-    """Create the workload of a run. Raises `UnknownName`, or pydantic's `ValidationError` for bad options."""
+    """Create the workload of a run. Raises `UnknownName`, or pydantic's `ValidationError` for bad options.
+
+    A spec lists every option, unless it was stored before the option existed. Such a run keeps its old behavior.
+    """
     kind: type[Workload] = WORKLOADS[spec.workload.name]
-    return kind(kind.Options.model_validate(spec.workload.options), spec.clients.concurrency, spec.seed)
+    options = {**getattr(kind.Options, "values_in_older_runs", {}), **spec.workload.options}
+    return kind(kind.Options.model_validate(options), spec.clients.concurrency, spec.seed)

@@ -117,6 +117,10 @@ class KeyedWorkload(Workload):
             return f"{self.key_prefix}{group}.r{visited}"
         return f"{self.key_prefix}{group}.{self.epoch(process, number)}"
 
+    def is_resting(self, key: str) -> bool:
+        """Return whether the key is a resting key, which clients visit only briefly."""
+        return key.rpartition(".")[2].startswith("r")
+
     def epoch(self, process: int, number: int) -> int:
         """Return how many busy keys the process has left behind at operation `number`."""
         epoch = generation(process, self.clients)

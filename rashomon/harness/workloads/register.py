@@ -5,6 +5,10 @@ if it hasn't seen any, it writes the new value instead. After a `cas` that was r
 then the old value is replaced by a look-alike, such as `5.0` for `5` (equal) or `0` for `false` (another value); with the
 option `near_values` also by one more, say.
 
+**Compare-and-sets that must fail.** The share `failing_cas` of them expects 999,999, which no client writes. A system that
+carries one out has ignored the expected value. Some systems do that only if the key is missing, and a key is missing only until
+its first write. So the share is five times as large on a resting key in which the process has not seen a value.
+
 **Readers.** With the option `readers` some clients only read, for the whole run. If a replica is cut off, it can't write any
 more, but still gets their reads, while all other clients wait for writes that are not answered. In each group one client
 always writes.
@@ -20,7 +24,7 @@ from one value. Keys, values and final reads are chosen as `rashomon.harness.wor
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any, Self
+from typing import Any, ClassVar, Self
 
 from pydantic import Field, SerializerFunctionWrapHandler, model_serializer, model_validator
 
@@ -31,13 +35,26 @@ from rashomon.harness.workloads.pacing import client_of
 from rashomon.harness.workloads.workload import Memory
 from rashomon.node.machine import Operation
 
+NEVER_WRITTEN = 999_999
+"""The expected value of a compare-and-set that must fail: a plain number, so that every system can store and compare it."""
+_MISSING_KEY_FACTOR = 5
+
 
 class RegisterOptions(KeyedOptions):
+    values_in_older_runs: ClassVar[Mapping[str, Any]] = {"failing_cas": 0.0}
+
     read: float = Field(
         default=5.0, ge=0, le=1e6, description="how often an operation is a read, against write and cas"
     )
     write: float = Field(default=3.0, ge=0, le=1e6, description="how often an operation is a write")
     cas: float = Field(default=2.0, ge=0, le=1e6, description="how often an operation is a compare-and-set")
+    failing_cas: float = Field(
+        default=0.1,
+        ge=0,
+        le=1,
+        description="the share of compare-and-sets that expect a value that was never written; five times as many on keys that "
+        "may be missing",
+    )
     readers: float = Field(default=0.0, ge=0, le=1, description="the share of the clients that only read")
     shared_keys: bool = Field(
         default=False, description="each group of clients stays with one busy key, and every other client only reads"
@@ -97,6 +114,8 @@ class Register(KeyedWorkload):
         if planned["f"] != "cas":
             return planned
         key, (_, value) = planned["key"], planned["value"]
+        if self._must_fail(key, value, memory):
+            return {"f": "cas", "key": key, "value": [NEVER_WRITTEN, value]}
         if key not in memory:
             return {"f": "write", "key": key, "value": value}
         seen = memory[key]
@@ -105,6 +124,13 @@ class Register(KeyedWorkload):
         elif type(value) is not int or (seen is not None and type(seen) is not int and value % 2):
             seen = look_alike(seen)
         return {"f": "cas", "key": key, "value": [seen, value]}
+
+    def _must_fail(self, key: str, new: Any, memory: Mapping[str, Any]) -> bool:
+        """Return whether the compare-and-set that writes `new` expects `NEVER_WRITTEN`."""
+        share = self.options.failing_cas
+        if memory.get(key) is None and self.is_resting(key):
+            share *= _MISSING_KEY_FACTOR
+        return share > 0 and random_share_for(self.seed, "failing cas", key, str(new)) < share
 
     def _expects_near_value(self, seen: Any, new: Any) -> bool:
         share = self.options.near_values
@@ -119,7 +145,7 @@ class Register(KeyedWorkload):
             memory[key] = value
         elif result is True:
             memory[key] = value[1]
-        else:
+        elif value[0] != NEVER_WRITTEN:  # that refusal says nothing about the current value
             memory.pop(key, None)
 
     def planned_part(self, operation: Operation) -> Any:
