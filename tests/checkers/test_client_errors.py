@@ -711,6 +711,7 @@ def test_a_mistake_that_a_check_has_found_is_named_at_once_until_the_files_chang
     ("result", "is_told"),
     [
         (RunFailed("n1 crashed: no peers"), True),
+        (RunFailed("n1 crashed: exit code 126; its last words: Permission denied"), False),
         (checked("RuntimeError: status 503"), True),
         (checked("KeyError (client.py:9): 'balanse'", True), False),
         (checked(), False),
@@ -866,3 +867,18 @@ def test_a_system_that_ignores_the_expected_value_does_not_fail_the_check_of_its
     assert check_client.mistake(result)
     result["checks"][0]["findings"][0]["sentence"] = f"nobody ever wrote 9: {IGNORED_ON_MISSING_KEY}"
     assert check_client.mistake(result) is None
+
+
+def test_a_lost_transaction_raises_no_question_about_the_isolation_level() -> None:
+    operations = [{"f": "transaction", "type": "ok"}]
+    assert "isolation" in question_of_client({"anomaly": "write skew", "operations": operations})
+    assert "COMMIT has succeeded" in question_of_client({"anomaly": "lost write", "operations": operations})
+
+
+def test_the_summary_of_a_violation_says_which_level_was_demanded(
+    capsys: pytest.CaptureFixture[str], tmp_path: Path
+) -> None:
+    result = found("isolation", "write skew")
+    result["checks"][0]["statistics"]["demand"] = "demanded: serializable, because the campaign says so"
+    run.print_verdict(console(), result, tmp_path)
+    assert "demanded: serializable, because the campaign says so" in capsys.readouterr().out

@@ -185,6 +185,7 @@ _QUESTION = {anomaly: question for question in _QUESTIONS for anomaly in questio
 _TRANSACTION_QUESTION = (
     "does `transaction` run at the level that the option `isolation` names, and send one COMMIT, at the end?"
 )
+_COMMIT_QUESTION = "does `transaction` return only after its COMMIT has succeeded?"
 _ANY_QUESTION = _Question(
     "", "does each method return what the answer says, and raise an error if there is none?", _REFUSAL
 )
@@ -434,7 +435,7 @@ def question_of_client(
     question = _QUESTION.get(anomaly, _ANY_QUESTION)
     operations = finding.get("operations") or ()
     if any(one.get("f") == TRANSACTION for one in operations):
-        return _TRANSACTION_QUESTION
+        return _COMMIT_QUESTION if anomaly == "lost write" else _TRANSACTION_QUESTION
     nothing = _found_nothing(operations)
     if anomaly in ("lost write", "no order") and any(_may_be_refused_cas(one, nothing) for one in operations):
         question = question._replace(first=_CAS_QUESTION)

@@ -51,6 +51,8 @@ _NEEDS_OTHERS = re.compile(r"status 5\d\d|unavailable|quorum|majority|leader|rep
 """What a replica may say if it is alone, and wants to be one of several."""
 _OF_THE_SERVICE = re.compile(r"time(d )?out|no answer|refused|reset|disconnected", re.IGNORECASE)
 """Errors of new connections. A connection that was torn long ago has others, such as a BrokenPipeError."""
+_CANNOT_RUN = re.compile(r"exit code 12[67]\b")
+"""A shell could not find or run a program. More replicas would not help."""
 _TIMEOUT = re.compile(r"time(d )?out|no answer", re.IGNORECASE)
 
 
@@ -109,7 +111,7 @@ def check_client(
         case = case.model_copy(update={"clients": clients})
         outcome, _ = run_case(out, title, case, results, interrupt, show=_print_result)
     if isinstance(outcome, RashomonError):
-        if outcome.exit_code == EXIT_RUN_FAILED and not interrupt.is_set():
+        if outcome.exit_code == EXIT_RUN_FAILED and not interrupt.is_set() and not _CANNOT_RUN.search(str(outcome)):
             print_indented(out, f"    {escape(_ALONE)}", "      ")
         return outcome.exit_code
     if interrupt.is_set():

@@ -48,7 +48,7 @@ from rashomon.harness.fault_catalogue import PACKET_FAULTS
 from rashomon.harness.report import write_index, write_junit
 from rashomon.harness.report.log_summary import warning_sentences
 from rashomon.harness.report.page import notes_on_client
-from rashomon.harness.report.summary import allowed_anomalies, silent_sentence
+from rashomon.harness.report.summary import allowed_anomalies, silent_sentence, statistics
 from rashomon.harness.runs.campaign import Overrides, load_campaign
 from rashomon.harness.runs.checks import checker_names
 from rashomon.harness.runs.expectation import Expectation
@@ -356,6 +356,8 @@ def print_verdict(out: Console, result: Mapping[str, Any], folder: Path) -> None
         print_indented(out, f"    [red]{escape(finding['anomaly'])}[/]: {escape(finding['sentence'])}", "      ")
     if (more := result["findings_total"] - min(3, len(findings))) > 0:
         out.print(f"    and {more} more in the report")
+    if (demand := statistics(dict(result), "isolation").get("demand")) and demand not in reason:
+        print_indented(out, f"    [dim]{escape(demand)}[/]", "      ")
     for fault in _counted_faults(result)[:3]:
         print_indented(
             out, f"    {escape(fault['fault'])} {escape(fault['description'])}: {escape(fault['packets'])}", "      "
