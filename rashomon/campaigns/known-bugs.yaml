@@ -1,5 +1,6 @@
 description: Real systems in settings that are known to lose, hide or block writes, each with a control that must hold.
 # `sudo scripts/install-systems` installs them. The first seed that finds a bug is enough; a control has to hold with each seed.
+# Each case expects the anomaly of its bug, and tolerates the others that an old or lost value causes on a busy key.
 replicas: 3
 seeds: [1, 2, 3]
 cases:
@@ -7,7 +8,7 @@ cases:
   - systems: {etcd: {serializable: true}}
     faults: partition
     duration_seconds: 15
-    expect: violation
+    expect: &stale {violation: stale read, tolerate: [order reversed, cas on a stale value]}
     until_violation: true
   - systems: etcd
     faults: partition
@@ -17,7 +18,7 @@ cases:
   - systems: {consul: {reads: stale}}
     faults: partition
     duration_seconds: 10
-    expect: violation
+    expect: *stale
     until_violation: true
   - systems: consul
     faults: partition
@@ -27,7 +28,7 @@ cases:
   - systems: {tarantool: {local_reads: true}}
     faults: partition
     duration_seconds: 10
-    expect: violation
+    expect: *stale
     until_violation: true
   - systems: tarantool
     faults: &restart {the master restarts: [kill: {target: leader, at_seconds: [2, 6], for_seconds: 0.5}]}
@@ -38,14 +39,17 @@ cases:
     faults: *restart
     duration_seconds: 10
     recovery_seconds: 10
-    expect: violation
+    expect: {violation: no progress}
     until_violation: true
 
   # Redis: the isolated primary goes on acknowledging writes, and loses them when it becomes a backup of the new one.
   - systems: redis
     faults: {the primary is isolated: [partition: {shape: isolate, target: primary, at_seconds: [3], for_seconds: 6}]}
     duration_seconds: 25
-    expect: violation
+    expect: &lost
+      violation: lost write
+      tolerate: [stale read, order reversed, cas on a stale value, two CAS from one value, cas refused wrongly]
+    recovery_seconds: 20
     until_violation: true
   - systems: redis
     faults: {a backup is isolated: [partition: {shape: isolate, target: follower, at_seconds: [3], for_seconds: 6}]}
@@ -55,13 +59,15 @@ cases:
   - systems: {galera: {sync_wait: 0}}
     faults: none
     duration_seconds: 10
-    expect: violation
+    expect: *stale
     until_violation: true
   # With 0, which MariaDB's manual recommends for Galera, each replica keeps the last second in memory only.
   - systems: {galera: {flush: 0}}
     faults: &outage {all replicas are killed: [kill: {target: all, at_seconds: [5], for_seconds: 1}]}
     duration_seconds: 10
-    expect: violation
+    expect:
+      violation: [lost write, stale read]  # a stale read, if the key is written again after the restart
+      tolerate: [order reversed, cas on a stale value, two CAS from one value, cas refused wrongly]
     until_violation: true
   - systems: galera
     faults: *outage
@@ -72,13 +78,14 @@ cases:
     workloads: {register: {read: 0}}
     faults: &once {the primary is isolated: [partition: {shape: isolate, target: primary, at_seconds: [3], for_seconds: 7}]}
     duration_seconds: 14
-    expect: violation
+    expect: *lost
+    recovery_seconds: 20
     until_violation: true
   # With `local` reads, the default, the isolated primary returns old values.
   - systems: {mongodb: {read_concern: local}}
     faults: *once
     duration_seconds: 14
-    expect: violation
+    expect: *stale
     until_violation: true
   - systems: mongodb
     faults: *once
@@ -88,7 +95,7 @@ cases:
   - systems: zookeeper
     faults: &followers {followers are isolated: [partition: {shape: isolate, target: follower, at_seconds: [2, 7, 12]}]}
     duration_seconds: 17
-    expect: violation
+    expect: *stale
     until_violation: true
   - systems: {zookeeper: {sync: true}}
     faults: *followers
@@ -98,7 +105,7 @@ cases:
     faults: &sleepy {the leader is paused: [pause: {target: leader, at_seconds: [2, 9], for_seconds: 3}]}
     clients: &patient {timeout_seconds: 5}
     duration_seconds: 15
-    expect: violation
+    expect: *stale
     until_violation: true
   - systems: {zookeeper: {majority_reads: true}}
     faults: *sleepy
@@ -109,13 +116,13 @@ cases:
   - systems: nats
     faults: *followers
     duration_seconds: 17
-    expect: violation
+    expect: {violation: two CAS from one value, tolerate: [stale read, order reversed, cas on a stale value]}
     until_violation: true
   - systems: {nats: {direct_reads: true}}
     workloads: {register: {cas: 0}}
     faults: *followers
     duration_seconds: 17
-    expect: violation
+    expect: *stale
     until_violation: true
   - systems: nats
     workloads: {register: {cas: 0}}
@@ -132,7 +139,7 @@ cases:
         - kill: {target: n1, at_seconds: [14, 25], for_seconds: 0.5}
         - kill: {target: n2, at_seconds: [14, 25], for_seconds: 0.5}
     duration_seconds: 32
-    expect: violation
+    expect: *lost
     until_violation: true
   - systems: pysyncobj
     workloads: *resting
@@ -146,7 +153,8 @@ cases:
     faults: &twice {the leader is isolated: [partition: {shape: isolate, target: leader, at_seconds: [2, 11], for_seconds: 5}]}
     clients: {concurrency: 40}
     duration_seconds: 20
-    expect: violation
+    expect: *lost
+    recovery_seconds: 20
     until_violation: true
   - systems: {pysyncobj: {snapshot_entries: 1000000}}
     workloads: *own_keys
@@ -162,7 +170,8 @@ cases:
     workloads: *own_keys
     faults: {killed after a snapshot: [kill: {trigger: {file: dump, is: replaced}, for_seconds: 0.5}]}
     duration_seconds: 15
-    expect: violation
+    expect: *lost
+    recovery_seconds: 20
     until_violation: true
   - systems: *snapshots
     replicas: 1
@@ -174,7 +183,7 @@ cases:
   - systems: {pysyncobj: {local_reads: true}}
     faults: partition
     duration_seconds: 10
-    expect: violation
+    expect: *stale
     until_violation: true
   - systems: pysyncobj
     faults: partition
@@ -186,7 +195,7 @@ cases:
       the primary is isolated for long:
         - partition: {shape: isolate, block: refuse, target: primary, at_seconds: [2], for_seconds: 30}
     duration_seconds: 35
-    expect: violation
+    expect: *lost
     until_violation: true
   - systems: {postgresql: {synchronous: true}}
     faults: *long
@@ -200,5 +209,5 @@ cases:
         - partition: {shape: isolate, block: refuse, target: primary, at_seconds: [2], for_seconds: 17}
     seeds: [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15]
     duration_seconds: 25
-    expect: violation
+    expect: *lost
     until_violation: true

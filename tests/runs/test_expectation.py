@@ -13,13 +13,16 @@ import pytest
 import yaml
 
 from rashomon.harness.checkers.result import CheckResult, Finding
+from rashomon.harness.cli import explore_real
 from rashomon.harness.cli import run as run_command
 from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.exploration import Budget, Exploration
+from rashomon.harness.explore.real.search import Outcome, Search, SearchState
+from rashomon.harness.explore.real.subject import subjects_of
 from rashomon.harness.explore.simulate_and_check import FindingKind, RunFinding, RunResult
 from rashomon.harness.explore.summary import exit_code
 from rashomon.harness.report import make_report, write_index
-from rashomon.harness.runs.campaign import load_campaign, parse_campaign
+from rashomon.harness.runs.campaign import SHIPPED, load_campaign, parse_campaign
 from rashomon.harness.runs.replay import read_spec
 from rashomon.harness.runs.results import RunRecord, write_results
 from rashomon.harness.spec import RunSpec
@@ -143,3 +146,21 @@ def test_explore_does_the_same(expect: str, tried: int, code: int) -> None:
         exploration = Exploration(cases_of(expect), Budget(4), jobs=1, run_function=found_by_seed, executor=executor)
         exploration.run(threading.Event(), lambda *_: None, lambda: None)
     assert (exit_code(exploration), exploration.total_runs) == (code, tried)
+
+
+def test_every_known_bug_names_its_anomaly() -> None:
+    cases = load_campaign(SHIPPED / "known-bugs.yaml")
+    assert [case.case for case in cases if case.expect == "violation" and not case.expected_anomalies] == []
+
+
+@pytest.mark.parametrize(("later", "code"), [([LOST], 0), ([STALE], 1)])
+def test_explore_on_real_replicas_counts_the_anomalies_of_repetitions(
+    tmp_path: Path, later: list[str], code: int
+) -> None:
+    (tmp_path / "campaign.yaml").write_text("systems: redis\nexpect: {violation: lost write}\n")
+    search = Search(subjects_of(tmp_path / "campaign.yaml", lambda _: True), SearchState(fingerprint="", seed=1))
+    for anomalies in ([LOST], later):
+        trial = search.shape(0) if not search.state.runs else search.next_trial()
+        assert trial is not None
+        search.record(trial, Outcome("violation", "so", "folder", anomalies))
+    assert explore_real._exit_code(search, False, False) == code
