@@ -41,6 +41,7 @@ def test_both_are_in_the_results_the_summary_and_the_report(tmp_path: Path, caps
     assert "write skew" in section and "left" in section and "They are not violations" in section
     assert "n3 served no operation after healing" in page.partition("</header>")[0]
     assert '<section id="findings"' not in page
+    assert "<h1>Only anomalies that the demanded level allows</h1>" in page
 
 
 def test_results_of_earlier_versions_have_neither(tmp_path: Path) -> None:

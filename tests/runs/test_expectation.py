@@ -13,7 +13,7 @@ import pytest
 import yaml
 
 from rashomon.harness.checkers.result import CheckResult, Finding
-from rashomon.harness.cli import explore_real
+from rashomon.harness.cli import explore_real, shrink
 from rashomon.harness.cli import run as run_command
 from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.exploration import Budget, Exploration
@@ -146,6 +146,14 @@ def test_explore_does_the_same(expect: str, tried: int, code: int) -> None:
         exploration = Exploration(cases_of(expect), Budget(4), jobs=1, run_function=found_by_seed, executor=executor)
         exploration.run(threading.Event(), lambda *_: None, lambda: None)
     assert (exit_code(exploration), exploration.total_runs) == (code, tried)
+    if code == 0:
+        assert f"seed {tried}: " in exploration.cases[0].reason
+
+
+def test_shrink_keeps_the_expected_anomaly() -> None:
+    findings = found_by_seed(cases_of("violation")[0], 3).findings
+    assert shrink._choose_kind(findings, Path(), None, ()).anomaly == LOST
+    assert shrink._choose_kind(findings, Path(), None, [STALE]).anomaly == STALE
 
 
 def test_every_known_bug_names_its_anomaly() -> None:

@@ -32,6 +32,7 @@ from rashomon.harness.explore.shrink.passes import EXTRA_SECONDS, RunSize, Shrin
 from rashomon.harness.explore.shrink.shrink import ShrinkResult, shrink, shrink_in_parallel, time_is_up
 from rashomon.harness.explore.simulate_and_check import FindingKind, RunFinding, check_run
 from rashomon.harness.report.run_folder import read_results
+from rashomon.harness.runs.expectation import anomaly_name
 from rashomon.harness.runs.replay import check_replayable, read_spec
 from rashomon.harness.runs.run import NoProgress, check_results_writable, make_run_folder, run
 from rashomon.harness.runs.simulated.run import simulate
@@ -126,7 +127,7 @@ def shrink_run(
 
     with LiveDisplay(out, lambda: Text(f"  {view()}", no_wrap=True, overflow="ellipsis"), view) as display:
         operations, findings = _findings_of_run(spec, folder, limit_seconds, is_cancelled)
-        kind = _choose_kind(findings, folder, wanted)
+        kind = _choose_kind(findings, folder, wanted, spec.expected_anomalies)
         out.print(f"[bold]shrink[/]  {escape(spec.case)}  [dim]{escape(str(kind))}[/]")
         times = [finding.time_ns for finding in findings if finding.kind == kind and finding.time_ns is not None]
         found_at_ns = min(times) if times and operations >= _LONG_RUN and not kind.is_standstill else None
@@ -185,12 +186,15 @@ def _saved_findings(folder: Path) -> tuple[int, Sequence[RunFinding]]:
         return 0, ()
 
 
-def _choose_kind(findings: Sequence[RunFinding], folder: Path, wanted: str | None) -> FindingKind:
-    """The kind of finding to keep: the one that was asked for, else one that clients can see, else any."""
+def _choose_kind(
+    findings: Sequence[RunFinding], folder: Path, wanted: str | None, expected: Sequence[str]
+) -> FindingKind:
+    """The kind of finding to keep: the one that was asked for, else an `expected` one, else preferably one that clients see."""
     if not findings:
         raise BadInput(f"{folder}: the run has no finding, so there is nothing to shrink: name a run with a violation")
     if wanted is None:
-        return min(findings, key=lambda finding: finding.kind.checker in SIMULATION_CHECKERS).kind
+        kinds = [finding.kind for finding in findings]
+        return min(kinds, key=lambda kind: (anomaly_name(*kind) not in expected, kind.checker in SIMULATION_CHECKERS))
     for finding in findings:
         if wanted.lower() in str(finding.kind).lower():
             return finding.kind

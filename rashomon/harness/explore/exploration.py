@@ -116,7 +116,10 @@ class CaseResult:
     def reason(self) -> str:
         """The reason for the verdict, in one sentence."""
         if self.findings:
-            first = next(iter(self.findings.values()))
+            expected = (
+                found for kind, found in self.findings.items() if anomaly_name(*kind) in self.spec.expected_anomalies
+            )
+            first = next(expected, next(iter(self.findings.values())))
             mismatch = f"{self.mismatch}; " if self.mismatch else ""
             return f"{mismatch}seed {first.seed}: {first.sentence}"
         if self.failed_total:

@@ -166,7 +166,9 @@ def headline(summary: Summary, causes: Causes) -> str:
     """Return the headline of a run."""
     if summary.verdict == "valid":
         kept = summary.kept_by
-        return f"The write was kept: {' and '.join(kept)} had it" if kept else "All answers fit together"
+        if kept:
+            return f"The write was kept: {' and '.join(kept)} had it"
+        return "Only anomalies that the demanded level allows" if summary.has_allowed else "All answers fit together"
     if summary.verdict == "unknown" or not causes.findings:
         return "No verdict"
     if known := causes.of(causes.findings[0]):  # what is below the headline must fit it

@@ -65,6 +65,8 @@ class Summary:
     """How the anomalies of a violation differ from the expected ones; empty if they don't."""
     silent: str = ""
     """A sentence about the replicas that served no operation after healing; empty if there are none."""
+    has_allowed: bool = False
+    """Whether anomalies occurred that the demanded isolation level allows."""
 
     @property
     def expected(self) -> str:
@@ -137,6 +139,7 @@ def summarize(
         expected_anomalies=as_sentences(known.get("expected_anomalies")),
         mismatch=_text(results.get("mismatch"), ""),
         silent=silent_sentence(results),
+        has_allowed=bool(allowed_anomalies(results)),
     )
 
 
