@@ -29,7 +29,7 @@ test-fast: $(VENV)/.dev  ## the tests without real clusters: under two minutes
 test-soundness: $(VENV)/.dev  ## the checkers against brute force, at length
 	@RASHOMON_SOUNDNESS=$${RASHOMON_SOUNDNESS:-20000} $(BIN)/pytest -q -s --timeout 7200 tests/history/test_jsonl_readers.py \
 		$(patsubst %,tests/checkers/test_%.py,linearizable_soundness linearizable_fast linearizable_linearization \
-		linearizable_hypothesis linearizable_duplicates explain models single_pass every_order isolation_soundness)
+		linearizable_hypothesis linearizable_duplicates explain models single_pass every_order isolation_soundness isolation_scale)
 
 test-fuzz: $(VENV)/.dev  ## damaged campaigns, histories, folders and command lines: thousands of each
 	@RASHOMON_FUZZ=$${RASHOMON_FUZZ:-2000} $(BIN)/pytest -q -s tests/test_fuzz.py

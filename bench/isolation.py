@@ -4,7 +4,10 @@ The histories are made up: up to four steps on lists a transaction, 50 clients, 
 unknown. One is strictly serializable, the other has a single read skew at its end. Goals for 1,000,000 transactions: 60 CPU-s
 and 3 GB in all, 15 CPU-s of them without reading. Beside `adya` at 100,000: at most twice its CPU time, and no more memory.
 
-    python bench/isolation.py [transactions]
+A second table has histories of registers with blind writes, checked within the default limits. Goal: 20,000 transactions of a
+serial database on 10 keys in under 20 CPU-s and 1,024 MB.
+
+    python bench/isolation.py [transactions] [--only lists|registers]
     cargo install adya --no-default-features    # without database drivers: minutes instead of hours
 """
 
@@ -27,10 +30,14 @@ from typing import Any
 from rich.console import Console
 from rich.table import Table
 
+sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
+
+from rashomon import check
 from rashomon.harness.checkers.checker import Limits
 from rashomon.harness.checkers.isolation.reading import read_file
 from rashomon.harness.checkers.isolation.report import check_transactions
 from rashomon.harness.history.formats import open_history
+from tests.support.register_transactions import register_history, with_stale_read, with_write_skew
 
 CLIENTS = 50
 OPEN_KEYS = 10
@@ -108,15 +115,63 @@ def judge(file: Path) -> None:
     print(json.dumps([time.process_time() - began, " and ".join(result.statistics["strongest"])]))
 
 
+def measure_blind_writes() -> None:
+    """Print what a check of registers needs, including the start of Python and reading the file."""
+    serial = register_history("serial", 20_000, 10)
+    all_models = ("isolation", "strict-serializable", "serializable", "snapshot-isolation")
+    cases = [
+        ("serial: 20,000 on 10 keys", lambda: serial, all_models),
+        ("serial: 5,000 on 1 key", lambda: register_history("serial", 5000, 1), all_models),
+        ("serial: 20,000, 50 clients", lambda: register_history("serial", 20_000, 10, clients=50), all_models[:1]),
+        ("serial: 100,000 on 10 keys", lambda: register_history("serial", 100_000, 10), all_models[:1]),
+        ("20,000, one stale read", lambda: with_stale_read(serial), ("isolation", "read-committed")),
+        ("20,000, one write skew", lambda: with_write_skew(serial), ("isolation", "read-committed")),
+        ("snapshot isolation: 20,000", lambda: register_history("snapshot", 20_000, 10), all_models[:1]),
+        ("two replicas: 17,000", lambda: register_history("replicated", 17_000, 10, rotates_keys=True), all_models[:1]),
+    ]
+    table = Table(title="blind writes")
+    for column in ("history", "--model", "CPU", "memory", "verdict"):
+        table.add_column(column, justify="right" if column in ("CPU", "memory") else "left")
+    with tempfile.TemporaryDirectory() as directory:
+        file = Path(directory) / "history.jsonl"
+        for name, generate, models in cases:
+            file.write_text("".join(f"{json.dumps(event)}\n" for event in generate()))
+            for model in models:
+                seconds, _, output = measure([sys.executable, __file__, "--check", str(file), "--model", model])
+                table.add_row(name, model, f"{seconds:.1f} s", *json.loads(output))
+    Console(width=130).print(table)
+
+
+def check_with_default_limits(file: Path, model: str) -> None:
+    """Print the peak memory of a check, and its verdict with the strongest models."""
+    result = check(file, model)
+    # The peak that `wait4` reports includes what the parent held when it forked.
+    peak = next(line for line in Path("/proc/self/status").read_text().splitlines() if line.startswith("VmHWM"))
+    verdict = ", ".join([result.verdict, *result.statistics.get("strongest", [])])
+    print(json.dumps([f"{int(peak.split()[1]) // 1024:,} MB", verdict]))
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("transactions", type=int, nargs="?", default=100_000, help="default: %(default)s")
+    parser.add_argument("transactions", type=int, nargs="?", default=100_000, help="on lists; default: %(default)s")
+    parser.add_argument("--only", choices=["lists", "registers"], help="print only one of the two tables")
     parser.add_argument("--judge", type=Path, help=argparse.SUPPRESS)
+    parser.add_argument("--check", type=Path, help=argparse.SUPPRESS)
+    parser.add_argument("--model", help=argparse.SUPPRESS)
     options = parser.parse_args()
     if options.judge is not None:
         judge(options.judge)
-        return
-    count = options.transactions
+    elif options.check is not None:
+        check_with_default_limits(options.check, options.model)
+    else:
+        if options.only != "registers":
+            measure_lists(options.transactions)
+        if options.only != "lists":
+            measure_blind_writes()
+
+
+def measure_lists(count: int) -> None:
+    """Print what `count` transactions on lists need, next to `adya`."""
     table = Table(title=f"{count:,} transactions")
     for column in ("history", "checker", "CPU", "of it judging", "memory", "verdict"):
         table.add_column(column, justify="left" if column in ("history", "checker", "verdict") else "right")

@@ -86,8 +86,8 @@ def test_a_stale_read_breaks_only_the_order_of_time() -> None:
         ),
         (
             "+x1 | +x2 | x=2",
-            "T1 (event 4) must come before T2 (event 2), because x was read with the 2 of T1, and never with the 1 of T2; but "
-            "T2 must come before T1, because T2 had returned when T1 was called",
+            "T1 (event 6) must come before T2 (event 2), because T1 read x without the 1 that T2 wrote there, and nobody ever "
+            "read that; but T2 must come before T1, because T2 had returned when T1 was called",
         ),
     ],
 )
@@ -131,7 +131,7 @@ def test_a_limit_ends_with_2(tmp_path: Path) -> None:
 
 
 def test_too_many_choices_are_undecided_and_the_remedy_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("rashomon.harness.checkers.isolation.registers._MOST_ARROWS", 1)
+    monkeypatch.setattr("rashomon.harness.checkers.isolation.arrows._MAX_CHOICE_EDGES", 1)
     result = check(events("x:1 | x:2 | x:3 | x~2"))
     assert result.verdict == "unknown"
     assert result.statistics["strongest"] == ["strong-causal"]

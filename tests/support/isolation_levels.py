@@ -83,6 +83,26 @@ def fits(history: Sequence[Transaction], level: str, order: str, versions: Mappi
     return False
 
 
+def excerpt(history: Sequence[Transaction], members: Sequence[Transaction]) -> list[Transaction]:
+    """Return some transactions of a history without the reads and list elements that the other transactions wrote."""
+    omitted = {
+        (key, value)
+        for transaction in history
+        if transaction not in members
+        for f, key, value in transaction.steps
+        if f != "r"
+    }
+
+    def reduced(steps: list[list[Any]]) -> Iterator[list[Any]]:
+        for f, key, value in steps:
+            if isinstance(value, list):
+                yield [f, key, [element for element in value if (key, element) not in omitted]]
+            elif (key, value) not in omitted:
+                yield [f, key, value]
+
+    return [member._replace(steps=list(reduced(member.steps))) if member.type == "ok" else member for member in members]
+
+
 def _before(history: Sequence[Transaction], order: str) -> Pairs:
     """Return which transactions must come before which others."""
     return frozenset(

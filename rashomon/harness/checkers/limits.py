@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import math
 import mmap
 import sys
 import time
 from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
 from dataclasses import replace
 from itertools import chain, islice
 from pathlib import Path
@@ -20,6 +22,7 @@ _SECONDS_PER_MEASUREMENT = 0.01
 SECONDS_PER_REPORT = 0.1
 _MIN_MB = 16  # left for judging, however much memory the history takes
 _ITEMS_PER_CHECK = 1024
+_NEGLIGIBLE_BYTES = 2**20
 
 _T = TypeVar("_T")
 
@@ -94,6 +97,31 @@ class Budget:
         if self._report is not None and now > self._next_report:
             self._next_report = now + SECONDS_PER_REPORT
             self._report()
+
+    @contextmanager
+    def share(self, fraction: float, max_seconds: float = math.inf) -> Iterator[None]:
+        """Let `check` stop the enclosed work after a fraction of the time that is left, or after `max_seconds`."""
+        outer, now = self._present_deadline, time.monotonic()
+        self._present_deadline = min(outer, now + min(max_seconds, fraction * (outer - now)))
+        try:
+            yield
+        except Stopped as stopped:
+            if stopped.limit != "time" or self.seconds_left <= 0:
+                raise
+            sentence = f"its share of the time limit of {self.limits.time_seconds:g} s was used up"
+            raise Stopped("time", sentence, stopped.remedy) from None
+        finally:
+            self._present_deadline = outer
+
+    def has_room(self, size: int) -> bool:
+        """Whether `size` more bytes fit into the memory limit."""
+        return size < _NEGLIGIBLE_BYTES or self.grown_mb() + size / 2**20 <= self.limits.memory_mb
+
+    def reserve(self, size: int) -> None:
+        """Raise `Stopped` unless `size` more bytes fit. Call it before a large allocation, which `check` would see too late."""
+        if not self.has_room(size):
+            sentence = f"the memory limit of {self.limits.memory_mb} MB would be exceeded"
+            raise Stopped("memory", sentence, "raise the memory limit")
 
     def remaining(self, seconds_used: float) -> Limits:
         """Return the limits with the memory that is left, and the time: reading a history doesn't count."""

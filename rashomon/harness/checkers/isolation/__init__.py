@@ -3,11 +3,13 @@
 reading, recorder                               make columns of numbers (`transactions`) of a file or a list
 writers, lists, registers                       find out who wrote each value that was read
 contradictions                                  what is wrong without a graph
-arrows, components, cycles                      what must come before what, and where that goes in a circle
-settle, orders                                  the order of writes that the history doesn't tell
+arrows, versions, dependencies, graphs          what must come before what
+components, cycles                              where that goes in a circle
+search, settle, orders, assumed_times           the order of writes that the history doesn't tell
 visibility                                      who saw what, for read-atomic and causal
 models                                          the levels, in one table
 judge, proofs, sentences, report                the verdict, and the reasons for it
+excerpts, witnesses                             the transactions that a proof needs to stand on its own
 of_runs                                         the same for the transactions of a run
 """
 

@@ -13,7 +13,6 @@ from such a node to a transaction is `onward`: what led to the node goes on.
 
 from __future__ import annotations
 
-from itertools import combinations
 from typing import NamedTuple
 
 import numpy as np
@@ -24,12 +23,29 @@ from rashomon.harness.checkers.isolation.transactions import (
     APPEND,
     NOWHERE,
     OK,
-    OTHER_LIST,
-    READ_LIST,
     Flags,
     Numbers,
     Transactions,
 )
+from rashomon.harness.checkers.limits import Budget, Stopped
+
+_MAX_CHOICE_EDGES = 20_000_000
+"""A search among more edges would not finish, however much memory it had."""
+_BYTES_PER_CHOICE_EDGE = 250
+"""The peak from creating the edges of choices to searching among them."""
+
+
+class Times(NamedTuple):
+    """When each transaction was called and when it returned. Only the order matters."""
+
+    called: Numbers
+    returned: Numbers
+    """-1 if the outcome is unknown."""
+
+    def ranks(self) -> Times:
+        """Return the same order in numbers from 0 to less than twice the number of transactions."""
+        ranks = np.unique(np.concatenate([self.called, self.returned]), return_inverse=True)[1]
+        return Times(ranks[: len(self.called)], np.where(self.returned < 0, -1, ranks[len(self.called) :]))
 
 
 class Arrows(NamedTuple):
@@ -57,7 +73,28 @@ def make_arrows(
 def join(parts: list[Arrows]) -> Arrows:
     """Return all arrows, without those from a transaction to itself."""
     joined = Arrows(*(np.concatenate(columns) for columns in zip(*parts, strict=True)))
-    return joined.where(joined.source != joined.target)
+    is_loop = joined.source == joined.target
+    return joined.where(~is_loop) if is_loop.any() else joined
+
+
+def expand_ranges(starts: Numbers, ends: Numbers) -> tuple[Numbers, Numbers]:
+    """Return two columns with a row for each number in each range: the index of the range, and the number."""
+    sizes = ends - starts
+    index = np.repeat(np.arange(len(sizes)), sizes)
+    return index, np.arange(len(index)) + (ends - np.cumsum(sizes))[index]
+
+
+def reserve_choices(budget: Budget, pairs: int, edges: int) -> None:
+    """Raise `Stopped` if the edges for both orders of `pairs` pairs of writes are too many."""
+    remedy = "read a key before you write it"
+    if edges > _MAX_CHOICE_EDGES:
+        raise Stopped("size", "too many writes have no known order", remedy)
+    if not budget.has_room(edges * _BYTES_PER_CHOICE_EDGE):
+        raise Stopped(
+            "memory",
+            f"{pairs:,} pairs of writes have no known order, too many for the memory limit of {budget.limits.memory_mb} MB",
+            f"{remedy}, or raise the memory limit",
+        )
 
 
 def list_arrows(lists: Lists, happened: Flags, nodes: int) -> tuple[Arrows, int]:
@@ -143,13 +180,13 @@ def session_arrows(history: Transactions, happened: Flags) -> Arrows:
     return make_arrows(present[before[has_one]], present[has_one], SESSION)
 
 
-def time_arrows(history: Transactions, happened: Flags, nodes: int) -> tuple[Arrows, int]:
+def time_arrows(times: Times, happened: Flags, nodes: int) -> tuple[Arrows, int]:
     """Return the arrows of time, by a node for each return, and the number of all nodes."""
-    done = np.flatnonzero(happened & (history.returned >= 0))
-    done = done[np.argsort(history.returned[done], kind="stable")]
+    done = np.flatnonzero(happened & (times.returned >= 0))
+    done = done[np.argsort(times.returned[done], kind="stable")]
     own_node = nodes + np.arange(len(done))
     present = np.flatnonzero(happened)
-    before = np.searchsorted(history.returned[done], history.called[present]) - 1
+    before = np.searchsorted(times.returned[done], times.called[present]) - 1
     has_one = before >= 0
     parts = [
         make_arrows(done, own_node, TIME),
@@ -159,36 +196,27 @@ def time_arrows(history: Transactions, happened: Flags, nodes: int) -> tuple[Arr
     return join(parts), nodes + len(done)
 
 
-def undecided_orders(lists: Lists, happened: Flags, nodes: Numbers, component: Numbers, choices: int) -> Arrows:
-    """Return for each two appends to one key that nobody read both orders, if it matters which came first.
+def undecided_orders(lists: Lists, nodes: Numbers, component: Numbers, choices: int, budget: Budget) -> Arrows:
+    """Return both orders of each two unread appends to the same key, if they are in the same strongly connected component.
 
-    It only matters inside of a component. `nodes` has the transactions whose `component` is given, in their order. `choices`
-    is the number of those that there are already.
+    `nodes` lists the transactions of a graph in ascending order, and `component` has the component of each. The graph already
+    has `choices` choices. Raises `Stopped` if there are too many pairs.
     """
     history = lists.history
-    unread = np.flatnonzero((history.step_kind == APPEND) & (lists.element_of == NOWHERE))
-    transaction = history.step_transaction[unread]
-    place = np.minimum(np.searchsorted(nodes, transaction), max(0, len(nodes) - 1))
-    unread = unread[(nodes[place] == transaction) & happened[transaction]] if len(nodes) else unread[:0]
-    place = np.searchsorted(nodes, history.step_transaction[unread])
-    groups: dict[tuple[int, int], dict[int, int]] = {}
-    """By key and component: by transaction its last append."""
-    for step, node in zip(unread.tolist(), place.tolist(), strict=True):
-        groups.setdefault((int(history.step_key[step]), int(component[node])), {})[node] = step
-    pairs = [pair for group in groups.values() for pair in combinations(group.items(), 2)]
-    one = np.array([pair[0] for pair in pairs], np.int64).reshape(-1, 2)
-    other = np.array([pair[1] for pair in pairs], np.int64).reshape(-1, 2)
-    choice = choices + np.arange(1, len(pairs) + 1)
+    unread = np.flatnonzero(lists.last_appends() & (lists.element_of == NOWHERE))
+    unread = unread[np.isin(history.step_transaction[unread], nodes)]
+    node = np.searchsorted(nodes, history.step_transaction[unread])
+    group = history.step_key[unread] * len(component) + component[node]
+    order = np.argsort(group, kind="stable")
+    unread, node, group = unread[order], node[order], group[order]
+    following, ends = np.arange(1, len(group) + 1), np.searchsorted(group, group, side="right")
+    pairs = int((ends - following).sum())
+    reserve_choices(budget, pairs, 2 * pairs)
+    first, second = expand_ranges(following, ends)
+    choice = choices + np.arange(1, pairs + 1)
     return join(
         [
-            make_arrows(one[:, 0], other[:, 0], WW, other[:, 1], choice),
-            make_arrows(other[:, 0], one[:, 0], WW, one[:, 1], -choice),
+            make_arrows(node[first], node[second], WW, unread[second], choice),
+            make_arrows(node[second], node[first], WW, unread[first], -choice),
         ]
     )
-
-
-def without_other_lists(lists: Lists) -> None:
-    """Forget the elements of keys whose lists contradict each other: they have no order that could be trusted."""
-    history = lists.history
-    odd = np.unique(history.step_key[(history.step_kind == READ_LIST) & (history.step_value == OTHER_LIST)])
-    lists.writer[np.isin(lists.key, odd)] = NOWHERE

@@ -2,23 +2,27 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 import numpy as np
+from scipy.sparse import coo_matrix
+from scipy.sparse.csgraph import connected_components
 
 from rashomon.harness.checkers.isolation.arrows import Arrows
-from rashomon.harness.checkers.isolation.models import ONWARD, RW, Shape
+from rashomon.harness.checkers.isolation.models import RW, Shape
 from rashomon.harness.checkers.isolation.transactions import Flags, Numbers
 from rashomon.harness.checkers.limits import Budget
 
 _BITS = 4096
 """How many searches run at once, as the bits of one number."""
+_BYTES_PER_UNFOLDED_EDGE = 110
+BYTES_PER_PYTHON_EDGE = 160
+"""An edge in Python lists, sets or dictionaries."""
 
 
 def components(source: Numbers, target: Numbers, nodes: int) -> Numbers:
     """Return by node the number of its strongly connected component."""
-    from scipy.sparse import coo_matrix  # slow to import
-    from scipy.sparse.csgraph import connected_components
-
-    graph = coo_matrix((np.ones(len(source), np.int8), (source, target)), shape=(nodes, nodes))
+    graph = coo_matrix((np.ones(len(source), np.bool_), (source, target)), shape=(nodes, nodes))
     component: Numbers = connected_components(graph.tocsr(), directed=True, connection="strong")[1]
     return component
 
@@ -38,9 +42,28 @@ def renumber(arrows: Arrows) -> tuple[Arrows, Numbers]:
     return arrows._replace(source=new[: len(arrows.source)], target=new[len(arrows.source) :]), old
 
 
-def unfold(arrows: Arrows, shape: Shape) -> Arrows:
+def split_components(arrows: Arrows, nodes: int, size: int) -> Iterator[tuple[Arrows, Numbers]]:
+    """Yield the edges that lie on cycles, as `renumber` returns them, in batches of whole components.
+
+    A batch has fewer than twice `size` nodes, unless it is a single component.
+    """
+    if not len(arrows.source):
+        return
+    component = components(arrows.source, arrows.target, nodes)
+    sizes = np.bincount(component)
+    batch_of_small = np.cumsum(np.where((sizes > 1) & (sizes < size), sizes, 0)) // size
+    batch = np.where(sizes < size, batch_of_small, nodes + np.arange(len(sizes)))[component[arrows.source]]
+    inside = np.flatnonzero(component[arrows.source] == component[arrows.target])
+    inside = inside[np.argsort(batch[inside], kind="stable")]
+    for edges in np.split(inside, np.flatnonzero(np.diff(batch[inside])) + 1):
+        if len(edges):
+            yield renumber(Arrows(*(column[edges] for column in arrows)))
+
+
+def unfold(arrows: Arrows, shape: Shape, budget: Budget) -> Arrows:
     """Return arrows between pairs of a node and a state: `node * states + state`."""
     states = len(shape.next_state)
+    budget.reserve(len(arrows.source) * states * _BYTES_PER_UNFOLDED_EDGE)
     parts = []
     for state, next_state in enumerate(shape.next_state):
         new = np.array(next_state)[arrows.kind]
@@ -53,26 +76,23 @@ def unfold(arrows: Arrows, shape: Shape) -> Arrows:
 def has_cycle(arrows: Arrows, nodes: int, shape: Shape, budget: Budget) -> bool:
     """Whether the arrows have a cycle of the shape. A cycle may pass a transaction more than once."""
     if not shape.last_state:
-        unfolded = unfold(arrows, shape)
+        unfolded = unfold(arrows, shape, budget)
         return bool(inside_components(unfolded.source, unfolded.target, nodes * len(shape.next_state)).any())
-    return _has_cycle_with_one_rw(arrows, nodes, budget)
+    batches = split_components(arrows, nodes, _BITS)
+    return any(_has_cycle_with_one_rw(batch, len(members), budget) for batch, members in batches)
 
 
 def _has_cycle_with_one_rw(arrows: Arrows, nodes: int, budget: Budget) -> bool:
-    """Whether one of the rw arrows leads to a transaction from which the others lead back to its source."""
+    """Whether one of the rw arrows leads to a node from which the others lead back to its source."""
     is_rw = arrows.kind == RW
-    others = arrows.where(~is_rw & (arrows.kind != ONWARD))
+    others = arrows.where(~is_rw)  # only rw edges lead to the source of an onward edge
     if inside_components(others.source, others.target, nodes).any():
         return True
-    onward: dict[int, list[int]] = {}
-    is_onward = arrows.kind == ONWARD
-    for source, target in zip(arrows.source[is_onward].tolist(), arrows.target[is_onward].tolist(), strict=True):
-        onward.setdefault(source, []).append(target)
+    budget.reserve(len(arrows.source) * BYTES_PER_PYTHON_EDGE + nodes * min(nodes, _BITS) // 7)
     sources_of: dict[int, list[int]] = {}
     """By the head of rw arrows, where they begin."""
     for source, target in zip(arrows.source[is_rw].tolist(), arrows.target[is_rw].tolist(), strict=True):
-        for head in onward.get(target, [target]):
-            sources_of.setdefault(head, []).append(source)
+        sources_of.setdefault(target, []).append(source)
     after: list[list[int]] = [[] for _ in range(nodes)]
     waiting = np.bincount(others.target, minlength=nodes).tolist()
     for source, target in zip(others.source.tolist(), others.target.tolist(), strict=True):

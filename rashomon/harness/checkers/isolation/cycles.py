@@ -8,7 +8,7 @@ from typing import NamedTuple
 import numpy as np
 
 from rashomon.harness.checkers.isolation.arrows import Arrows
-from rashomon.harness.checkers.isolation.components import inside_components, unfold
+from rashomon.harness.checkers.isolation.components import BYTES_PER_PYTHON_EDGE, inside_components, unfold
 from rashomon.harness.checkers.isolation.models import ONWARD, RW, Shape
 from rashomon.harness.checkers.isolation.transactions import Numbers
 from rashomon.harness.checkers.limits import Budget, Stopped
@@ -29,19 +29,20 @@ class Link(NamedTuple):
 
 def shortest_cycle(
     arrows: Arrows, transactions: int, called: Numbers, shape: Shape, budget: Budget, through: int = 0
-) -> tuple[list[Link], bool]:
-    """Return the shortest cycle, and whether it is certain that there is no shorter one. It is empty if there is none.
+) -> list[Link]:
+    """Return the shortest cycle that is found with bounded effort. It is empty if there is no cycle.
 
     Nodes from `transactions` on only save arrows, and don't count. `called` says when each transaction was called. `through`:
     a choice that is known to be part of every cycle.
     """
     states = len(shape.next_state)
-    unfolded = unfold(arrows, shape)
+    unfolded = unfold(arrows, shape, budget)
     if not shape.last_state:
         size = states * (1 + int(max(arrows.source.max(), arrows.target.max())))
         unfolded = unfolded.where(inside_components(unfolded.source, unfolded.target, size))
     if pair := _two_arrows(unfolded, transactions * states, states, shape.last_state):
-        return _links(unfolded, pair, states), True
+        return _links(unfolded, pair, states)
+    budget.reserve(len(unfolded.source) * 2 * BYTES_PER_PYTHON_EDGE)
     after: dict[int, list[tuple[int, int]]] = {}
     """By node and state, where an arrow leads to, and its number."""
     for number, (source, target) in enumerate(zip(unfolded.source.tolist(), unfolded.target.tolist(), strict=True)):
@@ -58,13 +59,12 @@ def shortest_cycle(
                 if best_length == 2:
                     break
             if visits > _MOST_VISITS and best:
-                return _links(unfolded, best, states), False
+                break
             budget.check()
     except Stopped:
         if not best:
             raise
-        return _links(unfolded, best, states), False
-    return _links(unfolded, best, states), True
+    return _links(unfolded, best, states)
 
 
 def _two_arrows(arrows: Arrows, end: int, states: int, last_state: int) -> list[int]:

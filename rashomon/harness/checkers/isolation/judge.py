@@ -3,248 +3,249 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass, replace
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+from typing import NamedTuple
 
-import numpy as np
-
-from rashomon.harness.checkers.isolation.arrows import (
-    Arrows,
-    join,
-    list_arrows,
-    session_arrows,
-    time_arrows,
-    undecided_orders,
-    without_other_lists,
-)
-from rashomon.harness.checkers.isolation.components import components, has_cycle, inside_components, renumber
+from rashomon.harness.checkers.isolation.arrows import Times
+from rashomon.harness.checkers.isolation.assumed_times import are_plausible, initial_times, relax, with_stale_reads
 from rashomon.harness.checkers.isolation.contradictions import Found, find_in_lists
-from rashomon.harness.checkers.isolation.cycles import Link, shortest_cycle, without_helpers
+from rashomon.harness.checkers.isolation.dependencies import FIRST_WITH_CHOICES, Dependencies
+from rashomon.harness.checkers.isolation.excerpts import Excerpt, make_excerpt
 from rashomon.harness.checkers.isolation.lists import Lists
-from rashomon.harness.checkers.isolation.models import (
-    CAUSAL,
-    LEVELS,
-    MODELS,
-    ORDER_KINDS,
-    READ_ATOMIC,
-    SESSION,
-    TIME,
-    WITHOUT_RW,
-    Model,
-)
-from rashomon.harness.checkers.isolation.orders import order_without_cycle
-from rashomon.harness.checkers.isolation.proofs import Lemma, Proof, prove_by_cycles
+from rashomon.harness.checkers.isolation.models import CAUSAL, LEVELS, MODELS, ORDER_KINDS, READ_ATOMIC, TIME, Model
+from rashomon.harness.checkers.isolation.proofs import Proof
 from rashomon.harness.checkers.isolation.registers import Registers
-from rashomon.harness.checkers.isolation.settle import settle, with_choices
-from rashomon.harness.checkers.isolation.transactions import (
-    INFO,
-    OK,
-    OTHER_LIST,
-    READ_LIST,
-    Flags,
-    Numbers,
-    Transactions,
-)
-from rashomon.harness.checkers.isolation.visibility import Visibility, arrows_of_registers, find_reads
+from rashomon.harness.checkers.isolation.search import MAX_CONFLICTS, Conflict, find_conflicts
+from rashomon.harness.checkers.isolation.transactions import OTHER_LIST, READ_LIST, Transactions
+from rashomon.harness.checkers.isolation.witnesses import Witnesses, minimize
 from rashomon.harness.checkers.isolation.writers import Writers
 from rashomon.harness.checkers.limits import Budget, Stopped
 
-_FIRST_WITH_CHOICES = CAUSAL + 1
-"""Weaker levels count no rw arrows. Then writes without a known order can always be put into one without a cycle."""
-_MOST_TO_SETTLE = 20_000
-"""Nodes. It takes memory in proportion to their square."""
+_STRONGEST = MODELS[-1]
+_FEW_PAIRS = 5000
+"""With more unordered pairs of writes, stronger models are tried first, because real time makes them cheaper."""
+_MANY_PAIRS = 500_000
+"""With more, the complete search is the last resort: relaxed times and excerpts are tried before it."""
+_MAX_RELAXATIONS = 6
+_MAX_EXCERPT = 2000
+"""Transactions. Larger excerpts are not searched for a violation."""
+_MAX_EXPLAINED = 200
+"""Transactions. In a larger proof, the orders of writes that follow from real time are not explained one by one."""
+_MAX_PROOF_SECONDS = 10.0
+_BYTES_PER_STEP = 90
+
+
+class _Violation(NamedTuple):
+    model: Model
+    """The model that was asked for, or a weaker one."""
+    conflicts: list[Conflict]
 
 
 class Judge:
-    """Judges one history."""
+    """Checks one history against isolation models."""
 
-    def __init__(self, history: Transactions, budget: Budget) -> None:
-        """Raises `BadHistory` if the history can't be judged."""
+    def __init__(self, history: Transactions, budget: Budget, uses_heuristics: bool = True) -> None:
+        """Raises `BadHistory` if the history can't be checked, and `Stopped` if it is too large for the memory limit.
+
+        Without `uses_heuristics`, only the complete search is used.
+        """
         self.history = history
-        self._budget = budget
+        self.budget = budget
+        self._uses_heuristics = uses_heuristics
+        budget.reserve((len(history.step_kind) + len(history.element_value)) * _BYTES_PER_STEP)
         writers = Writers(history)
         self._lists, self._registers = Lists(history, writers), Registers(history, writers)
         self.contradictions = [*find_in_lists(self._lists, writers), *self._registers.contradictions()]
-        without_other_lists(self._lists)
+        self._lists.forget_contradictory_keys()
         is_other_list = (history.step_kind == READ_LIST) & (history.step_value == OTHER_LIST)
         self._unchecked_lists = int(is_other_list.sum()) - len(history.other_lists)
         """The number of contradictory lists whose elements were not kept. Only read uncommitted depends on them."""
-        self._all_orders: dict[int, _Knot] = {}
-        """By level."""
-        self._knots: dict[tuple[int, int], _Knot] = {}
-        """By level and order."""
-        self._made: dict[Model, dict[int, int]] = {}
-        """By model, what `settle` chose."""
-        self._last_try: dict[Model, Arrows] = {}
-        """By model, the arrows with the last order of the writes that was tried, if there were several left."""
+        self._dependencies = Dependencies(self._lists, self._registers, budget)
+        self._witnesses = Witnesses(self._lists, self._registers, writers)
+        self._violations: dict[Model, _Violation | None] = {}
+        self._undecided: set[Model] = set()
         self.stopped: Stopped | None = None
         """Why some models are undecided."""
 
     def contradiction(self, model: Model) -> Found | None:
         """Return what the model forbids even without a cycle."""
         forbidden = [kind for level in LEVELS[: model.level + 1] for kind in level.contradictions]
-        return next((one for one in self.contradictions if one.kind in forbidden), None)
+        return next((found for found in self.contradictions if found.kind in forbidden), None)
 
     def fits(self, model: Model) -> bool:
         """Whether the history fits the model. Raises `Stopped` if a limit was reached."""
-        if self.contradiction(model) is not None:
-            return False
+        return self.contradiction(model) is None and self._violation(model) is None
+
+    def prove(self, model: Model) -> Proof:
+        """Return a short proof that the history doesn't fit the model. `fits` or `judge_all` must have said so.
+
+        Raises `Stopped` if a limit was reached.
+        """
+        if (found := self.contradiction(model)) is not None:
+            proof = Proof(found, is_minimal=True).with_witnesses(self.history, self._witnesses.of_contradiction(found))
+        else:
+            weaker = (known for other, known in sorted(self._violations.items()) if known and model.implies(other))
+            violation = self._violations.get(model) or next(weaker, None) or self._violation(model)
+            assert violation is not None
+            proof = violation.conflicts[0]()
+            with suppress(Stopped), self.budget.share(0.5, _MAX_PROOF_SECONDS):
+                proof = self._complete(proof, violation.model)
+        return replace(proof, other_writers=self._witnesses.other_writers(proof.transactions(self.history)))
+
+    def _violation(self, model: Model) -> _Violation | None:
+        """Return the cycles that violate the model, or None. The model must forbid none of the contradictions."""
+        if model not in self._violations:
+            try:
+                self._violations[model] = self._find_violation(model)
+            except Stopped:
+                self._undecided.add(model)
+                raise
+        return self._violations[model]
+
+    def _find_violation(self, model: Model) -> _Violation | None:
         if model.level in (READ_ATOMIC, CAUSAL):
-            return self.fits(model._replace(level=READ_ATOMIC - 1)) and self._unseen(model) is None
-        knot, shape = self._knot(model), LEVELS[model.level].cycles
-        if has_cycle(knot.certain(), len(knot.nodes), shape, self._budget):
-            return False
+            if violation := self._violation(model._replace(level=READ_ATOMIC - 1)):
+                return violation
+            conflict = self._dependencies.visibility(model).find_conflict(model.level == CAUSAL)
+            return None if conflict is None else _Violation(model, [conflict])
+        graph, shape = self._dependencies.known(model), LEVELS[model.level].cycles
+        if graph.has_cycle(shape):
+            return _Violation(model, [partial(graph.prove_cycle, shape)])
         if self._unchecked_lists:
             raise Stopped(
                 "size",
                 f"{self._unchecked_lists:,} of the lists that contradict other lists were not searched for unwritten values",
                 "check a shorter history",
             )
-        if not knot.arrows.choice.any() and knot.is_complete:
-            return True
-        if not knot.is_complete:
-            raise Stopped("size", "too many writes have no known order", "read a key before you write it")
-        arrows, conflicts = knot.arrows, np.zeros((0, 2), np.int64)
-        if len(knot.nodes) <= _MOST_TO_SETTLE:
-            self._made[model], may_fit, conflicts = settle(arrows, len(knot.nodes), shape, self._budget)
-            if not may_fit:
-                return False
-            arrows = with_choices(arrows, self._made[model])
-        found, chosen = order_without_cycle(arrows, len(knot.nodes), knot.transactions, shape, conflicts, self._budget)
-        self._last_try[model] = arrows.where(chosen)
-        return found
-
-    def prove(self, model: Model) -> Proof:
-        """Return a short proof that the history doesn't fit the model. `fits` must have said so.
-
-        Raises `Stopped` if a limit was reached.
-        """
-        contradiction = self.contradiction(model)
-        if contradiction is not None:
-            return Proof(contradiction)
-        if model.level in (READ_ATOMIC, CAUSAL):
-            proof = self._unseen(model)
-            return self.prove(model._replace(level=READ_ATOMIC - 1)) if proof is None else proof
-        knot, shape = self._knot(model), LEVELS[model.level].cycles
-        called = self.history.called[knot.nodes[: knot.transactions]]
-
-        def find_cycle(arrows: Arrows, through: int = 0) -> tuple[list[Link], bool]:
-            # A cycle without rw is always forbidden, too.
-            for wanted in (shape, WITHOUT_RW):
-                links, is_shortest = shortest_cycle(arrows, knot.transactions, called, wanted, self._budget, through)
-                if links:
-                    break
-            return without_helpers(links, knot.transactions), is_shortest
-
-        if model in self._last_try:
-            cycle, _ = find_cycle(self._last_try[model])
-            proof = Proof(cycle=cycle, is_shortest=False)
-        else:
-            proof = prove_by_cycles(knot.arrows, self._made.get(model, {}), find_cycle)
-        return knot.original(proof)
-
-    def _unseen(self, model: Model) -> Proof | None:
-        """Return a proof that somebody missed what it should have seen, or None. Weaker levels must fit."""
-        knot = self._knot(model)
-        if not len(knot.nodes):
+        if model.level < FIRST_WITH_CHOICES:
             return None
-        if knot.sight is None:
-            reads = find_reads(self._lists, self._registers, knot.happened)
-            knot.sight = Visibility(knot.arrows, knot.nodes, knot.transactions, self._lists, reads, self._budget)
-        proof = knot.sight.prove_unseen(model.level == CAUSAL)
-        return None if proof is None else knot.original(proof)
+        is_timed = TIME in ORDER_KINDS[model.order]
+        if self._uses_heuristics and self._dependencies.versions.unordered_pairs > _FEW_PAIRS:
+            if model != _STRONGEST and self._fits_cheaply(_STRONGEST):
+                return None
+            if not is_timed:
+                if self._fits_cheaply(model._replace(order=_STRONGEST.order)):
+                    return None
+                with suppress(Stopped), self.budget.share(0.5):
+                    is_decided, violation = self._decide_with_assumed_times(model)
+                    if is_decided:
+                        return violation
+        conflicts = self._search(model, Times(self.history.called, self.history.returned) if is_timed else None)
+        return _Violation(model, conflicts) if conflicts else None
 
-    def _knot(self, model: Model) -> _Knot:
-        """Return the arrows that are part of cycles, if those count that the model knows."""
-        level = READ_ATOMIC if model.level == CAUSAL else min(model.level, _FIRST_WITH_CHOICES)
-        if (level, model.order) not in self._knots:
-            if level not in self._all_orders:
-                self._all_orders[level] = self._find_knot(level, self._happened(level))
-            self._knots[level, model.order] = self._all_orders[level].with_order(model.order)
-        return self._knots[level, model.order]
+    def _search(self, model: Model, times: Times | None, prunes: bool = True) -> list[Conflict]:
+        graph = self._dependencies.with_choices(model, times, prunes)
+        return find_conflicts(graph, LEVELS[model.level].cycles)
 
-    def _happened(self, level: int) -> Flags:
-        """Return by transaction whether it took effect.
+    def _fits_cheaply(self, model: Model) -> bool:
+        """Whether the history can be shown to fit a model that includes real time, within a part of the time limit."""
+        if self.history.has_times and model not in self._undecided:
+            with suppress(Stopped), self.budget.share(0.7):
+                return self.fits(model)
+        return False
 
-        One of unknown outcome did if somebody saw what it wrote, unless rolled back writes may be seen, too.
+    def _decide_with_assumed_times(self, model: Model) -> tuple[bool, _Violation | None]:
+        """Return whether a model without real time could be decided without the complete search, and its violation.
+
+        An order of the writes that works with assumed times proves the model, and a violation in an excerpt refutes it.
         """
-        happened: Flags = self.history.outcome == OK
-        if level:
-            happened |= self._lists.happened()
-            seen = self._registers.seen()
-            happened[seen[self.history.outcome[seen] == INFO]] = True
-        return happened
-
-    def _find_knot(self, level: int, happened: Flags) -> _Knot:
-        history = self.history
-        arrows, nodes = list_arrows(self._lists, happened, len(history))
-        parts, is_complete = [arrows, session_arrows(history, happened), self._registers.known_orders(happened)], True
-        if level:
-            arrows, is_complete = self._registers.arrows(happened, level == _FIRST_WITH_CHOICES)
-            parts.append(arrows)
-        if level == READ_ATOMIC:
-            reads = find_reads(self._lists, self._registers, happened)
-            arrows, nodes = arrows_of_registers(self._registers, reads, happened, nodes)
-            parts.append(arrows)
-        if history.has_times:
-            arrows, nodes = time_arrows(history, happened, nodes)
-            parts.append(arrows)
-        arrows = join(parts)
-        arrows, old = renumber(arrows.where(inside_components(arrows.source, arrows.target, nodes)))
-        transactions = int(np.searchsorted(old, len(history)))
-        if len(old) and level == _FIRST_WITH_CHOICES:
-            component = components(arrows.source, arrows.target, len(old))
-            arrows = join(
-                [arrows, undecided_orders(self._lists, happened, old[:transactions], component, arrows.choice.max())]
+        has_many_pairs = self._dependencies.versions.unordered_pairs > _MANY_PAIRS
+        if has_many_pairs and (violation := self._violation(model._replace(level=CAUSAL))):
+            return True, violation
+        times = initial_times(self.history)
+        if not are_plausible(times, self._registers):
+            return False, None
+        timed = self._violations.get(model._replace(order=_STRONGEST.order))
+        conflicts = timed.conflicts if timed else self._search(model, times)
+        if not conflicts or not has_many_pairs:
+            return not conflicts, None
+        for attempt in range(_MAX_RELAXATIONS):
+            suspects = [conflict().transactions(self.history) for conflict in conflicts]
+            for members in suspects[: MAX_CONFLICTS // 8]:
+                related = self._witnesses.with_related(set(members))
+                nearby = self._witnesses.with_related(self._witnesses.with_neighbors(related, 16 << attempt))
+                if len(nearby) <= _MAX_EXCERPT and (violation := self._violation_in_excerpt(model, nearby)):
+                    return True, violation
+            times = (
+                relax(self.history, times, suspects, 16 << attempt)
+                if attempt
+                else with_stale_reads(self.history, times)
             )
-        return _Knot(arrows, old, transactions, is_complete, happened)
+            if not (conflicts := self._search(model, times)):
+                return True, None
+        return False, None
 
+    def _excerpt(self, model: Model, members: set[int]) -> tuple[Judge, Excerpt]:
+        self.budget.check()
+        excerpt = make_excerpt(self._lists, self._registers, members, model.level)
+        return Judge(excerpt.history, self.budget, uses_heuristics=False), excerpt
 
-@dataclass
-class _Knot:
-    """The arrows that are part of cycles, between nodes that are numbered from 0."""
+    def _violation_in_excerpt(self, model: Model, members: set[int]) -> _Violation | None:
+        judge, excerpt = self._excerpt(model, members)
+        if judge.fits(model):
+            return None
+        return _Violation(model, [lambda: judge._explain(model).renumbered(excerpt.transactions, excerpt.steps)])
 
-    arrows: Arrows
-    nodes: Numbers
-    """By number, the transaction. Those from `transactions` on only save arrows."""
-    transactions: int
-    is_complete: bool
-    """Whether no choice was left out."""
-    happened: Flags
-    """By transaction of the whole history."""
-    sight: Visibility | None = None
+    def _explain(self, model: Model) -> Proof:
+        """Return the first proof of a violation. In a small history, it also explains the orders that follow from real time."""
+        if (found := self.contradiction(model)) is not None:
+            return Proof(found)
+        violation = self._violation(model)
+        assert violation is not None
+        is_timed_search = model.level >= FIRST_WITH_CHOICES and TIME in ORDER_KINDS[model.order]
+        if is_timed_search and len(self.history) <= _MAX_EXPLAINED:
+            times = Times(self.history.called, self.history.returned)
+            return self._search(model, times, prunes=False)[0]()
+        return violation.conflicts[0]()
 
-    def original(self, proof: Proof) -> Proof:
-        """Return the proof with the numbers that the transactions have in the history."""
+    def _complete(self, proof: Proof, model: Model) -> Proof:
+        """Return a proof whose transactions violate the model on their own, if such a set can be found and reduced in time."""
 
-        def renumber(link: Link) -> Link:
-            return link._replace(source=int(self.nodes[link.source]), target=int(self.nodes[link.target]))
+        def violates(members: set[int]) -> bool:
+            return not self._excerpt(model, members)[0].fits(model)
 
-        lemmas = [Lemma(renumber(order), list(map(renumber, cycle))) for order, cycle in proof.lemmas]
-        return replace(proof, cycle=list(map(renumber, proof.cycle)), lemmas=lemmas)
+        def chain_members(members: set[int]) -> set[int]:
+            return self._dependencies.versions.chain_members(members) if model.level >= FIRST_WITH_CHOICES else set()
 
-    def certain(self) -> Arrows:
-        """Return the arrows that depend on no choice."""
-        return self.arrows.where(self.arrows.choice == 0)
-
-    def with_order(self, order: int) -> _Knot:
-        """Return the part that is left if only some orders have to be kept."""
-        left_out = [kind for kind in (SESSION, TIME) if kind not in ORDER_KINDS[order]]
-        arrows = self.arrows.where(~np.isin(self.arrows.kind, left_out))
-        arrows, old = renumber(arrows.where(inside_components(arrows.source, arrows.target, len(self.nodes))))
-        return replace(
-            self, arrows=arrows, nodes=self.nodes[old], transactions=int(np.searchsorted(old, self.transactions))
-        )
+        named = set(proof.transactions(self.history))
+        members = next(filter(violates, self._witnesses.candidates(named, chain_members)), None)
+        if members is None:
+            return proof
+        members, is_minimal = minimize(members, named, violates)
+        if not is_minimal:
+            return proof.with_witnesses(self.history, members) if len(members) <= _MAX_EXPLAINED else proof
+        judge, excerpt = self._excerpt(model, members)
+        proof = judge._explain(model).renumbered(excerpt.transactions, excerpt.steps)
+        return replace(proof, witnesses=[], is_minimal=True).with_witnesses(self.history, members)
 
 
 def judge_all(judge: Judge, models: Iterable[Model] = MODELS) -> dict[Model, bool | None]:
-    """Return for each model whether the history fits it; None if a limit was reached before that was known."""
+    """Return for each model whether the history fits it; None if a limit was reached before that was known.
+
+    The strongest model comes first, because it usually holds and implies all others. The levels that need no search come next.
+    No model gets all of the remaining time, so that a hard one leaves time for the others and for the proofs.
+    """
+    strongest_first = sorted(models, reverse=True)
+    order = strongest_first[:1] + sorted(strongest_first[1:], key=lambda model: model.level >= FIRST_WITH_CHOICES)
     verdicts: dict[Model, bool | None] = {}
-    for model in sorted(models, reverse=True):
+
+    def implied(model: Model) -> bool | None:
         if any(fits and other.implies(model) for other, fits in verdicts.items()):
-            verdicts[model] = True
-            continue
-        try:
-            verdicts[model] = judge.fits(model)
-        except Stopped as stopped:
-            verdicts[model], judge.stopped = None, stopped
+            return True
+        return False if any(fits is False and model.implies(other) for other, fits in verdicts.items()) else None
+
+    reasons: dict[Model, Stopped] = {}
+    for model in order:
+        verdicts[model] = implied(model)
+        if verdicts[model] is None:
+            try:
+                with judge.budget.share(0.8):
+                    verdicts[model] = judge.fits(model)
+            except Stopped as stopped:
+                reasons[model] = stopped
+    verdicts = {model: implied(model) for model in strongest_first}
+    if undecided := [model for model, fits in verdicts.items() if fits is None]:
+        judge.stopped = reasons[min(undecided)]
     return verdicts

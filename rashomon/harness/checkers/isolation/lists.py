@@ -9,6 +9,7 @@ from rashomon.harness.checkers.isolation.transactions import (
     INFO,
     NOWHERE,
     OK,
+    OTHER_LIST,
     READ_LIST,
     Flags,
     Numbers,
@@ -35,6 +36,13 @@ class Lists:
         self.element_of[self.step[known[::-1]]] = known[::-1]  # of elements that are there twice the first one
         self.is_read = (history.step_kind == READ_LIST) & (history.step_value >= 0)
         """By step: whether it read a part of the longest list of its key."""
+        is_other_list = (history.step_kind == READ_LIST) & (history.step_value == OTHER_LIST)
+        self.contradictory_keys = np.unique(history.step_key[is_other_list])
+        """The keys whose lists contradict each other."""
+
+    def forget_contradictory_keys(self) -> None:
+        """Forget who wrote the elements of keys whose lists contradict each other: their order cannot be trusted."""
+        self.writer[np.isin(self.key, self.contradictory_keys)] = NOWHERE
 
     def happened(self) -> Flags:
         """Return by transaction whether it took effect: it was acknowledged, or somebody saw one of its appends."""

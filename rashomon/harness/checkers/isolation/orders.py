@@ -5,21 +5,25 @@ A solver proposes an order, and each cycle in it becomes a clause, until there i
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from contextlib import suppress
 from heapq import heapify, heappop, heappush
 
 import numpy as np
 
 from rashomon.harness.checkers.isolation.arrows import Arrows
-from rashomon.harness.checkers.isolation.components import inside_components, unfold
+from rashomon.harness.checkers.isolation.components import BYTES_PER_PYTHON_EDGE, split_components, unfold
 from rashomon.harness.checkers.isolation.models import ONWARD, RW, Shape
 from rashomon.harness.checkers.isolation.settle import Reach, with_choices
 from rashomon.harness.checkers.isolation.transactions import Flags, Numbers
-from rashomon.harness.checkers.isolation.visibility import bits
 from rashomon.harness.checkers.limits import Budget
 
 _MOST_CYCLES = 200
 """How many cycles are looked for in one proposed order."""
+_BATCH_NODES = 1000
+_CONFLICTS_PER_CHECK = 2000
+"""The solver is interrupted after this many conflicts, so that the limits of time and memory apply to it."""
+_BYTES_PER_CLAUSE = 300
 
 
 def order_without_cycle(
@@ -31,43 +35,49 @@ def order_without_cycle(
     """
     from pysat.solvers import Solver  # slow to import
 
-    probable = _probable_sides(arrows, nodes, transactions)
+    probable = _probable_sides(arrows, nodes, transactions, budget)
     is_made = np.zeros(2 * len(probable) + 1, np.bool_)  # negative numbers count from the end
     is_made[0] = True
     is_made[probable] = True
     variable_of: dict[int, int] = {}
     """By choice, if the solver knows it: true means its probable side."""
+    budget.reserve(len(conflicts) * _BYTES_PER_CLAUSE)
     clauses: list[list[int]] = (-conflicts).tolist()
     with Solver(name="cadical195") as solver:
         while cycles := _cycles(arrows, is_made[arrows.choice], nodes, shape, budget):
             clauses += [[-int(arrows.choice[one]) for one in set(cycle) if arrows.choice[one]] for cycle in cycles]
             known = len(variable_of)
-            for clause in clauses:
+            for clause in budget.checking(clauses):
                 variables = [variable_of.setdefault(abs(side), len(variable_of) + 1) for side in clause]
                 is_probable = [side == probable[abs(side) - 1] for side in clause]
                 solver.add_clause([one if agrees else -one for one, agrees in zip(variables, is_probable, strict=True)])
             clauses = []
             with suppress(NotImplementedError):  # old versions of python-sat
                 solver.set_phases(list(range(known + 1, len(variable_of) + 1)))
-            budget.check()
-            if not solver.solve():
+            is_satisfiable = None
+            while is_satisfiable is None:
+                budget.check()
+                solver.conf_budget(_CONFLICTS_PER_CHECK)
+                is_satisfiable = solver.solve_limited()
+            if not is_satisfiable:
                 return False, is_made[arrows.choice]
             sides = probable[np.array(list(variable_of)) - 1] * np.sign(solver.get_model())
             is_made[-sides], is_made[sides] = False, True
             # The choices that the solver doesn't know yet follow those that it has made.
-            others = _probable_sides(with_choices(arrows, sides), nodes, transactions)
+            others = _probable_sides(with_choices(arrows, sides), nodes, transactions, budget)
             others = others[~np.isin(np.abs(others), np.abs(sides))]
             is_made[-others], is_made[others] = False, True
             probable[np.abs(others) - 1] = others
     return True, is_made[arrows.choice]
 
 
-def _probable_sides(arrows: Arrows, nodes: int, transactions: int) -> Numbers:
-    """Return for each choice, from the first one on, the side that fits best to one order of all transactions.
+def topological_places(arrows: Arrows, nodes: int, transactions: int, budget: Budget) -> Numbers:
+    """Return the place of each node in an order in which no certain edge leads backwards, unless it lies on a cycle.
 
-    In that order no certain arrow goes back, and low numbers come early: they returned first.
+    Transactions with low numbers come early, because they returned first.
     """
     certain = arrows.where(arrows.choice == 0)
+    budget.reserve((len(certain.source) + nodes) * BYTES_PER_PYTHON_EDGE)
     after: list[list[int]] = [[] for _ in range(nodes)]
     for source, target in zip(certain.source.tolist(), certain.target.tolist(), strict=True):
         after[source].append(target)
@@ -86,6 +96,12 @@ def _probable_sides(arrows: Arrows, nodes: int, transactions: int) -> Numbers:
             waiting[target] -= 1
             if not waiting[target]:
                 heappush(free, (target < transactions, target))
+    return place
+
+
+def _probable_sides(arrows: Arrows, nodes: int, transactions: int, budget: Budget) -> Numbers:
+    """Return for each choice, from the first one on, the side that fits best to a topological order of all transactions."""
+    place = topological_places(arrows, nodes, transactions, budget)
     is_back = place[arrows.source] > place[arrows.target]
     size = int(np.abs(arrows.choice).max(initial=0))
     one, other = (np.bincount(np.maximum(side, 0), is_back, size + 1)[1:] for side in (arrows.choice, -arrows.choice))
@@ -97,21 +113,26 @@ def _cycles(arrows: Arrows, chosen: Flags, nodes: int, shape: Shape, budget: Bud
     """Return some cycles of the shape among the chosen arrows, each as the numbers of its arrows; none if there is none."""
     numbered = arrows._replace(step=np.arange(len(arrows.source))).where(chosen)
     if not shape.last_state:
-        return _plain_cycles(unfold(numbered, shape), nodes * len(shape.next_state), budget)
+        return _plain_cycles(unfold(numbered, shape, budget), nodes * len(shape.next_state), budget)
     others = numbered.where((numbered.kind != RW) & (numbered.kind != ONWARD))
-    return _plain_cycles(others, nodes, budget) or _cycles_with_one_rw(numbered, nodes, budget)
+    return _plain_cycles(others, nodes, budget) or [
+        cycle
+        for batch, members in split_components(numbered, nodes, _BATCH_NODES)
+        for cycle in _cycles_with_one_rw(batch, len(members), budget)
+    ]
 
 
 def _plain_cycles(arrows: Arrows, nodes: int, budget: Budget) -> list[list[int]]:
     """Return the shortest cycles through some of the nodes, so that each node that is part of a cycle is on one of these."""
-    ways = _Ways(arrows.where(inside_components(arrows.source, arrows.target, nodes)))
-    source_of = dict(zip(arrows.step.tolist(), arrows.source.tolist(), strict=True))
-    found, passed = [], set[int]()
-    for node in budget.checking(ways.after):
-        if node not in passed:
-            cycle = ways.shortest(node, node)
-            found.append(cycle)
-            passed.update(source_of[number] for number in cycle)
+    found = []
+    for batch, _ in split_components(arrows, nodes, _BATCH_NODES):
+        ways, passed = _Ways(batch, budget), set[int]()
+        source_of = dict(zip(batch.step.tolist(), batch.source.tolist(), strict=True))
+        for node in ways.after:
+            if node not in passed:
+                budget.check()
+                found.append(ways.shortest(node, node))
+                passed.update(source_of[number] for number in found[-1])
     return found
 
 
@@ -119,11 +140,11 @@ def _cycles_with_one_rw(arrows: Arrows, nodes: int, budget: Budget) -> list[list
     """Return some cycles with exactly one rw arrow. There is none without."""
     is_rw = arrows.kind == RW
     misses, others = arrows.where(is_rw), arrows.where(~is_rw)
-    graph = Reach(nodes, 1, 0)
+    graph = Reach(nodes, 1, 0, budget)
     graph.add(others.source, others.target)
-    graph.close(budget)
+    graph.close()
     misses = misses.where(graph.closes(misses.source, misses.target))
-    ways = _Ways(others)
+    ways = _Ways(others, budget)
     columns = (column[:_MOST_CYCLES].tolist() for column in (misses.source, misses.target, misses.step))
     return [
         [number, *ways.shortest(target, source)]
@@ -134,9 +155,10 @@ def _cycles_with_one_rw(arrows: Arrows, nodes: int, budget: Budget) -> list[list
 class _Ways:
     """Finds short ways along arrows. Sets of nodes are the bits of numbers: there may be an arrow between each two nodes."""
 
-    def __init__(self, arrows: Arrows) -> None:
+    def __init__(self, arrows: Arrows, budget: Budget) -> None:
         """The `step` of an arrow is its number."""
-        self._nodes = 1 + max(arrows.source.max(initial=0), arrows.target.max(initial=0))
+        self._nodes = 1 + int(max(arrows.source.max(initial=0), arrows.target.max(initial=0)))
+        budget.reserve(self._nodes * self._nodes * 2 // 7 + len(arrows.source) * 2 * BYTES_PER_PYTHON_EDGE)
         self.after = self._neighbours(arrows.source, arrows.target)
         self._before = self._neighbours(arrows.target, arrows.source)
         is_certain_last = np.argsort(arrows.choice == 0, kind="stable")  # it replaces others between the same nodes
@@ -159,13 +181,21 @@ class _Ways:
         reached, seen = [1 << first], 0
         while not reached[-1] & self._before[last]:
             found = 0
-            for node in bits(reached[-1]):
+            for node in _bits(reached[-1]):
                 found |= self.after.get(node, 0)
             reached.append(found & ~seen)
             seen |= found
         way, node = [], last
         for nodes in reversed(reached):
-            before = next(bits(nodes & self._before[node]))
+            before = next(_bits(nodes & self._before[node]))
             way.append(self._number[before * self._nodes + node])
             node = before
         return way
+
+
+def _bits(number: int) -> Iterator[int]:
+    """Yield the places of the bits that are set."""
+    while number:
+        lowest = number & -number
+        yield lowest.bit_length() - 1
+        number ^= lowest

@@ -10,8 +10,16 @@ from rashomon.harness.checkers.isolation.contradictions import Found
 from rashomon.harness.checkers.isolation.cycles import Link
 from rashomon.harness.checkers.isolation.models import RW, SESSION, TIME, WR, WW, Contradiction
 from rashomon.harness.checkers.isolation.proofs import Lemma, Proof
-from rashomon.harness.checkers.isolation.transactions import APPEND, OK, READ_VALUE, WRITE, Transactions
-from rashomon.harness.history.values import show
+from rashomon.harness.checkers.isolation.transactions import (
+    APPEND,
+    NOWHERE,
+    OK,
+    READ_UNKNOWN,
+    READ_VALUE,
+    WRITE,
+    Transactions,
+)
+from rashomon.harness.history.values import canonical, show
 
 _CONTRADICTIONS: Final[dict[Contradiction, str]] = {
     "element twice": "{reader} read {value} twice in {key}, but {writer} appended it once",
@@ -25,6 +33,9 @@ _CONTRADICTIONS: Final[dict[Contradiction, str]] = {
     "read changed": "{reader} read {seen} in {key}, and then {value}, though it wrote nothing there in between",
 }
 """By kind, with the steps of the reader and of the writer."""
+_ACTIONS: Final = {"r": "read {value} in {key}", "w": "wrote {value} to {key}", "append": "appended {value} to {key}"}
+_MAX_DESCRIBED = 3
+"""How many witnesses a sentence describes, and how many steps of each."""
 
 
 def proof_name(history: Transactions, proof: Proof) -> str:
@@ -34,7 +45,8 @@ def proof_name(history: Transactions, proof: Proof) -> str:
     if SESSION in kinds or TIME in kinds:
         if misses <= 1 and any(link.kind in (WW, RW) and _is_lost(history, link) for link in proof.cycle):
             return "lost write"
-        if misses == 1:
+        is_order_forced_by_read = any(link.kind == RW for lemma in proof.lemmas for link in lemma.cycle)
+        if misses == 1 or (not misses and is_order_forced_by_read):
             return "stale read"
         if not misses:
             return "read from the future" if WR in kinds else "writes out of order"
@@ -48,7 +60,7 @@ def proof_name(history: Transactions, proof: Proof) -> str:
 
 
 class Names:
-    """Calls transactions T1, T2 and so on, and says where each stands when it is named first."""
+    """Calls transactions T1, T2 and so on, and gives the place and the replica of each when it is first named."""
 
     def __init__(self, history: Transactions) -> None:
         self._history = history
@@ -58,13 +70,47 @@ class Names:
         if transaction in self.numbers:
             return f"T{self.numbers[transaction]}"
         self.numbers[transaction] = len(self.numbers) + 1
-        return f"T{self.numbers[transaction]} ({self._history.place(transaction)})"
+        place, replica = self._history.place(transaction), self._history.replica(transaction)
+        return f"T{self.numbers[transaction]} ({place}{f', on {replica}' if replica else ''})"
 
 
 def explain_proof(history: Transactions, proof: Proof, names: Names) -> str:
     """Return a sentence with a reason for each arrow of a cycle, and for each order of writes that nobody saw."""
+    if proof.is_example:
+        return (
+            f"Every order of the writes leads to a cycle. In one order, {_explain_cycle(history, names, proof.cycle)}"
+        )
     orders = [f"{_explain_order(history, names, lemma)}. " for lemma in proof.lemmas]
     return "".join([*orders, "So " if orders else "", _explain_cycle(history, names, proof.cycle)])
+
+
+def explain_witnesses(history: Transactions, proof: Proof, names: Names) -> str:
+    """Return the text that follows the explanation of a proof and introduces its witnesses. It is empty if there are none."""
+    if not proof.witnesses:
+        return ""
+    steps = proof.contradiction.steps if proof.contradiction else [link.step for link in proof.cycle]
+    keys = {int(history.step_key[step]) for step in steps if step != NOWHERE}
+    described, others = proof.witnesses[:_MAX_DESCRIBED], proof.witnesses[_MAX_DESCRIBED:]
+    parts = [f"{names(witness)}, which {_describe_steps(history, witness, keys)}" for witness in described]
+    if others:
+        replicas = sorted(set(filter(None, map(history.replica, others))))
+        parts.append(f"{len(others):,} more{f' (on {_enumerate(replicas)})' if replicas else ''}")
+    return f". This also depends on {', and on '.join(parts)}"
+
+
+def _describe_steps(history: Transactions, transaction: int, keys: set[int]) -> str:
+    """Say what a transaction did to the keys, or to any key if it used none of them."""
+    steps = [step for step in history.steps_of(transaction) if history.step_kind[step] != READ_UNKNOWN]
+    steps = [step for step in steps if history.step_key[step] in keys] or steps
+    parts = [
+        _ACTIONS[f].format(value=shorten(value), key=_key(key))
+        for f, key, value in map(history.as_written, steps[:_MAX_DESCRIBED])
+    ]
+    return _enumerate(parts) or "has no steps"
+
+
+def _enumerate(parts: Sequence[str]) -> str:
+    return " and ".join(filter(None, [", ".join(parts[:-1]), *parts[-1:]]))
 
 
 def _explain_order(history: Transactions, names: Names, lemma: Lemma) -> str:
@@ -153,14 +199,16 @@ def explain_contradiction(history: Transactions, found: Found, names: Names) -> 
     if found.kind == "appends out of order":
         return _CONTRADICTIONS[found.kind].format(writer=names(writer), **words)
     sentence = _CONTRADICTIONS[found.kind].format(reader=names(reader), writer=names(writer), **words)
-    if found.kind == "value from nowhere" and history.step_kind[found.steps[0]] == READ_VALUE:
+    is_register = history.step_kind[found.steps[0]] == READ_VALUE
+    if found.kind == "value from nowhere" and is_register and history.initial is None:
         sentence += f" (if all registers hold it at first: `rashomon check --initial {shorten(seen)}`)"
     return sentence
 
 
 def _where_they_differ(one: Sequence[Any], other: Sequence[Any]) -> tuple[str, str]:
     """Return two lists with the first element that differs and its neighbours."""
-    place = next((place for place, (mine, its) in enumerate(zip(one, other, strict=False)) if mine != its), 0)
+    pairs = zip(map(canonical, one), map(canonical, other), strict=False)
+    place = next((place for place, (mine, its) in enumerate(pairs) if mine != its), 0)
     first, end = max(0, place - 1), place + 2
 
     def show_part(values: Sequence[Any]) -> str:

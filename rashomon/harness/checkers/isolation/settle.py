@@ -10,7 +10,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from rashomon.harness.checkers.isolation.arrows import Arrows
-from rashomon.harness.checkers.isolation.components import unfold
+from rashomon.harness.checkers.isolation.components import BYTES_PER_PYTHON_EDGE, unfold
 from rashomon.harness.checkers.isolation.models import Shape
 from rashomon.harness.checkers.isolation.transactions import Flags, Numbers
 from rashomon.harness.checkers.limits import Budget
@@ -18,6 +18,7 @@ from rashomon.harness.checkers.limits import Budget
 _MOST_COMPARED = 3000
 """Arrows, of which each is compared with each."""
 _MOST_CONFLICTS = 500_000
+_ROWS_PER_COPY = 1024
 
 
 class Settled(NamedTuple):
@@ -30,16 +31,29 @@ class Settled(NamedTuple):
     """Pairs of the other choices that close a cycle together; not all, if there are many."""
 
 
-def settle(arrows: Arrows, nodes: int, shape: Shape, budget: Budget) -> Settled:
+def settle_bytes(arrows: Arrows, nodes: int, shape: Shape) -> int:
+    """Return an estimate of the memory that `settle` needs."""
+    states = len(shape.next_state)
+    compared = min(_MOST_COMPARED, int(np.count_nonzero(arrows.choice)) * states)
+    comparison = compared * (nodes * states * 9 // 8 + 5 * compared)
+    return _closure_bytes(nodes * states) + comparison + len(arrows.source) * states * BYTES_PER_PYTHON_EDGE
+
+
+def _closure_bytes(nodes: int) -> int:
+    """Return the size of a transitive closure, which is held twice: in Python integers and in an array."""
+    return nodes * nodes * 2 // 7
+
+
+def settle(arrows: Arrows, nodes: int, shape: Shape, budget: Budget, with_conflicts: bool = True) -> Settled:
     """Make all choices that follow from the certain arrows."""
-    graph = Reach(nodes * len(shape.next_state), len(shape.next_state), shape.last_state)
-    certain = unfold(arrows.where(arrows.choice == 0), shape)
+    graph = Reach(nodes * len(shape.next_state), len(shape.next_state), shape.last_state, budget)
+    certain = unfold(arrows.where(arrows.choice == 0), shape, budget)
     graph.add(certain.source, certain.target)
-    left = unfold(arrows.where(arrows.choice != 0), shape)
+    left = unfold(arrows.where(arrows.choice != 0), shape, budget)
     size = int(np.abs(arrows.choice).max(initial=0))
     made: dict[int, int] = {}
     for number in count(1):
-        if not graph.close(budget):
+        if not graph.close():
             return Settled(made, False)
         is_impossible = np.zeros(2 * size + 1, np.bool_)  # negative numbers count from the end
         is_impossible[left.choice[graph.closes(left.source, left.target)]] = True
@@ -55,7 +69,7 @@ def settle(arrows: Arrows, nodes: int, shape: Shape, budget: Budget) -> Settled:
         chosen = left.where(is_settled[left.choice])
         graph.add(chosen.source, chosen.target)
         left = left.where(~is_settled[left.choice] & ~is_settled[-left.choice])
-    return Settled(made, True, _conflicts(graph, left))
+    return Settled(made, True, _conflicts(graph, left)) if with_conflicts else Settled(made, True)
 
 
 def _conflicts(graph: Reach, arrows: Arrows) -> Numbers:
@@ -83,7 +97,9 @@ class Reach:
     Its nodes are those of the arrows, unfolded into the states of a shape.
     """
 
-    def __init__(self, nodes: int, states: int, last_state: int) -> None:
+    def __init__(self, nodes: int, states: int, last_state: int, budget: Budget) -> None:
+        budget.reserve(_closure_bytes(nodes))
+        self._budget = budget
         self._states, self._last_state = states, last_state
         self._after: list[set[int]] = [set() for _ in range(nodes)]
         self._reached: NDArray[np.uint8] | None = None
@@ -94,10 +110,11 @@ class Reach:
         if self._reached is not None:
             is_new = ~self.reaches(source, target)
             source, target = source[is_new], target[is_new]
+        self._budget.reserve(len(source) * BYTES_PER_PYTHON_EDGE)
         for one, other in zip(source.tolist(), target.tolist(), strict=True):
             self._after[one].add(other)
 
-    def close(self, budget: Budget) -> bool:
+    def close(self) -> bool:
         """Find out what can be reached. Return False if there is a cycle of the shape."""
         waiting = [0] * len(self._after)
         for targets in self._after:
@@ -112,14 +129,17 @@ class Reach:
         if len(order) < len(self._after):
             return False
         reached = [0] * len(self._after)
-        for node in budget.checking(reversed(order)):
+        for node in self._budget.checking(reversed(order)):
             bits = 1 << node
             for target in self._after[node]:
                 bits |= reached[target]
             reached[node] = bits
         width = len(reached) // 8 + 1
-        packed = b"".join(bits.to_bytes(width, "little") for bits in reached)
-        self._reached = np.frombuffer(packed, np.uint8).reshape(len(reached), width)
+        if self._reached is None:
+            self._reached = np.empty((len(reached), width), np.uint8)
+        for start in range(0, len(reached), _ROWS_PER_COPY):
+            packed = b"".join(bits.to_bytes(width, "little") for bits in reached[start : start + _ROWS_PER_COPY])
+            self._reached[start : start + _ROWS_PER_COPY] = np.frombuffer(packed, np.uint8).reshape(-1, width)
         if not self._last_state:
             return True
         first = np.arange(0, len(reached), self._states)

@@ -1,0 +1,115 @@
+"""Builds the dependency graph that a model needs from the edges of lists, registers, sessions and real time."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from functools import cached_property
+
+from rashomon.harness.checkers.isolation.arrows import (
+    Arrows,
+    Times,
+    join,
+    list_arrows,
+    session_arrows,
+    time_arrows,
+    undecided_orders,
+)
+from rashomon.harness.checkers.isolation.components import components
+from rashomon.harness.checkers.isolation.graphs import BYTES_PER_COPIED_EDGE, Graph
+from rashomon.harness.checkers.isolation.lists import Lists
+from rashomon.harness.checkers.isolation.models import ANY, CAUSAL, LEVELS, ORDER_KINDS, READ_ATOMIC, SESSION, Model
+from rashomon.harness.checkers.isolation.registers import Registers
+from rashomon.harness.checkers.isolation.transactions import INFO, OK, Flags
+from rashomon.harness.checkers.isolation.versions import VersionOrders
+from rashomon.harness.checkers.isolation.visibility import Visibility, arrows_of_registers, find_reads
+from rashomon.harness.checkers.limits import Budget
+
+FIRST_WITH_CHOICES = CAUSAL + 1
+"""Weaker levels ignore rw edges, so writes without a known order can always be ordered without a cycle."""
+_BYTES_PER_STEP = 100
+
+
+class Dependencies:
+    """Builds and caches the graphs of one history. Every method raises `Stopped` if a graph would exceed the memory limit."""
+
+    def __init__(self, lists: Lists, registers: Registers, budget: Budget) -> None:
+        self._history = lists.history
+        self._lists, self._registers, self._budget = lists, registers, budget
+        self._graph_by_level: dict[int, Graph] = {}
+        self._visibility_by_order: dict[int, Visibility] = {}
+
+    @cached_property
+    def versions(self) -> VersionOrders:
+        """The orders of the registers' versions."""
+        return VersionOrders(self._registers, self._happened(FIRST_WITH_CHOICES), self._budget)
+
+    def known(self, model: Model) -> Graph:
+        """Return the graph of the edges that hold in every order of the writes."""
+        level = READ_ATOMIC if model.level == CAUSAL else min(model.level, FIRST_WITH_CHOICES)
+        if level not in self._graph_by_level:
+            history = self._history
+            times = Times(history.called, history.returned) if history.has_times else None
+            self._graph_by_level[level] = self._build(level, True, times, [])
+        return self._graph_by_level[level].with_order(model.order)
+
+    def visibility(self, model: Model) -> Visibility:
+        """Return the checker of read atomic and causal consistency for the model's order."""
+        if model.order not in self._visibility_by_order:
+            reads = find_reads(self._lists, self._registers, self._happened(READ_ATOMIC))
+            self._visibility_by_order[model.order] = Visibility(self.known(model), self._lists, reads, self._budget)
+        return self._visibility_by_order[model.order]
+
+    def with_choices(self, model: Model, times: Times | None, prunes: bool) -> Graph:
+        """Return the graph with both orders of the writes whose order is unknown.
+
+        `times` are the real times if the model includes them, otherwise assumed times or None. With `prunes`, the orders
+        that follow from the times are certain edges instead of choices.
+        """
+        if self.versions.unordered_pairs:
+            choices = self.versions.choices(times if prunes else None)
+            graph = self._build(FIRST_WITH_CHOICES, SESSION in ORDER_KINDS[model.order], times, [choices])
+        else:
+            graph = self.known(model)
+        # If no cycle at all is allowed, any topological order is a valid order of the appends that nobody read.
+        if not len(graph.nodes) or LEVELS[model.level].cycles == ANY:
+            return graph
+        arrows = graph.arrows
+        component = components(arrows.source, arrows.target, len(graph.nodes))
+        transactions, choice_count = graph.nodes[: graph.transactions], int(abs(arrows.choice).max())
+        appends = undecided_orders(self._lists, transactions, component, choice_count, self._budget)
+        return replace(graph, arrows=join([arrows, appends]))
+
+    def _happened(self, level: int) -> Flags:
+        """Return for each transaction whether it took effect.
+
+        A transaction of unknown outcome did if one of its writes was read, unless the level allows reading aborted writes.
+        """
+        happened: Flags = self._history.outcome == OK
+        if level:
+            happened |= self._lists.happened()
+            seen = self._registers.seen()
+            happened[seen[self._history.outcome[seen] == INFO]] = True
+        return happened
+
+    def _build(self, level: int, has_sessions: bool, times: Times | None, extra: list[Arrows]) -> Graph:
+        history, happened = self._history, self._happened(level)
+        nodes = self.versions.nodes if level == FIRST_WITH_CHOICES else len(history)
+        self._budget.reserve((len(history.step_kind) + len(history)) * _BYTES_PER_STEP)
+        arrows, nodes = list_arrows(self._lists, happened, nodes)
+        parts = [arrows, session_arrows(history, happened)] if has_sessions else [arrows]
+        parts.append(self._registers.known_orders(happened))
+        if level:
+            parts.append(self._registers.read_arrows(happened))
+        if level == FIRST_WITH_CHOICES:
+            parts += [self.versions.known, *extra]
+        if level == READ_ATOMIC:
+            reads = find_reads(self._lists, self._registers, happened)
+            arrows, nodes = arrows_of_registers(self._registers, reads, happened, nodes)
+            parts.append(arrows)
+        if times is not None:
+            arrows, nodes = time_arrows(times, happened, nodes)
+            parts.append(arrows)
+        self._budget.reserve(sum(len(part.source) for part in parts) * BYTES_PER_COPIED_EDGE)
+        arrows = join(parts)
+        parts.clear()
+        return Graph.of(history, self._budget, arrows, nodes)

@@ -1,0 +1,81 @@
+"""The dependency graph of a history, reduced to its strongly connected components: every cycle lies inside one of them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+
+import numpy as np
+
+from rashomon.harness.checkers.isolation.arrows import Arrows
+from rashomon.harness.checkers.isolation.components import has_cycle, inside_components, renumber, split_components
+from rashomon.harness.checkers.isolation.cycles import Link, shortest_cycle, without_helpers
+from rashomon.harness.checkers.isolation.models import ORDER_KINDS, SESSION, TIME, WITHOUT_RW, Shape
+from rashomon.harness.checkers.isolation.proofs import Proof
+from rashomon.harness.checkers.isolation.transactions import Flags, Numbers, Transactions
+from rashomon.harness.checkers.limits import Budget
+
+BYTES_PER_COPIED_EDGE = 80
+"""The peak while edges are copied and their components are computed."""
+_BYTES_PER_EDGE = 130
+"""The peak while edges are copied and renumbered."""
+
+
+@dataclass(frozen=True)
+class Graph:
+    """Edges that lie on cycles, between nodes that are numbered from 0."""
+
+    history: Transactions
+    budget: Budget
+    arrows: Arrows
+    nodes: Numbers
+    """The number that each node has in the history, in ascending order. Helper nodes come after all transactions."""
+
+    @classmethod
+    def of(cls, history: Transactions, budget: Budget, arrows: Arrows, nodes: int) -> Graph:
+        """Return the graph of edges between the history's transactions and helper nodes, `nodes` in total."""
+        is_inside = inside_components(arrows.source, arrows.target, nodes)
+        budget.reserve(int(is_inside.sum()) * _BYTES_PER_EDGE)
+        return cls(history, budget, *renumber(arrows.where(is_inside)))
+
+    @property
+    def transactions(self) -> int:
+        """The number of nodes that are transactions."""
+        return int(np.searchsorted(self.nodes, len(self.history)))
+
+    def where(self, is_kept: Flags) -> Graph:
+        """Return the graph of the kept edges that still lie on cycles."""
+        self.budget.reserve(int(is_kept.sum()) * BYTES_PER_COPIED_EDGE)
+        part = Graph.of(self.history, self.budget, self.arrows.where(is_kept), len(self.nodes))
+        return replace(part, nodes=self.nodes[part.nodes])
+
+    def certain(self) -> Graph:
+        """Return the graph of the edges that depend on no choice."""
+        return self.where(self.arrows.choice == 0)
+
+    def with_order(self, order: int) -> Graph:
+        """Return the graph without the session and time edges that a model of this order ignores."""
+        ignored = [kind for kind in (SESSION, TIME) if kind not in ORDER_KINDS[order]]
+        return self.where(~np.isin(self.arrows.kind, ignored)) if ignored else self
+
+    def split(self, size: int) -> Iterator[Graph]:
+        """Yield independent parts of about `size` nodes. A larger component is a part of its own."""
+        self.budget.reserve(len(self.arrows.source) * _BYTES_PER_EDGE)
+        for arrows, nodes in split_components(self.arrows, len(self.nodes), size):
+            yield replace(self, arrows=arrows, nodes=self.nodes[nodes])
+
+    def has_cycle(self, shape: Shape) -> bool:
+        """Whether the edges form a cycle of the shape."""
+        return has_cycle(self.arrows, len(self.nodes), shape, self.budget)
+
+    def find_cycle(self, arrows: Arrows, shape: Shape, through: int = 0) -> list[Link]:
+        """Return a short forbidden cycle among `arrows`, which must have one. `through` is a choice that every cycle uses."""
+        called = self.history.called[self.nodes[: self.transactions]]
+        links = shortest_cycle(arrows, self.transactions, called, shape, self.budget, through)
+        # A cycle without rw edges is always forbidden, too.
+        links = links or shortest_cycle(arrows, self.transactions, called, WITHOUT_RW, self.budget, through)
+        return without_helpers(links, self.transactions)
+
+    def prove_cycle(self, shape: Shape) -> Proof:
+        """Return the proof that consists of a short cycle of the shape. There must be such a cycle."""
+        return Proof(cycle=self.find_cycle(self.arrows, shape)).renumbered(self.nodes)

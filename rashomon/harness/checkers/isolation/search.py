@@ -1,0 +1,119 @@
+"""Searches for an order of writes that leaves a graph without forbidden cycles.
+
+Strongly connected components are independent of each other, so they are searched in small batches. In each batch, `settle`
+first makes the choices that are forced, and the SAT solver in `orders` gets the rest. `settle` needs memory in proportion
+to the square of the nodes, so a large component is first settled in overlapping windows, which usually breaks it apart.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from dataclasses import replace
+from functools import partial
+from itertools import islice
+
+import numpy as np
+
+from rashomon.harness.checkers.isolation.arrows import Arrows
+from rashomon.harness.checkers.isolation.components import renumber
+from rashomon.harness.checkers.isolation.graphs import Graph
+from rashomon.harness.checkers.isolation.models import Shape
+from rashomon.harness.checkers.isolation.orders import order_without_cycle, topological_places
+from rashomon.harness.checkers.isolation.proofs import Proof, prove_by_cycles
+from rashomon.harness.checkers.isolation.settle import settle, settle_bytes, with_choices
+from rashomon.harness.checkers.isolation.transactions import Numbers
+
+MAX_CONFLICTS = 64
+_BATCH_NODES = 1000
+_WINDOW_NODES = 2000
+_MAX_NODES_TO_SETTLE = 20_000
+
+Conflict = Callable[[], Proof]
+"""A part of a graph that has a forbidden cycle in every order of its writes. Calling it computes the proof."""
+
+
+def find_conflicts(graph: Graph, shape: Shape) -> list[Conflict]:
+    """Return up to `MAX_CONFLICTS` conflicts, or none if some order of the writes avoids all cycles of the shape.
+
+    Raises `Stopped` if a limit was reached.
+    """
+    if conflicts := _certain_conflicts(graph, shape):
+        return conflicts
+    for batch in graph.split(_BATCH_NODES):
+        if len(batch.nodes) > 2 * _WINDOW_NODES and batch.arrows.choice.any():
+            conflicts = _search_large_component(batch, shape)
+        else:
+            conflicts = _search(batch, shape)
+        if conflicts:
+            return conflicts
+    return []
+
+
+def _certain_conflicts(graph: Graph, shape: Shape) -> list[Conflict]:
+    """Return a conflict for each component that has a forbidden cycle without any choice."""
+    batches = (batch for batch in graph.certain().split(_BATCH_NODES) if batch.has_cycle(shape))
+    parts = (part for batch in batches for part in batch.split(1) if part.has_cycle(shape))
+    return [partial(part.prove_cycle, shape) for part in islice(parts, MAX_CONFLICTS)]
+
+
+def _search_large_component(graph: Graph, shape: Shape) -> list[Conflict]:
+    """Make the choices that are forced within windows of neighboring nodes, and search what remains."""
+    made: dict[int, int] = {}
+    for window in _windows(graph):
+        arrows, choices = _renumber_choices(window.arrows)
+        settled = settle(arrows, len(window.nodes), shape, graph.budget, with_conflicts=False)
+        if not settled.may_fit:
+            return [partial(_prove_settled, replace(window, arrows=arrows), settled.made, shape)]
+        for side in settled.made:
+            original = int(choices[abs(side)]) * (1 if side > 0 else -1)
+            # If two windows force opposite sides, the first side closes a cycle in the second window, which is found below.
+            made.setdefault(abs(original), original)
+    graph = replace(graph, arrows=with_choices(graph.arrows, made.values()))
+    if conflicts := _certain_conflicts(graph, shape):
+        return conflicts
+    return next(filter(None, (_search(batch, shape) for batch in graph.split(_BATCH_NODES))), [])
+
+
+def _windows(graph: Graph) -> Iterator[Graph]:
+    """Yield the subgraphs of overlapping ranges of a topological order."""
+    place = topological_places(graph.arrows, len(graph.nodes), graph.transactions, graph.budget)
+    source, target = place[graph.arrows.source], place[graph.arrows.target]
+    lower, upper = np.minimum(source, target), np.maximum(source, target)
+    for start in range(0, len(graph.nodes), _WINDOW_NODES - _WINDOW_NODES // 4):
+        arrows, nodes = renumber(graph.arrows.where((lower >= start) & (upper < start + _WINDOW_NODES)))
+        if arrows.choice.any():
+            yield replace(graph, arrows=arrows, nodes=graph.nodes[nodes])
+
+
+def _search(graph: Graph, shape: Shape) -> list[Conflict]:
+    """Search a graph whose certain edges have no forbidden cycle."""
+    if not graph.arrows.choice.any():
+        return []
+    graph = replace(graph, arrows=_renumber_choices(graph.arrows)[0])
+    arrows, nodes, exclusions = graph.arrows, len(graph.nodes), np.zeros((0, 2), np.int64)
+    if nodes <= _MAX_NODES_TO_SETTLE and graph.budget.has_room(settle_bytes(arrows, nodes, shape)):
+        made, may_fit, exclusions = settle(arrows, nodes, shape, graph.budget)
+        if not may_fit:
+            return [partial(_prove_settled, graph, made, shape)]
+        arrows = with_choices(arrows, made)
+    found, is_chosen = order_without_cycle(arrows, nodes, graph.transactions, shape, exclusions, graph.budget)
+    if found:
+        return []
+    if len(parts := list(graph.split(1))) > 1:  # find the component that is to blame
+        return next(filter(None, (_search(part, shape) for part in parts)))
+    return [partial(_prove_exhausted, graph, arrows.where(is_chosen), shape)]
+
+
+def _renumber_choices(arrows: Arrows) -> tuple[Arrows, Numbers]:
+    """Return the edges with choices that are numbered from 1 without gaps, and the old number of each choice."""
+    choices = np.union1d([0], np.abs(arrows.choice))
+    return arrows._replace(choice=np.searchsorted(choices, np.abs(arrows.choice)) * np.sign(arrows.choice)), choices
+
+
+def _prove_settled(graph: Graph, made: dict[int, int], shape: Shape) -> Proof:
+    proof = prove_by_cycles(graph.arrows, made, lambda arrows, through: graph.find_cycle(arrows, shape, through))
+    return proof.renumbered(graph.nodes)
+
+
+def _prove_exhausted(graph: Graph, last_attempt: Arrows, shape: Shape) -> Proof:
+    return Proof(cycle=graph.find_cycle(last_attempt, shape), is_example=True).renumbered(graph.nodes)
