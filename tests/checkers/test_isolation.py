@@ -59,7 +59,9 @@ def test_the_strongest_level_is_named_and_what_forbids_the_next_one(name: str) -
         [] if level == "none" else [level]
     )
     assert [finding.anomaly for finding in result.findings] == ([] if anomaly is None else [anomaly])
-    assert result.verdict == ("violation" if level == "none" else "valid")
+    is_read_committed = level not in ("none", "read-uncommitted")
+    assert result.verdict == ("valid" if is_read_committed else "violation")
+    assert result.allowed == (result.findings if is_read_committed else [])
     for model in MODELS:
         fits = level != "none" and MODEL_OF[level].level >= model.level
         assert check(events(text), model.name).verdict == ("valid" if fits else "violation"), model.name
@@ -130,10 +132,57 @@ def test_a_limit_ends_with_2(tmp_path: Path) -> None:
     assert "raise the time limit" in " ".join(told.stdout.split())
 
 
+def test_the_well_known_level_comes_first_and_the_demand_is_named() -> None:
+    assert check(events(SKEW)).sentence == (
+        "snapshot isolation, not serializable: all 2 transactions fit strong-snapshot-isolation (PostgreSQL's REPEATABLE READ, "
+        "Oracle's SERIALIZABLE); demanded: read-committed and no lost write, because no level was named"
+    )
+    assert check(events("+x1 | x= | x=1", overlapping=False)).sentence.startswith(
+        "serializable, not strict serializable: all 3 transactions fit strong-session-serializable and strong-read-committed, "
+        "not strong-read-atomic; "
+    )
+
+
+def test_other_names_of_a_level_follow_that_level() -> None:
+    history = events("x= +y1 | y= +x2") + [{**event, "process": 2} for event in events("x=")]
+    assert (
+        "snapshot-isolation (PostgreSQL's REPEATABLE READ, Oracle's SERIALIZABLE) and strong-"
+        in check(history).sentence
+    )
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "verdict", "interpretation"),
+    [
+        ("repeatable-read", SKEW, "violation", "repeatable-read is taken as serializable"),
+        ("repeatable-read", "+x1 | x=1", "valid", "repeatable-read is taken as serializable"),
+        ("strong-serializable", "+x1 | x=1", "valid", "strong-serializable is taken as strict-serializable"),
+        ("monotonic-atomic-view", SKEW, "valid", "it holds if read-atomic does"),
+        ("monotonic-atomic-view", "x= y=1 | +x1 +y1", "unknown", "is not checked directly"),
+        ("monotonic-atomic-view", "! +x1 | x=1", "violation", "is violated if read-committed is"),
+        ("cursor-stability", "x~ x:1 | x~ x:2", "unknown", "is not checked directly"),
+    ],
+)
+def test_the_output_says_how_the_name_of_a_level_was_taken(name, text, verdict, interpretation) -> None:
+    result = check(events(text), name)
+    assert result.verdict == verdict
+    assert f"demanded: {name}, because" in result.sentence
+    assert interpretation in result.sentence
+    assert name in rashomon("list", "models").stdout or name == "strong-serializable"
+
+
+@pytest.mark.parametrize("text", ["? +x1 | ? x=", "! +x1 | ! x="])
+def test_no_level_is_named_if_no_transaction_succeeded(tmp_path: Path, text: str) -> None:
+    told = rashomon("check", write(tmp_path, "jsonl", events(text)))
+    assert told.exit_code == 2
+    assert "serializable" not in told.output
+    assert "no transaction succeeded" in told.stdout
+
+
 def test_too_many_choices_are_undecided_and_the_remedy_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("rashomon.harness.checkers.isolation.arrows._MAX_CHOICE_EDGES", 1)
     result = check(events("x:1 | x:2 | x:3 | x~2"))
-    assert result.verdict == "unknown"
+    assert result.verdict == "valid", "only read committed was demanded"
     assert result.statistics["strongest"] == ["strong-causal"]
     assert (
         "parallel-snapshot-isolation undecided, since too many writes have no known order: read a key before"

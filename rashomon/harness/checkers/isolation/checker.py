@@ -76,12 +76,14 @@ def check_list(
         transactions = (
             transactions_from(history) if isinstance(history, PairedOperations) else read_list(history, is_run)
         )
-        return _check(transactions, "the history", model, limits, initial)
+        return _check(transactions, "the history", model, limits, initial, is_run)
 
 
-def _check(history: Transactions, name: str, model: str, limits: Limits, initial: Any) -> CheckResult:
+def _check(
+    history: Transactions, name: str, model: str, limits: Limits, initial: Any, is_run: bool = False
+) -> CheckResult:
     from rashomon.harness.checkers.isolation.report import check_transactions
 
-    result = check_transactions(history, model, limits, initial)
+    result = check_transactions(history, model, limits, initial, is_run)
     add_reading_notes(result, name, result.statistics.get("ok") != 0, history.warning, history.notes)
     return result if history.has_clock_times or not history.line_name else name_positions(result)

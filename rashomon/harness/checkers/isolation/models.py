@@ -6,6 +6,9 @@ Levels are no ladder. Each of `LEVELS` comes in three strengths, by the order th
     strong-session-serializable     that of each process: it sees what it did before
     strict-serializable             that of time: everybody sees what had returned before
 
+Read uncommitted and read committed allow stale reads in all three strengths: there the order constrains only the writes, and
+forbids reads from the future.
+
 So a history may fit two models of which neither is stronger, such as `serializable` and `strong-snapshot-isolation`.
 
 What a level forbids is told by cycles of arrows (Adya, "Weak consistency", 1999; Cerone and Gotsman, "Analysing snapshot
@@ -133,8 +136,15 @@ MODEL_OF: Final = {
     **{model.name: model for model in MODELS},
     "strong-serializable": MODELS[-1],
     "repeatable-read": Model(len(LEVELS) - 1, 0),
+    "monotonic-atomic-view": Model(1, 0),
+    "cursor-stability": Model(1, 0),
 }
-"""By name; some have two."""
+"""The model that a history must fit, for each name that can be demanded."""
+SUFFICIENT_MODEL_OF: Final = {
+    "monotonic-atomic-view": MODEL_OF["read-atomic"],
+    "cursor-stability": MODEL_OF["parallel-snapshot-isolation"],
+}
+"""Levels of Elle that are not checked directly. Each lies between read committed and this model."""
 
 
 def strongest(models: Iterable[Model]) -> list[Model]:
@@ -151,8 +161,24 @@ def weakest(models: Iterable[Model]) -> list[Model]:
 
 def describe_models() -> Iterator[tuple[str, str, None]]:
     """Yield name and description of the levels, for `rashomon list models`."""
-    yield "isolation", "the strongest of the levels below that the transactions fit", None
+    yield (
+        "isolation",
+        "transactions: at least read-committed and no lost write; names the strongest level that they fit",
+        None,
+    )
     for level in LEVELS:
         yield level.name, f"transactions: {level.promise}", None
-    yield "strong-session-...", "one of these levels, and each process sees what it did before", None
-    yield "strong-..., strict-serializable", "one of these levels, and everybody sees what had returned before", None
+    yield "repeatable-read", "transactions: taken as serializable, as in Elle", None
+    for name, model in SUFFICIENT_MODEL_OF.items():
+        yield name, f"transactions: valid if {model.name} holds, a violation if read-committed does not", None
+    seeing = "from read-atomic up, they also see them"
+    yield (
+        "strong-session-...",
+        f"one of these levels, and transactions follow the earlier ones of their process; {seeing}",
+        None,
+    )
+    yield (
+        "strong-..., strict-serializable",
+        f"one of these levels, and transactions follow all that returned before they began; {seeing}",
+        None,
+    )

@@ -1,14 +1,22 @@
-"""What is said of a history: the strongest models that it fits, and why it fits no stronger ones."""
+"""Decides the verdict on a history of transactions, and reports the strongest isolation levels that it fits.
+
+Anomalies that violate the demanded level are the `findings` of the result. The others are its `allowed` anomalies.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import Any
+from collections.abc import Iterable, Iterator
+from dataclasses import replace
+from typing import Any, NamedTuple
 
 from rashomon.harness.checkers.checker import Limits
+from rashomon.harness.checkers.isolation.demand import Demand
 from rashomon.harness.checkers.isolation.findings import NAME, OUTCOME_NAMES, finding_from_proof
 from rashomon.harness.checkers.isolation.judge import Judge, judge_all
-from rashomon.harness.checkers.isolation.models import LEVELS, MODEL_OF, MODELS, Model, strongest, weakest
+from rashomon.harness.checkers.isolation.lost_write_findings import LOST_WRITE, finding_from_lost_write
+from rashomon.harness.checkers.isolation.lost_writes import LostWrites
+from rashomon.harness.checkers.isolation.models import MODELS, RW, Model
+from rashomon.harness.checkers.isolation.summary import Levels, describe_count
 from rashomon.harness.checkers.isolation.transactions import Transactions
 from rashomon.harness.checkers.limits import Budget, Stopped
 from rashomon.harness.checkers.result import CheckResult, Finding, Verdict
@@ -16,24 +24,28 @@ from rashomon.harness.errors import BadInput
 from rashomon.harness.history.events import BadHistory
 
 
-def check_transactions(history: Transactions, level: str, limits: Limits, initial: Any = None) -> CheckResult:
-    """Return whether a history fits the wanted model, or if there is none, which ones it fits.
+def check_transactions(
+    history: Transactions, level: str, limits: Limits, initial: Any = None, is_run: bool = False
+) -> CheckResult:
+    """Return whether a history fits `level`. For `isolation`, it must be read committed and must not have lost a write.
 
-    `initial` is what registers hold at first. Raises `BadInput` if the history can't be judged.
+    `initial` is what registers hold at first. For a run, `of_runs` adds what the final reads show, and what was demanded.
+    Raises `BadInput` if the history cannot be checked.
     """
-    wanted = MODEL_OF.get(level)
+    demand = Demand.of(level)
     counts = {name: int((history.outcome == code).sum()) for code, name in OUTCOME_NAMES.items()}
     statistics: dict[str, Any] = {
         "operations": len(history),
         "ok": counts["ok"],
         "crashed": counts["info"],
         "failed": counts["fail"],
-        "model": NAME if wanted is None else wanted.name,
+        "model": demand.model.name if demand.name else NAME,
+        "demanded": demand.model.name,
     }
-    if wanted is not None and wanted.order == 2 and not history.has_times:
+    if demand.model.order == 2 and not history.has_times:
         raise BadInput(
-            f"{wanted.name} can't be judged, since nothing tells which transactions overlapped: add the times of calls and "
-            "returns, or demand a model without `strict` or `strong`"
+            f"{demand.model.name} can't be judged, since nothing tells which transactions overlapped: add the times of calls "
+            "and returns, or demand a model without `strict` or `strong`"
         )
     budget = Budget(limits)
     try:
@@ -43,52 +55,118 @@ def check_transactions(history: Transactions, level: str, limits: Limits, initia
         raise BadInput(f"not a history that can be judged: {error}") from error
     except Stopped as stopped:
         return CheckResult(NAME, "unknown", f"{stopped.sentence}: {stopped.remedy}", statistics=statistics)
-    if wanted is not None:
-        return _check_one(judge, wanted, statistics)
-    return _find_strongest(judge, statistics)
+    if not counts["ok"]:  # as for all other histories, callers treat `ok: 0` as undecided
+        return CheckResult(NAME, "valid", "no transaction succeeded, so there is nothing to check", [], statistics)
+    result = _Check(judge, budget, demand, statistics, is_run).result()
+    if is_run:
+        return result
+    # Programs find the anomalies of a valid history in `findings`, too.
+    findings = result.allowed if result.verdict == "valid" else result.findings
+    return replace(result, sentence=f"{result.sentence}; {demand.describe()}", findings=findings)
 
 
-def _check_one(judge: Judge, model: Model, statistics: dict[str, Any]) -> CheckResult:
-    try:
-        if judge.fits(model):
-            return CheckResult(NAME, "valid", f"{_count(statistics)} {model.name}", statistics=statistics)
-        finding = finding_from_proof(judge, judge.prove(model))
-        return CheckResult(NAME, "violation", f"the transactions don't fit {model.name}", [finding], statistics)
-    except Stopped as stopped:
-        sentence = f"{model.name} is undecided: {stopped.sentence}: {stopped.remedy}"
-        return CheckResult(NAME, "unknown", sentence, statistics=statistics)
+class _Outcome(NamedTuple):
+    """The verdict on what was demanded."""
+
+    verdict: Verdict
+    findings: list[Finding]
+    problem: str
+    """Why the verdict is not `valid`."""
 
 
-def _find_strongest(judge: Judge, statistics: dict[str, Any]) -> CheckResult:
-    models = [model for model in MODELS if judge.history.has_times or model.order < 2]
-    verdicts = judge_all(judge, models)
-    fitting = strongest(model for model, fits in verdicts.items() if fits)
-    broken = weakest(model for model, fits in verdicts.items() if fits is False)
-    undecided = weakest(model for model, fits in verdicts.items() if fits is None)
-    statistics["strongest"] = [model.name for model in fitting]
-    statistics["broken"] = [model.name for model in broken]
-    statistics["undecided"] = [model.name for model in undecided]
-    findings: dict[str, Finding] = {}
-    for model in broken:
+class _Check:
+    """One check. Levels that were not demanded never use up the time that the demanded one needs."""
+
+    def __init__(self, judge: Judge, budget: Budget, demand: Demand, statistics: dict[str, Any], is_run: bool) -> None:
+        self._judge = judge
+        self._history = judge.history
+        self._budget = budget
+        self._demand = demand
+        self._statistics = statistics
+        self._is_run = is_run
+        self._verdicts: dict[Model, bool | None] = {}
+        """Whether the history fits each model that was tried; None if a limit was reached."""
+
+    def result(self) -> CheckResult:
+        models = [model for model in MODELS if self._history.has_times or model.order < 2]
+        if not self._demand.name and self._fits_within_half_the_time(models[-1]):
+            verdict, findings, problem = _Outcome("valid", [], "")  # the usual case: no anomaly at all
+        else:
+            verdict, findings, problem = self._check_demand()
+        if self._demand.name and (not self._is_run or self._demand.model == MODELS[-1]):
+            sentence = problem or f"{describe_count(self._statistics)} {self._demand.name}"
+            return CheckResult(NAME, verdict, sentence, findings, self._statistics)
+
+        self._verdicts |= judge_all(self._judge, [model for model in models if self._known(model) is None])
+        levels = Levels({model: self._known(model) for model in models})
+        self._statistics |= levels.statistics()
+        sentence = levels.describe(self._statistics, self._judge.stopped)
+        has_lost_write = any(finding.anomaly == LOST_WRITE for finding in findings)
+        allowed = {finding.sentence: finding for finding in self._allowed(levels.broken, has_lost_write)}
+        sentence = f"{problem}; {sentence}" if problem else sentence
+        return CheckResult(NAME, verdict, sentence, findings, self._statistics, allowed=list(allowed.values()))
+
+    def _check_demand(self) -> _Outcome:
+        model, sufficient = self._demand.model, self._demand.sufficient_model
+        name = self._demand.name or model.name
+        findings: list[Finding] = []
+        problems: list[str] = []
         try:
-            finding = finding_from_proof(judge, judge.prove(model))
+            if not self._fits(model):
+                if self._demand.name:  # else the strongest level that holds says so
+                    problems.append(f"the transactions don't fit {name}")
+                findings.append(finding_from_proof(self._judge, self._judge.prove(model)))
+            elif not self._fits(sufficient):
+                return _Outcome("unknown", [], f"the transactions fit {model.name} but not {sufficient.name}")
+            if not self._demand.name and (lost := self._lost_write()) is not None:
+                problems.insert(0, "an acknowledged write was lost")
+                findings.insert(0, lost)
+        except Stopped as stopped:
+            if not findings:
+                return _Outcome("unknown", [], f"{name} is undecided: {stopped.sentence}: {stopped.remedy}")
+        return _Outcome("violation" if findings else "valid", findings, ", and ".join(problems))
+
+    def _lost_write(self) -> Finding | None:
+        search = LostWrites(self._history, self._budget)
+        # The history of a run may still be growing, or end early. Only its final reads show that a write stays missing.
+        lost = search.skipped_append() or (None if self._is_run else search.missing_own_write())
+        return None if lost is None else finding_from_lost_write(self._history, lost)
+
+    def _allowed(self, broken: Iterable[Model], has_lost_write: bool) -> Iterator[Finding]:
+        """Yield an anomaly for each broken model that was not demanded, as far as the limits permit."""
+        for model in broken:
+            if self._demand.model.implies(model):
+                continue
+            try:
+                proof = self._judge.prove(model)
+                finding = finding_from_proof(self._judge, proof)
+            except Stopped:
+                continue
+            if finding.anomaly != LOST_WRITE:
+                yield finding
+            elif not has_lost_write:  # nobody read the write, but that does not prove that it is lost
+                misses_write = any(link.kind == RW for link in proof.cycle)
+                yield replace(finding, anomaly="stale read" if misses_write else "writes out of order")
+
+    def _fits_within_half_the_time(self, model: Model) -> bool:
+        self._budget.limit_seconds(self._budget.seconds_left / 2)
+        try:
+            return self._fits(model)
         except Stopped:
-            continue
-        findings.setdefault(finding.sentence, finding)
-    names = _join(fitting) or "no isolation level at all"
-    also = " and ".join(filter(None, (LEVELS[model.level].also for model in fitting)))
-    parts = [f"{_count(statistics)} {names}{f' ({also})' if also else ''}"]
-    parts += [f"not {_join(broken, 'or')}"] if broken else []
-    if undecided and (stopped := judge.stopped) is not None:
-        parts.append(f"{_join(undecided)} undecided, since {stopped.sentence}: {stopped.remedy}")
-    verdict: Verdict = "unknown" if undecided else "valid" if fitting else "violation"
-    return CheckResult(NAME, verdict, ", ".join(parts), list(findings.values()), statistics)
+            return False
+        finally:
+            self._budget.limit_seconds(self._budget.seconds_left)
 
+    def _fits(self, model: Model) -> bool:
+        """Return whether the history fits the model. Raises `Stopped` if a limit is reached."""
+        fits = self._known(model)
+        if fits is None:
+            fits = self._verdicts[model] = self._judge.fits(model)
+        return fits
 
-def _join(models: Sequence[Model], word: str = "and") -> str:
-    return f" {word} ".join(model.name for model in models)
-
-
-def _count(statistics: dict[str, Any]) -> str:
-    count = statistics["ok"] + statistics["crashed"]
-    return f"all {count:,} transactions fit" if count > 1 else "the one transaction fits"
+    def _known(self, model: Model) -> bool | None:
+        """Return whether the history fits the model, if that follows from the models that are decided."""
+        for other, fits in self._verdicts.items():
+            if fits is not None and (other.implies(model) if fits else model.implies(other)):
+                return fits
+        return None

@@ -1,0 +1,42 @@
+"""Converts a `LostWrite` into a `Finding`."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from rashomon.harness.checkers.describe import seen
+from rashomon.harness.checkers.isolation.findings import NAME, transaction_as_json
+from rashomon.harness.checkers.isolation.lost_writes import LostWrite
+from rashomon.harness.checkers.isolation.sentences import Names, _key
+from rashomon.harness.checkers.isolation.transactions import NOWHERE, Transactions
+from rashomon.harness.checkers.result import Finding
+
+LOST_WRITE: Final = "lost write"
+
+
+def finding_from_lost_write(history: Transactions, lost: LostWrite) -> Finding:
+    """Return the finding that shows the lost write, the read that lacks it, and the write that this read saw instead."""
+    names = Names(history)
+    writer, reader = (int(history.step_transaction[step]) for step in (lost.write, lost.read))
+    f, key, value = history.as_written(lost.write)
+    sentence = f"{names(writer)} {'appended' if f == 'append' else 'wrote'} {seen(value)} to {_key(key)}"
+    other = None if lost.other_write == NOWHERE else int(history.step_transaction[lost.other_write])
+    other_value = "" if other is None else seen(history.as_written(lost.other_write)[2])
+    if lost.pattern == "skipped append":
+        assert other is not None
+        sentence += (
+            f" and was acknowledged before {names(other)} was called, but {names(reader)} read a list that contains the "
+            f"{other_value} of {names(other)} and lacks the {seen(value)}"
+        )
+    else:
+        older = "" if other is None else f", which {names(other)} had written earlier"
+        sentence += (
+            f" and was acknowledged, but {names(reader)}, a later transaction of the same process, read "
+            f"{seen(history.as_written(lost.read)[2])}{older}, and no read from then on found the {seen(value)}"
+        )
+    shown = [
+        {**transaction_as_json(history, transaction), "name": f"T{number}", "before": []}
+        for transaction, number in sorted(names.numbers.items(), key=lambda item: int(history.called[item[0]]))
+    ]
+    end = max((operation["return"] for operation in shown if operation["return"] is not None), default=None)
+    return Finding(NAME, LOST_WRITE, sentence, None, shown, end)

@@ -1,0 +1,206 @@
+"""Finds writes that a history of transactions has lost, whatever isolation level it fits.
+
+Isolation levels without a real-time order say nothing about durability: a read that misses an acknowledged write can always be
+placed before that write. Two patterns cannot be explained by a lagging replica:
+
+- **A skipped append.** A list contains an element, but lacks another that was acknowledged before the first one was called.
+- **An own write that stays missing.** A process misses a write of its own that was acknowledged, and no read from then on
+  finds the write, or a value that may have replaced it.
+
+A read that merely misses another process's write is a stale read. The second pattern needs a history that is complete, so runs
+use their final reads instead (`durability`).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Literal, NamedTuple
+
+import numpy as np
+
+from rashomon.harness.checkers.isolation.lists import Lists
+from rashomon.harness.checkers.isolation.transactions import (
+    APPEND,
+    FAIL,
+    NOWHERE,
+    OK,
+    OTHER_LIST,
+    READ_LIST,
+    READ_NULL,
+    READ_VALUE,
+    WRITE,
+    Flags,
+    Numbers,
+    Transactions,
+)
+from rashomon.harness.checkers.isolation.writers import Writers
+from rashomon.harness.checkers.limits import Budget
+
+_NEVER = np.iinfo(np.int64).max
+
+
+class LostWrite(NamedTuple):
+    """The steps that prove that a write was lost."""
+
+    pattern: Literal["skipped append", "own write"]
+    write: int
+    read: int
+    """The read that lacks the write."""
+    other_write: int = NOWHERE
+    """The later append that the list contains, or the older write whose value the register holds."""
+
+
+class _Order(NamedTuple):
+    """A partial order of transactions: A precedes B if both are in the same domain and A ended before B began."""
+
+    domain: Numbers
+    begin: Numbers
+    end: Numbers
+
+
+class LostWrites:
+    """Searches one history for lost writes."""
+
+    def __init__(self, history: Transactions, budget: Budget) -> None:
+        self._history = history
+        self._budget = budget
+        self._writers = Writers(history)
+        self._lists = Lists(history, self._writers)
+        self._is_acknowledged: Flags = history.outcome[history.step_transaction] == OK
+        """For each step, whether its transaction was acknowledged."""
+        is_ok = history.outcome == OK
+        self._rank = np.empty(len(history), np.int64)
+        """The position of each transaction in the order of calls."""
+        self._rank[np.argsort(history.called, kind="stable")] = np.arange(len(history))
+        self._orders = [_Order(history.process, self._rank, np.where(is_ok, self._rank, _NEVER))]
+        if history.has_times:
+            # Ranks instead of times, which may be too large to be combined with other numbers.
+            calls = np.sort(history.called)
+            begin = np.searchsorted(calls, history.called)
+            end = np.where(is_ok, np.searchsorted(calls, history.returned, side="right") - 1, _NEVER)
+            self._orders.append(_Order(np.zeros(len(history), np.int64), begin, end))
+
+    def skipped_append(self) -> LostWrite | None:
+        """Return an append that a list skips, preferably one that no list contains. Raises `Stopped` at a limit."""
+        found = [lost for order in self._orders if (lost := self._skipped_in(order)) is not None]
+        return min(found, key=lambda lost: self._lists.element_of[lost.write] != NOWHERE, default=None)
+
+    def missing_own_write(self) -> LostWrite | None:
+        """Return a write that its own process misses for good. Raises `Stopped` at a limit."""
+        return self._missing_own_append() or self._missing_own_value()
+
+    def _skipped_in(self, order: _Order) -> LostWrite | None:
+        self._budget.check()
+        history, lists = self._history, self._lists
+        elements = np.flatnonzero((lists.writer != NOWHERE) & (history.outcome[lists.writer] != FAIL))
+        appends = np.flatnonzero((history.step_kind == APPEND) & self._is_acknowledged)
+        reads = np.flatnonzero(lists.is_read)
+        if not (len(elements) and len(appends)):
+            return None
+        # For each append, the longest read of its key that ends before it. Reads are identified by where they end.
+        keys, appenders = history.step_key[appends], history.step_transaction[appends]
+        ends = np.unique(np.concatenate([[0], lists.end_of_reads(reads)]))
+        limit = np.where(lists.element_of[appends] == NOWHERE, lists.first[keys + 1], lists.element_of[appends])
+        read_end = ends[np.searchsorted(ends, limit, side="right") - 1]
+
+        # The elements of each key and domain form a group. Find the latest call among those of the group that the read saw.
+        domains = int(order.domain.max()) + 1
+        group_codes = [lists.key[elements] * domains + order.domain[lists.writer[elements]]]
+        group_codes.append(keys * domains + order.domain[appenders])
+        element_group, append_group = np.split(
+            np.unique(np.concatenate(group_codes), return_inverse=True)[1], [len(elements)]
+        )
+        by_group = np.argsort(element_group, kind="stable")
+        elements, element_group = elements[by_group], element_group[by_group]
+        begins = order.begin[lists.writer[elements]]
+        offset = element_group * len(history)
+        latest_begin = np.maximum.accumulate(offset + begins) - offset
+        size = len(lists.key) + 1
+        last_seen = np.searchsorted(element_group * size + elements, append_group * size + read_end) - 1
+        is_skipped = (last_seen >= 0) & (element_group[last_seen] == append_group)
+        skipped = np.flatnonzero(is_skipped & (latest_begin[last_seen] > order.end[appenders]))
+        if not len(skipped):
+            return None
+
+        first = skipped[np.argmax(lists.element_of[appends[skipped]] == NOWHERE)]
+        is_later = (element_group == append_group[first]) & (begins > order.end[appenders[first]])
+        later = elements[np.argmax(is_later)]
+        reads = reads[history.step_key[reads] == keys[first]]
+        read_ends = lists.end_of_reads(reads)
+        read = reads[np.argmin(np.where(read_ends > later, read_ends, _NEVER))]
+        return LostWrite("skipped append", int(appends[first]), int(read), int(lists.step[later]))
+
+    def _missing_own_append(self) -> LostWrite | None:
+        history, lists = self._history, self._lists
+        # If the lists of a key contradict each other, which is a violation anyway, their lengths do not tell what they contain.
+        is_contradicted = np.zeros(len(history.key_names), np.bool_)
+        is_contradicted[history.step_key[(history.step_kind == READ_LIST) & (history.step_value == OTHER_LIST)]] = True
+        reads = np.flatnonzero(lists.is_read & self._is_acknowledged & ~is_contradicted[history.step_key])
+        appends, last_reads = self._with_last_own_read(APPEND, reads)
+        element = np.where(lists.element_of[appends] == NOWHERE, _NEVER, lists.element_of[appends])
+        is_missed = element >= lists.end_of_reads(last_reads)
+        for append, read, later_reads in self._suspects(appends[is_missed], last_reads[is_missed], reads):
+            position = lists.element_of[append]
+            if position == NOWHERE or position >= lists.end_of_reads(later_reads).max():
+                return LostWrite("own write", append, read)
+        return None
+
+    def _missing_own_value(self) -> LostWrite | None:
+        history = self._history
+        reads = np.flatnonzero(np.isin(history.step_kind, (READ_VALUE, READ_NULL)) & self._is_acknowledged)
+        source = np.full(len(history.step_kind), NOWHERE)
+        """For each read of a register, the write that it saw."""
+        values = reads[history.step_kind[reads] == READ_VALUE]
+        source[values] = self._writers.find(history.step_key[values], history.step_value[values])
+
+        def saw_older_value(steps: Numbers, writes: Numbers | int) -> Flags:
+            is_older = self._precedes(history.step_transaction[source[steps]], history.step_transaction[writes])
+            result: Flags = (history.step_kind[steps] == READ_NULL) | ((source[steps] != NOWHERE) & is_older)
+            return result
+
+        writes, last_reads = self._with_last_own_read(WRITE, reads)
+        is_missed = saw_older_value(last_reads, writes)
+        for write, read, later_reads in self._suspects(writes[is_missed], last_reads[is_missed], reads):
+            if saw_older_value(later_reads, write).all():
+                return LostWrite("own write", write, read, int(source[read]))
+        return None
+
+    def _with_last_own_read(self, kind: int, reads: Numbers) -> tuple[Numbers, Numbers]:
+        """Return the acknowledged writes whose process reads their key afterwards, and the last such read of each.
+
+        If a process misses its write for good, then its last read misses the write too.
+        """
+        history = self._history
+        writes = np.flatnonzero((history.step_kind == kind) & self._is_acknowledged)
+        if not len(reads):
+            return reads, reads
+
+        def session(steps: Numbers) -> Numbers:
+            return (
+                history.step_key[steps] * len(history.process_names) + history.process[history.step_transaction[steps]]
+            )
+
+        reads = reads[np.lexsort((self._rank[history.step_transaction[reads]], session(reads)))]
+        last = reads[np.searchsorted(session(reads), session(writes), side="right") - 1]
+        is_later = self._rank[history.step_transaction[last]] > self._rank[history.step_transaction[writes]]
+        found = (session(last) == session(writes)) & is_later
+        return writes[found], last[found]
+
+    def _suspects(self, writes: Numbers, misses: Numbers, reads: Numbers) -> Iterator[tuple[int, int, Numbers]]:
+        """Yield each read that misses a write, with the last such write and all reads of the key that do not precede it."""
+        history = self._history
+        reads = reads[np.argsort(history.step_key[reads], kind="stable")]
+        keys = history.step_key[reads]
+        in_order = np.argsort(self._rank[history.step_transaction[writes]], kind="stable")
+        for read, write in dict(zip(misses[in_order].tolist(), writes[in_order].tolist(), strict=True)).items():
+            self._budget.check()
+            key = history.step_key[read]
+            of_key = reads[np.searchsorted(keys, key) : np.searchsorted(keys, key, side="right")]
+            yield write, read, of_key[~self._precedes(history.step_transaction[of_key], history.step_transaction[read])]
+
+    def _precedes(self, first: Numbers, second: Numbers) -> Flags:
+        """Return for each pair of transactions whether the first was acknowledged before the second was called."""
+        result = np.zeros(len(first), np.bool_)
+        for order in self._orders:
+            result |= (order.domain[first] == order.domain[second]) & (order.end[first] < order.begin[second])
+        return result

@@ -1,0 +1,66 @@
+"""Summarizes which isolation levels a history fits, starting with the levels that database users know."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import Any, Final
+
+from rashomon.harness.checkers.isolation.models import LEVELS, MODEL_OF, MODELS, Model, strongest, weakest
+from rashomon.harness.checkers.limits import Stopped
+
+_WELL_KNOWN: Final = [
+    MODEL_OF[name]
+    for name in ("read-uncommitted", "read-committed", "snapshot-isolation", "serializable", "strict-serializable")
+]
+"""From weak to strong."""
+
+
+class Levels:
+    """The verdicts on all models for one history."""
+
+    def __init__(self, verdicts: Mapping[Model, bool | None]) -> None:
+        """`verdicts` says whether the history fits each model; None if a limit was reached."""
+        self._verdicts = verdicts
+        self.fitting = strongest(model for model, fits in verdicts.items() if fits)
+        self.broken = weakest(model for model, fits in verdicts.items() if fits is False)
+        self.undecided = weakest(model for model, fits in verdicts.items() if fits is None)
+        for models in (self.fitting, self.broken, self.undecided):
+            models.sort(reverse=True)
+
+    def statistics(self) -> dict[str, list[str]]:
+        groups = {"strongest": self.fitting, "broken": self.broken, "undecided": self.undecided}
+        return {name: [model.name for model in models] for name, models in groups.items()}
+
+    def describe(self, statistics: Mapping[str, Any], stopped: Stopped | None) -> str:
+        """Return `snapshot isolation, not serializable: all 3 transactions fit strong-snapshot-isolation (...)`."""
+        holding = [model for model in _WELL_KNOWN if self._verdicts.get(model)][-1:]
+        failing = [model for model in _WELL_KNOWN if self._verdicts.get(model) is False][:1]
+        parts = []
+        if self.fitting:
+            parts.append(f"{describe_count(statistics)} {' and '.join(map(_with_other_names, self.fitting))}")
+        elif MODELS[0] in self.broken:
+            parts.append("the transactions fit no isolation level")
+        if variants := [model for model in self.broken if model not in failing]:
+            parts.append(f"not {_join(variants, 'or')}")
+        if self.undecided and stopped is not None:
+            parts.append(f"{_join(self.undecided, 'and')} undecided, since {stopped.sentence}: {stopped.remedy}")
+        details = ", ".join(parts)
+        if not holding or (holding == self.fitting and not failing):
+            return details
+        lead = ", not ".join(model.name.replace("-", " ") for model in holding + failing)
+        return f"{lead}: {details}"
+
+
+def describe_count(statistics: Mapping[str, Any]) -> str:
+    """Return `all 12 transactions fit`."""
+    count = statistics["ok"] + statistics["crashed"]
+    return f"all {count:,} transactions fit" if count > 1 else "the one transaction fits"
+
+
+def _with_other_names(model: Model) -> str:
+    other_names = LEVELS[model.level].also
+    return f"{model.name} ({other_names})" if other_names else model.name
+
+
+def _join(models: Iterable[Model], word: str) -> str:
+    return f" {word} ".join(model.name for model in models)
