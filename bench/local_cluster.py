@@ -23,7 +23,7 @@ from pathlib import Path
 from rashomon.harness.clusters.kinds import make_cluster
 from rashomon.harness.clusters.systems.by_name import make_system
 from rashomon.harness.history.events import HistoryWriter
-from rashomon.harness.runs.phases import Clients
+from rashomon.harness.runs.clients import Clients
 from rashomon.harness.runs.runtime import ThreadRuntime
 from rashomon.harness.spec import ClientsSpec
 from rashomon.harness.workloads.register import Register, RegisterOptions

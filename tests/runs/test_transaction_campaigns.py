@@ -11,9 +11,10 @@ from rashomon.harness.checkers.isolation.of_runs import Isolation
 from rashomon.harness.cli.run import run_campaign
 from rashomon.harness.errors import BadInput
 from rashomon.harness.runs.campaign import load_campaign
-from rashomon.harness.runs.checks import make_checkers
+from rashomon.harness.runs.checks import check_options, make_checkers
 from rashomon.harness.runs.replay import read_spec
 from rashomon.harness.spec import RunSpec
+from tests.support.typed_transactions import events
 
 CLIENT = """
 class Client:
@@ -42,6 +43,9 @@ def level(case: RunSpec) -> str:
         ("options: {isolation: serializable}", "mine.yaml", "serializable"),
         ("options: {isolation: serializable}", "{mine.yaml: {isolation: READ COMMITTED}}", "read-committed"),
         ("options: {isolation: repeatable read}", "mine.yaml", "read-committed"),
+        ("options: {isolation: REPEATABLE-READ}", "mine.yaml", "read-committed"),
+        ("options: {isolation: repeatable-read}\nlevels: {Repeatable Read: causal}", "mine.yaml", "causal"),
+        ("options: {isolation: ReadCommitted}", "mine.yaml", "read-committed"),
         ("options: {isolation: strict-serializable}", "mine.yaml", "strict-serializable"),
         ("options: {isolation: fastest}", "mine.yaml", ""),
         (
@@ -59,6 +63,29 @@ def test_the_system_is_held_to_the_level_at_which_it_runs(
     assert level(case) == demanded
     case.save(tmp_path / "run.yaml")
     assert level(read_spec(tmp_path)) == demanded
+
+
+@pytest.mark.parametrize(
+    ("description", "campaign", "demand"),
+    [
+        ("", "", "read-committed and no lost write, because neither the campaign nor the system's option"),
+        ("options: {isolation: repeatable read}", "", '"repeatable read", which is taken as read-committed'),
+        (
+            "options: {isolation: repeatable read}\nlevels: {repeatable read: snapshot-isolation}",
+            "",
+            "which `levels` in its description maps to snapshot-isolation",
+        ),
+        (
+            "options: {isolation: serializable}",
+            "checks: {options: {isolation: {level: repeatable-read}}}",
+            "because the campaign names that level; repeatable-read is taken as serializable",
+        ),
+    ],
+)
+def test_the_result_says_which_level_was_demanded_and_why(tmp_path, description, campaign, demand) -> None:
+    (case,) = load(tmp_path, f"systems: mine.yaml\n{campaign}", description)
+    history = [{**event, "time": time} for time, event in enumerate(events("+x1 | x=1"))]
+    assert demand in make_checkers(case)[0].check(history, check_options(case)).sentence
 
 
 def test_a_campaign_can_demand_another_level(tmp_path: Path) -> None:

@@ -15,7 +15,6 @@ from rashomon.harness.spec import ClientsSpec
 from rashomon.harness.workloads.client_process import (
     ClientContext,
     ClientProcess,
-    FinalReads,
     OutcomeCounts,
     ReplicaSelector,
     Result,
@@ -24,6 +23,7 @@ from rashomon.harness.workloads.client_process import (
     WorkloadClient,
     send_with_retries,
 )
+from rashomon.harness.workloads.final_readers import FinalReads
 from rashomon.harness.workloads.pacing import Pace
 from rashomon.harness.workloads.register import Register, RegisterOptions
 from rashomon.harness.workloads.workload import Workload

@@ -16,7 +16,7 @@ from rashomon.harness.clusters.systems.client import Connections, RequestId
 from rashomon.harness.clusters.systems.shipped_client import HttpClient
 from rashomon.harness.history.events import Event, HistoryWriter, read_history
 from rashomon.harness.history.validate import validate
-from rashomon.harness.runs.phases import Clients
+from rashomon.harness.runs.clients import Clients
 from rashomon.harness.runs.runtime import ThreadRuntime, drive
 from rashomon.harness.spec import ClientsSpec
 from rashomon.harness.workloads.client_process import LeaderSelector, ReplicaSelector, Result, send_with_retries

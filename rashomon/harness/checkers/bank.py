@@ -5,7 +5,7 @@ total is 0. If a transfer is seen in one account and not in the other one, the f
 
     p3 saw a total of 5 in a0, a1 and a2, not 0: it saw the 5 of p1's transfer in a1, but not the -5 in a0
 
-Below `parallel-snapshot-isolation` a transaction may see a part of another one: then totals are only counted.
+Below `parallel-snapshot-isolation` a transaction may see a part of another one: then a wrong total is an allowed anomaly.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from typing import Any
 from rashomon.harness.checkers.checker import CheckOptions
 from rashomon.harness.checkers.describe import who
 from rashomon.harness.checkers.isolation.models import LEVELS, MODEL_OF
-from rashomon.harness.checkers.isolation.of_runs import Isolation
+from rashomon.harness.checkers.isolation.of_runs import Isolation, LevelOptions
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.history.events import BadHistory, Event
 from rashomon.harness.history.operations import TRANSACTION, Operation, pair_events
@@ -30,6 +30,7 @@ _WEAKEST = [level.name for level in LEVELS].index("parallel-snapshot-isolation")
 class Bank(Isolation):
     name = "bank"
     question = "Does everybody who looks at all accounts see the same total?"
+    Options = LevelOptions
 
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
         try:
@@ -50,7 +51,8 @@ class Bank(Isolation):
             return CheckResult(self.name, "valid", sentence, statistics=statistics)
         sentence = f"{len(wrong):,} of {len(looks):,} transactions that looked at the accounts saw another total"
         if level and MODEL_OF[level].level < _WEAKEST:
-            return CheckResult(self.name, "valid", f"{sentence}, which {level} allows", statistics=statistics)
+            allowed = [_explain(wrong[0], operations)]
+            return CheckResult(self.name, "valid", f"{sentence}, which {level} allows", [], statistics, allowed=allowed)
         findings = [_explain(one, operations) for one in wrong[:_MOST_FINDINGS]]
         return CheckResult(self.name, "violation", sentence, findings, statistics)
 

@@ -17,7 +17,8 @@ Enea, Guerraoui and Hamza, "On verifying causal consistency", 2017):
 
 **Convergence** requires besides that all clients agree on the order of concurrent writes. If a process reads one value while it
 knows of another write, that other write came first. If these orders, together with the causes, form a cycle, then **replicas
-disagree**, and will do so even if nothing is written any more.
+disagree**, and will do so even if nothing is written any more. In a run it also requires that no acknowledged write is lost
+(`causal_durability`).
 
 Sessions: a process is one session, even if it moves to another replica. Each of the final reads is a session of its own, since
 they ask all replicas on purpose.
@@ -36,18 +37,20 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections import deque
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from graphlib import CycleError, TopologicalSorter
 from typing import Any, NamedTuple
 
 from rashomon.harness.checkers.anomalies import Anomaly
+from rashomon.harness.checkers.causal_durability import find_missing_writes
 from rashomon.harness.checkers.checker import Checker, CheckOptions, Limits
 from rashomon.harness.checkers.describe import called, returned, via, who
+from rashomon.harness.checkers.final_reads import FOUND_AGAIN, LAST_ROUND, REPEATING, final_reads_begin, harness_events
 from rashomon.harness.checkers.limits import Budget, Stopped
 from rashomon.harness.checkers.result import CheckResult, Finding, Verdict
 from rashomon.harness.checkers.single_pass.base import MOST_FINDINGS
 from rashomon.harness.checkers.written_values import NO_VALUE, READS, ambiguous_keys, problem_of_origin, written_value
-from rashomon.harness.history.events import FINAL_READS, HARNESS, BadHistory, Event
+from rashomon.harness.history.events import BadHistory, Event
 from rashomon.harness.history.operations import Operation, PairedOperations, pair_events
 from rashomon.harness.history.values import canonical, show
 
@@ -346,6 +349,30 @@ class Convergent(Causal):
     question = "Do all clients agree on the order of concurrent writes?"
     valid_sentence = "one order of all writes explains every read"
 
+    def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
+        result = super().check(history, options)
+        begin = final_reads_begin(history)
+        if begin is None or "broken" not in result.statistics:
+            return result
+        recorded = harness_events(history, begin)
+        if REPEATING not in recorded or FOUND_AGAIN in recorded:
+            return result
+        missing = list(find_missing_writes(pair_events(history).operations, begin))
+        last_round = recorded.get(LAST_ROUND, len(history))
+        lost = [write for write in missing if any(read.began > last_round for read in write.reads)]
+        if not lost:
+            if missing and result.verdict == "valid":
+                sentence = (
+                    "the final reads miss a write, but the run ended before it was known to be lost: run it again"
+                )
+                return replace(result, verdict="unknown", sentence=sentence)
+            return result
+        self._findings = []
+        for write in lost:
+            self._add("lost write", write.describe(), write.write.key, [write.write, *write.reads, *write.earlier])
+        sentence = f"the final reads show that acknowledged writes to {len(lost):,} of the keys were lost"
+        return replace(result, verdict="violation", sentence=sentence, findings=[*self._findings, *result.findings])
+
     def _check_reads(self, graph: CausalGraph, budget: Budget) -> None:
         earlier: dict[Node, list[Node]] = {}
         """For each write the writes that must have come before it, as reads show."""
@@ -393,10 +420,8 @@ class Convergent(Causal):
 
 
 def final_reads_position(history: Sequence[Event]) -> float:
-    for position, event in enumerate(history):
-        if event.get("process") == HARNESS and event.get("value") == FINAL_READS:
-            return position
-    return float("inf")
+    position = final_reads_begin(history)
+    return float("inf") if position is None else position
 
 
 def _read_value(operation: Operation) -> Any:

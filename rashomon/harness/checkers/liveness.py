@@ -12,6 +12,9 @@ A death or a standstill is a violation, unless its event has a `doubt`: a senten
 such as `SIGKILL came from outside`, or that the harness's own pings took longer than clients wait. Then the verdict is
 `unknown`.
 
+An event `silent` names replicas that served no operation after healing. It changes no verdict: the statistics list them as
+`silent_replicas`.
+
 What the logs say of a standstill comes later, as `stall in logs`, and may have a `doubt` too.
 
 Simulated runs ask for more than real ones: that a majority which is left alone answers.
@@ -20,6 +23,7 @@ Simulated runs ask for more than real ones: that a majority which is left alone 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import Any
 
 from rashomon.faults.processes import Wipe
 from rashomon.harness.checkers.checker import Checker, CheckOptions
@@ -30,6 +34,7 @@ DIED = "died"
 STALLED = "stalled"
 STALL_IN_LOGS = "stall in logs"
 PROGRESS = "progress"
+SILENT = "silent"
 CRASHED = "replica crashed"
 NO_PROGRESS = "no progress"
 _AFTER_WIPE = "a replica had lost its data before, which few systems promise to survive"
@@ -41,6 +46,7 @@ class Liveness(Checker):
 
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
         findings, doubts, progress, wiped = list[Finding](), list[str](), list[str](), False
+        statistics: dict[str, Any] = {}
         for event in _with_logs(history):
             f = event.get("f")
             if event.get("process") == NEMESIS:
@@ -53,12 +59,17 @@ class Liveness(Checker):
                     doubts.append(f"{event['value']}, which proves nothing: {doubt}")
             elif f == PROGRESS:
                 progress.append(str(event["value"]))
+            elif f == SILENT:
+                statistics["silent_replicas"] = list(event["replicas"])
         if findings:
-            return CheckResult(self.name, "violation", findings[0].sentence, findings)
+            return CheckResult(self.name, "violation", findings[0].sentence, findings, statistics)
         if doubts:
-            return CheckResult(self.name, "unknown", "; ".join(doubts))
+            return CheckResult(self.name, "unknown", "; ".join(doubts), statistics=statistics)
         untested = "no replica crashed; the run ended before a test of its recovery"
-        return CheckResult(self.name, "valid", progress[0] if progress else untested)
+        sentence = progress[0] if progress else untested
+        if statistics:
+            sentence += f", but {', '.join(statistics['silent_replicas'])} served no operation after healing"
+        return CheckResult(self.name, "valid", sentence, statistics=statistics)
 
 
 def _with_logs(history: Sequence[Event]) -> list[Event]:

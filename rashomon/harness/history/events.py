@@ -109,6 +109,10 @@ class HistoryWriter:
             event["replica"] = replica
         return self.append(event)
 
+    def recorded(self) -> SavedHistory:
+        """Return the events so far. Raises `OSError` if the file can't be read."""
+        return SavedHistory(self.path)
+
     def __len__(self) -> int:
         return self._count
 

@@ -3,39 +3,36 @@
     working        clients send operations, the nemesis injects and heals faults
     healing        every fault is healed; the clients go on
     recovering     until an operation succeeds that was sent after the healing
-    final reads    the clients have stopped, and new ones read what the cluster has kept
+    final reads    the clients have stopped, and new ones read what the cluster has kept (`final_reads`)
 
 After a standstill the final reads are only tried briefly. A run that is interrupted, or has seen enough, ends after the
-healing. So does the run of a scenario, which names all of its reads itself.
+healing. So does the run of a scenario, which names all of its reads itself, unless it was shrunk from a run that lost a write.
 """
 
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack
+from functools import partial
 from typing import Protocol
 
 from rashomon.faults.fault import RunContext
 from rashomon.harness.checkers.client_errors import ENDED, OVERRUN
-from rashomon.harness.checkers.liveness import PROGRESS, STALLED, observation
+from rashomon.harness.checkers.liveness import PROGRESS, SILENT, STALLED, observation
 from rashomon.harness.errors import BadInput, RunFailed
-from rashomon.harness.history.events import FINAL_READS, WORK_OVER, Event
+from rashomon.harness.history.events import FINAL_READS, WORK_OVER
+from rashomon.harness.runs.clients import Clients
+from rashomon.harness.runs.final_reads import PatientFinalReads
 from rashomon.harness.runs.monitor import Leaders, LinkPings, RunCluster
 from rashomon.harness.runs.nemesis import Nemesis
 from rashomon.harness.runs.ordering import StepOrder
 from rashomon.harness.runs.runtime import History, Runtime
-from rashomon.harness.runs.scenario import planned_injections, scenario_clients
-from rashomon.harness.spec import ClientsSpec, RunSpec, ScenarioSpec, is_described
+from rashomon.harness.runs.scenario import planned_injections
+from rashomon.harness.spec import RunSpec, is_described
 from rashomon.harness.workloads.client_process import (
-    ClientContext,
-    ClientProcess,
-    FinalReads,
-    OutcomeCounts,
     Task,
-    WorkloadClient,
 )
-from rashomon.harness.workloads.pacing import Pace
 from rashomon.harness.workloads.workload import Workload
 
 _log = logging.getLogger(__name__)
@@ -49,88 +46,11 @@ class Progress(Protocol):
     """Shows how a run is getting on. Called from the run's own thread; its exceptions are logged and ignored."""
 
     def phase(self, name: str) -> None:
-        """A phase begins: `setting up`, `working`, `healing`, `recovering`, `final reads`, `stopping`, `checking` or
-        `reporting`."""
+        """A phase begins: `setting up`, `working`, `healing`, `recovering`, `final reads`, `repeating final reads`,
+        `stopping`, `checking` or `reporting`."""
 
     def tick(self, outcomes: Mapping[str, int], faults: Sequence[str], seconds_left: float) -> None:
         """Called several times a second while clients work: operations by outcome, active faults, time left."""
-
-
-class Clients:
-    """All clients of a run: `start`, then `stop`, then perhaps `read_finally`.
-
-    What a single client does is in `rashomon.harness.workloads.client_process`.
-    """
-
-    def __init__(
-        self,
-        workload: Workload,
-        spec: ClientsSpec,
-        replicas: Sequence[str],
-        seed: int,
-        append: Callable[[Event], Event],
-        runtime: Runtime,
-        scenario: ScenarioSpec | None = None,
-        order: StepOrder | None = None,
-        resend_unknown: bool = True,
-        leaders: Callable[[], Collection[str]] | None = None,
-        members: Callable[[], Sequence[str]] | None = None,
-    ) -> None:
-        """The clients send the operations of `scenario`, or those of the workload if it is None.
-
-        With `leaders` they send each to a replica that leads now (`rashomon.harness.workloads.client_process.LeaderSelector`).
-        With `members`, only to those that are members now.
-        """
-        self.outcomes = OutcomeCounts()
-        self._spec = spec
-        self.runtime = runtime
-        self._tasks = runtime.tasks()
-        # Operations of a scenario have replicas of their own.
-        used = tuple(replicas) if spec.replica is None or scenario is not None else (spec.replica,)
-        self._context = ClientContext(
-            workload,
-            spec,
-            used,
-            seed,
-            append,
-            runtime.now,
-            self.outcomes,
-            resend_unknown,
-            leaders,
-            members if used == tuple(replicas) else None,
-        )
-        self._clients: list[ClientProcess] = []
-        if scenario is not None:
-            self._clients += scenario_clients(scenario, self._context, order)
-        else:
-            pace = Pace(seed, spec.concurrency, spec.rate_per_second, spec.bursts_at)
-            self._clients += [WorkloadClient(self._context, process, pace) for process in range(spec.concurrency)]
-
-    def start(self) -> None:
-        for client in self._clients:
-            self._tasks.start(client.name, client.run())
-
-    def end_soon(self) -> None:
-        """Send no further operations. Returns at once; operations that are open get their outcome."""
-        self._tasks.stop()
-
-    def stop(self) -> list[str]:
-        """Send no further operations, and wait for those that are open; returns the clients that didn't end in time.
-
-        Late clients can't spoil the history: once it is closed, it takes no more events.
-        """
-        self._tasks.stop()
-        return self._tasks.join(self._spec.timeout_seconds * 2 + 2.0)
-
-    def read_finally(self, timeout_seconds: float) -> int:
-        """Let new clients send the workload's final operations; returns how many did not succeed in time."""
-        reads = FinalReads(self._context, self._clients, timeout_seconds)
-        self._clients += reads.readers
-        tasks = self.runtime.tasks()
-        for reader in reads.readers:
-            tasks.start(reader.name, reader.run())
-        tasks.join(timeout_seconds + self._spec.timeout_seconds * 2 * self._spec.attempts + 2.0)
-        return reads.unanswered
 
 
 class Phases:
@@ -160,6 +80,7 @@ class Phases:
         self.stalled_since: int | None = None
         """When the last operation succeeded, if none did in time after the healing."""
         self._spec = spec
+        self._workload = workload
         self._history = history
         self._runtime = runtime
         self._monitoring = monitoring
@@ -209,7 +130,10 @@ class Phases:
         self.nemesis.start(triggered)
         self._work()
         self._heal()
-        recovered = self._spec.scenario is None and not self._must_end() and self._await_recovery()
+        if self._spec.scenario is None:
+            recovered = not self._must_end() and self._await_recovery()
+        else:
+            recovered = self._spec.patient_final_reads
         for name in self.clients.stop():
             self._history.note(f"the thread {name} did not end in time")
         self._history.note(WORK_OVER)
@@ -255,6 +179,7 @@ class Phases:
         self._unhealed = self.nemesis.clear()
         for problem in [*problems, *self._unhealed]:
             self._history.note(f"not healed: {problem}")
+        self.clients.activity.healed(self._history.now())
 
     def _await_recovery(self) -> bool:
         show_phase(self._progress, "recovering")
@@ -339,8 +264,22 @@ class Phases:
     def _read_finally(self) -> None:
         show_phase(self._progress, "final reads")
         self._history.note(FINAL_READS)
-        if unanswered := self.clients.read_finally(self._spec.recovery_seconds):
+        if self._spec.patient_final_reads:
+            show = partial(show_phase, self._progress)
+            unanswered = PatientFinalReads(
+                self._spec, self._workload, self._cluster, self._history, self.clients, self._tick, show
+            ).run()
+            self._record_silent_replicas()
+        else:
+            unanswered = self.clients.read_finally(self._spec.recovery_seconds)
+        if unanswered:
             self._history.note(f"{unanswered} of the last operations did not succeed")
+
+    def _record_silent_replicas(self) -> None:
+        has_standbys = self._cluster.leader_role is not None
+        silent = self.clients.activity.silent_replicas(self.clients.present_replicas, has_standbys)
+        if silent and not self._must_end():
+            self._history.append(observation(SILENT, f"{', '.join(silent)} served no operation after healing", silent))
 
     def _stop_monitoring(self) -> None:
         self._monitoring_tasks.stop()
@@ -351,9 +290,11 @@ class Phases:
         return bool(self._runtime.interrupted or self._history.error or self._runtime.error or self._is_enough())
 
     def _tick(self, seconds_left: float) -> bool:
+        if faults := self.nemesis.active():
+            self.clients.activity.faults_began()
         if self._progress is not None:
             try:
-                self._progress.tick(self.clients.outcomes.counts(), self.nemesis.active(), seconds_left)
+                self._progress.tick(self.clients.outcomes.counts(), faults, seconds_left)
             except Exception:
                 _log.exception("progress can't be shown")
         return not self._must_end()

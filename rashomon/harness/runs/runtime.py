@@ -17,7 +17,7 @@ import logging
 import threading
 import time
 from abc import ABC, abstractmethod
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Protocol
 
 from rashomon.harness.clusters.systems.client import Connections, RequestId
@@ -63,6 +63,9 @@ class History(Protocol):
 
     def now(self) -> int:
         """Nanoseconds since the run began."""
+
+    def recorded(self) -> Sequence[Event]:
+        """Return the events so far."""
 
 
 class Runtime(ABC):

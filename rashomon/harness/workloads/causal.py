@@ -9,8 +9,14 @@ It can find all that `register` finds, broken causality, and replicas that disag
 
 from __future__ import annotations
 
+from collections.abc import Collection, Sequence
+
 from pydantic import Field
 
+from rashomon.harness.checkers.causal import final_reads_position
+from rashomon.harness.checkers.causal_durability import find_missing_writes
+from rashomon.harness.history.events import Event
+from rashomon.harness.history.operations import pair_events
 from rashomon.harness.workloads.keyed import KeyedOptions, KeyedWorkload, choose_by_weight
 from rashomon.node.machine import Operation
 
@@ -37,6 +43,10 @@ class Causal(KeyedWorkload):
         f = choose_by_weight(rng, {"read": self.options.read, "write": self.options.write})
         key = f"{self.key(process, number)}.{rng.randrange(self.options.keys_at_once)}"
         return {"f": f, "key": key, "value": self.value(process, number) if f == "write" else None}
+
+    def keys_with_missing_writes(self, history: Sequence[Event], since: int) -> Collection[str]:
+        missing = find_missing_writes(pair_events(history).operations, final_reads_position(history))
+        return {found.write.key for found in missing}
 
     def final_operation(self, key: str) -> Operation:
         return {"f": "read", "key": key, "value": None}

@@ -24,30 +24,29 @@ from __future__ import annotations
 import random
 import threading
 from abc import ABC, abstractmethod
-from collections import Counter, deque
-from collections.abc import Callable, Collection, Generator, Iterable, Sequence
-from dataclasses import dataclass
+from collections import Counter
+from collections.abc import Callable, Collection, Generator, Sequence
+from dataclasses import dataclass, field
+from functools import partial
 from typing import Any, NamedTuple, TypeVar
 
 from rashomon.faults.randomness import rng_for
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.spec import ClientsSpec
-from rashomon.harness.workloads.pacing import Pace, client_of, first_unused_process, next_process
-from rashomon.harness.workloads.workload import FinalOperation, Memory, Workload
+from rashomon.harness.workloads.pacing import Pace, client_of, next_process
+from rashomon.harness.workloads.replica_activity import CANNOT_CONNECT, ReplicaActivity
+from rashomon.harness.workloads.workload import Memory, Workload, keys_of
 from rashomon.node.machine import Operation
 from rashomon.node.protocol import Outcome
 
 _FIRST_BACKOFF_SECONDS = 0.05  # doubled with every further failure in a row
 _FIRST_BACKOFF_OF_TRANSACTIONS_SECONDS = 0.005  # databases refuse them all the time, and have answered then
 _MAX_BACKOFF_SECONDS = 0.25
-CANNOT_CONNECT = "cannot connect"
-"""How the error of an attempt begins if no connection could be opened (`rashomon.harness.clusters.systems.client`)."""
 _FIRST_CONNECT_BACKOFF_SECONDS = 0.25
 _MAX_CONNECT_BACKOFF_SECONDS = 1.0
 _LATE_REPETITIONS = 0.2  # share of the repetitions after an unknown outcome that come when the cluster has long gone on
 _LATE_SECONDS = (0.5, 3.0)
-_MAX_FINAL_ATTEMPTS = 10  # for each final operation; each may itself be sent several times
 
 
 class Send(NamedTuple):
@@ -225,6 +224,7 @@ def send_with_retries(
     number: int,
     operation: Operation,
     resend_unknown: bool = True,
+    on_attempt: Callable[[str, Outcome], None] = lambda replica, outcome: None,
 ) -> Task[Result]:
     """Send one operation, at most `attempts` times. Stopping prevents further attempts.
 
@@ -236,6 +236,7 @@ def send_with_retries(
         replica = selector.replica
         outcome: Outcome = yield Send(replica, client, number, operation)
         selector.record(outcome)
+        on_attempt(replica, outcome)
         if outcome.type == "ok":
             return Result(outcome, replica, attempt)
         if outcome.type == "info":
@@ -321,6 +322,7 @@ class ClientContext:
     """Returns the replicas that lead, if the harness has to find them for the clients: see `LeaderSelector`."""
     members: Callable[[], Sequence[str]] | None = None
     """Returns the replicas that are members now, if these change: only they are sent operations."""
+    activity: ReplicaActivity = field(default_factory=ReplicaActivity)
 
     @property
     def present_replicas(self) -> Sequence[str]:
@@ -367,13 +369,13 @@ class ClientProcess(ABC):
             return None  # never sent: a history must not leave out what was done
         called: int = invoked["time"]
         is_transaction = operation["f"] == TRANSACTION
-        keys = [key for _, key, _ in operation["value"]] if is_transaction else [operation["key"]]
-        self.last_used |= dict.fromkeys(keys, called)
+        self.last_used |= dict.fromkeys(keys_of(operation), called)
         # A transaction that a database has refused is not sent again: the next one has new values.
         attempts = 1 if is_transaction and not context.resend_unknown else context.spec.attempts
         number, self._number = self._number, self._number + 1
+        on_attempt = partial(self.record_attempt, called=called)
         result = yield from send_with_retries(
-            selector, attempts, f"p{self.process}", number, operation, context.resend_unknown
+            selector, attempts, f"p{self.process}", number, operation, context.resend_unknown, on_attempt
         )
         outcome = result.outcome
         completion = {"type": outcome.type, **event, "replica": result.replica}
@@ -392,6 +394,10 @@ class ClientProcess(ABC):
         elif outcome.type == "info":
             self.continue_as(next_process(self.process, context.spec.concurrency))
         return outcome
+
+    def record_attempt(self, replica: str, outcome: Outcome, called: int) -> None:
+        """Note how a replica responded to one attempt of the operation that was called at this time."""
+        self.context.activity.record(replica, outcome, called)
 
     def continue_as(self, process: int) -> None:
         """Go on under another number in the history, without the memory of earlier results."""
@@ -429,62 +435,3 @@ class WorkloadClient(ClientProcess):
                 return
             if (yield from self.perform(operation, selector)) is None:
                 return
-
-
-class FinalReader(ClientProcess):
-    """Takes final operations from a queue that all readers share, and repeats each until it succeeds."""
-
-    def __init__(self, context: ClientContext, process: int, queue: deque[FinalOperation], until: float) -> None:
-        super().__init__(context, process, moves=True)
-        self._queue = queue
-        self._until = until
-        self.unanswered = 0
-
-    def run(self) -> Task[None]:
-        while True:
-            try:
-                final = self._queue.popleft()  # atomic: readers in other threads take from the same queue
-            except IndexError:
-                return
-            if not (yield from self._succeeds(final)):
-                self.unanswered += 1
-
-    def _succeeds(self, final: FinalOperation) -> Task[bool]:
-        self.selector.select(final.replica)
-        for _ in range(_MAX_FINAL_ATTEMPTS):
-            if self.context.now() > self._until or (yield Wait(self.selector.delay_seconds())):
-                return False
-            outcome = yield from self.perform(final.operation)
-            if outcome is None or outcome.type == "ok":
-                return outcome is not None
-        return False
-
-
-class FinalReads:
-    """Distributes the final operations of a workload among new processes, once all faults are healed."""
-
-    def __init__(self, context: ClientContext, clients: Iterable[ClientProcess], timeout_seconds: float) -> None:
-        """`clients` are all clients of the run so far: the keys that they used are read."""
-        clients = list(clients)
-        operations = context.workload.final_operations(_used_keys(clients), context.present_replicas)
-        self._queue = deque(operations)
-        first = first_unused_process(max(client.process for client in clients) + 1, context.spec.concurrency)
-        until = context.now() + timeout_seconds
-        self.readers: Sequence[FinalReader] = [
-            FinalReader(context, first + number, self._queue, until)
-            for number in range(min(context.spec.concurrency, len(operations)))
-        ]
-
-    @property
-    def unanswered(self) -> int:
-        """How many operations did not succeed, once the readers have ended."""
-        return len(self._queue) + sum(reader.unanswered for reader in self.readers)
-
-
-def _used_keys(clients: Iterable[ClientProcess]) -> list[str]:
-    """Return every key that a client operated on, the latest last."""
-    latest: dict[str, int] = {}
-    for client in clients:
-        for key, called in client.last_used.items():
-            latest[key] = max(called, latest.get(key, 0))
-    return sorted(latest, key=lambda key: (latest[key], key))

@@ -7,6 +7,9 @@
 third, and so on (Zipf's law, with the exponent `skew`). So some transactions wait for one another, and others overlap without
 noticing. When a key has got `writes_per_key` writes a new one takes its place, `x0_4` that of `x0_3`: lists stay short.
 
+**Resting keys.** The next write to a register hides that the previous one was lost. So some transactions of `rw-register` also
+write a new key, such as `x10_30000171`, which only the final reads look at.
+
 **Who is how far.** Which key is in use follows from the number of the transaction. Clients that were held up would soon be
 alone with old keys, so they learn from the values that they read how far the others are.
 
@@ -21,14 +24,16 @@ from __future__ import annotations
 import itertools
 from abc import abstractmethod
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from functools import cached_property, lru_cache
 from random import Random
 from typing import Any, ClassVar
 
 from pydantic import Field
 
-from rashomon.faults.randomness import shared_rng_for
+from rashomon.faults.randomness import random_share_for, shared_rng_for
+from rashomon.harness.checkers.isolation.durability import find_missing_writes, keys_with_unseen_appends
+from rashomon.harness.history.events import Event
 from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.workloads.workload import FinalOperation, Memory, Workload, WorkloadOptions
 from rashomon.node.machine import Operation
@@ -65,7 +70,10 @@ class TransactionOptions(WorkloadOptions):
         default=50, ge=1, le=100_000, description="about how many writes a key gets before a new one takes its place"
     )
     final_keys: int = Field(
-        default=200, ge=0, le=10_000, description="so many of the latest keys are read after healing"
+        default=200,
+        ge=0,
+        le=10_000,
+        description="so many of the latest keys are read after healing, and up to as many earlier ones",
     )
 
 
@@ -104,6 +112,8 @@ class TransactionWorkload(Workload):
 
         def latest(key: str) -> str:
             slot, epoch = self._parse(key)
+            if slot == self.options.keys:  # a resting key
+                return key
             return f"{self.key_prefix}{slot}_{max(epoch, self.epoch(slot, memory[_SEEN]))}"
 
         return {**planned, "value": [[f, latest(key), value] for f, key, value in planned["value"]]}
@@ -122,11 +132,34 @@ class TransactionWorkload(Workload):
         return self.options.read_replicas and all(f == "r" for f, _, _ in operation["value"])
 
     def final_operations(self, keys: Sequence[str], replicas: Sequence[str]) -> list[FinalOperation]:
-        latest = keys[max(0, len(keys) - self.options.final_keys) :]
+        return self._read_on_each_replica(keys[max(0, len(keys) - self.options.final_keys) :], replicas)
+
+    def further_final_operations(
+        self, keys: Sequence[str], replicas: Sequence[str], history: Callable[[], Sequence[Event]]
+    ) -> list[FinalOperation]:
+        """Read earlier keys too: first those with an append that reads have lacked, then a sample from the whole run."""
+        count = self.options.final_keys
+        earlier = keys[: max(0, len(keys) - count)] if count else []
+        if len(earlier) > count:
+            suspects = set(keys_with_unseen_appends(history()))
+            chosen = [key for key in earlier if key in suspects][:count]
+            others, left = [key for key in earlier if key not in suspects], count - len(chosen)
+            earlier = chosen + [others[number * len(others) // left] for number in range(left)]
+        return self._read_on_each_replica(earlier, replicas)
+
+    def keys_with_missing_writes(self, history: Sequence[Event], since: int) -> Collection[str]:
+        # Also if another replica has the write: that may be a former leader, which is about to discard it.
+        return {
+            write.key
+            for write in find_missing_writes(history)
+            if write.is_missing_everywhere or any(read.transaction.began >= since for read in write.missed_by)
+        }
+
+    def _read_on_each_replica(self, keys: Sequence[str], replicas: Sequence[str]) -> list[FinalOperation]:
         return [
             FinalOperation({"f": TRANSACTION, "key": "", "value": [["r", key, None] for key in group]}, replica)
             for replica in replicas
-            for group in self.read_together(latest)
+            for group in self.read_together(keys)
         ]
 
     def read_together(self, keys: Sequence[str]) -> Iterable[Sequence[str]]:
@@ -195,6 +228,14 @@ class RwRegister(TransactionWorkload):
     checkers = ("isolation", "availability", "faults")
 
     class Options(TransactionOptions):
+        values_in_older_runs: ClassVar[Mapping[str, Any]] = {"resting_writes": 0.0}
+
+        resting_writes: float = Field(
+            default=0.2,
+            ge=0,
+            le=1,
+            description="the share of the writing transactions that also write a new key, which no later write replaces",
+        )
         blind_writes: float = Field(
             default=0.0,
             ge=0,
@@ -204,6 +245,17 @@ class RwRegister(TransactionWorkload):
         )
 
     options: Options
+
+    def plan(self, process: int, number: int) -> Operation:
+        planned = super().plan(process, number)
+        written = next((value for f, _, value in planned["value"] if f == "w"), None)
+        if (
+            written is None
+            or random_share_for(self.seed, "resting key", process, number) >= self.options.resting_writes
+        ):
+            return planned
+        key = f"{self.key_prefix}{self.options.keys}_{written}"
+        return {**planned, "value": [*planned["value"], ["r", key, None], ["w", key, written]]}
 
     def steps(self, rng: Random, is_read_only: bool) -> list[tuple[str, int]]:
         if is_read_only:

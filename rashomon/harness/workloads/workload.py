@@ -9,7 +9,7 @@ For each operation of a process the client calls, in this order::
 
 `memory` is a dict that starts empty with each process and belongs to the workload: what a process has seen. `planned_part`
 removes what `bind` added, so that two runs of one seed can be compared. `final_operations` are sent when all faults are
-healed: they read what the cluster has kept.
+healed: they read what the cluster has kept. Those of `keys_with_missing_writes` are repeated.
 
 One workload object serves all threads: it has no other state.
 """
@@ -17,11 +17,15 @@ One workload object serves all threads: it has no other state.
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any, ClassVar, NamedTuple
 
 from pydantic import BaseModel, ConfigDict
 
+from rashomon.harness.checkers.linearizable.explain.gone import keys_with_gone_operations
+from rashomon.harness.checkers.models import MODELS
+from rashomon.harness.history.events import Event
+from rashomon.harness.history.operations import TRANSACTION
 from rashomon.node.machine import Operation
 from rashomon.node.machines.transactions import Transactions
 
@@ -38,6 +42,11 @@ class FinalOperation(NamedTuple):
     operation: Operation
     replica: str
     """The replica that is asked first."""
+
+
+def keys_of(operation: Operation) -> list[str]:
+    """Return the key of an operation, or the keys of the steps of a transaction."""
+    return [key for _, key, _ in operation["value"]] if operation["f"] == TRANSACTION else [operation["key"]]
 
 
 class Workload(ABC):
@@ -86,3 +95,13 @@ class Workload(ABC):
     def final_operations(self, keys: Sequence[str], replicas: Sequence[str]) -> list[FinalOperation]:
         """Return the operations to send when all faults are healed. `keys` are those that were used, the latest last."""
         return []
+
+    def further_final_operations(
+        self, keys: Sequence[str], replicas: Sequence[str], history: Callable[[], Sequence[Event]]
+    ) -> list[FinalOperation]:
+        """Return more final operations, for keys that `final_operations` leaves out. `history` returns the events so far."""
+        return []
+
+    def keys_with_missing_writes(self, history: Sequence[Event], since: int) -> Collection[str]:
+        """Return the keys whose final reads miss an acknowledged write. The latest round of reads began at position `since`."""
+        return keys_with_gone_operations(history, MODELS[self.model]()) if self.model in MODELS.paths else ()

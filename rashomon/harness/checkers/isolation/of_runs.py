@@ -4,31 +4,35 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import Any
+from typing import Any, ClassVar
 
+from msgspec import structs
 from pydantic import Field, field_validator
 from pydantic_core import PydanticCustomError
 
 from rashomon.harness.checkers.checker import Checker, CheckOptions
+from rashomon.harness.checkers.describe import called, round_times, seen, who
 from rashomon.harness.checkers.isolation.checker import STRONGEST, check_list
+from rashomon.harness.checkers.isolation.demand import Demand
+from rashomon.harness.checkers.isolation.durability import MissingWrite, find_missing_writes
 from rashomon.harness.checkers.isolation.models import MODEL_OF
+from rashomon.harness.checkers.linearizable.explain.gone import Gone, describe_gone, gone_statistics
 from rashomon.harness.checkers.options import CheckerOptions
-from rashomon.harness.checkers.result import CheckResult
+from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.errors import BadInput
-from rashomon.harness.history.events import Event
+from rashomon.harness.history.events import BadHistory, Event
+from rashomon.harness.history.operations import Operation
 from rashomon.node.registry import unknown_name
 
+_NO_LEVEL_NAMED = "neither the campaign nor the system's option `isolation` names a known level"
+_NOUNS = {"append": "append", "w": "write"}
 
-class IsolationOptions(CheckerOptions):
+
+class LevelOptions(CheckerOptions):
     level: str = Field(
         default="",
         description="the isolation level that transactions have to fit (see `rashomon list models`); default: the level that "
         "the system's option `isolation` stands for, or else read-committed",
-    )
-    reason: str = Field(
-        default="",
-        max_length=400,
-        description="why that level is demanded, for the output; filled in when the level comes from the system",
     )
 
     @field_validator("level")
@@ -41,22 +45,89 @@ class IsolationOptions(CheckerOptions):
         return level
 
 
+class IsolationOptions(LevelOptions):
+    reason: str = Field(
+        default="",
+        max_length=400,
+        description="why that level is demanded, for the output; filled in when the level comes from the system",
+    )
+
+
 class Isolation(Checker):
     name = "isolation"
-    question = "Which isolation level do the transactions fit?"
-    Options = IsolationOptions
+    question = "Which isolation level do the transactions fit, and was an acknowledged write lost?"
+    Options: ClassVar[type[LevelOptions]] = IsolationOptions
 
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
+        level = self.options.level
         try:
-            result = check_list(history, self.options.level or STRONGEST, options.limits, is_run=True)
-        except BadInput as error:
+            result = check_list(history, level or STRONGEST, options.limits, is_run=True)
+            missing = find_missing_writes(history)
+        except (BadInput, BadHistory) as error:
             return CheckResult(self.name, "unknown", str(error))
-        if result.verdict == "valid":  # in a run, findings are what went wrong
-            return replace(result, findings=[])
-        for finding in result.findings:
+        for finding in (*result.findings, *result.allowed):
             for operation in finding.operations:
                 operation.update(_as_recorded(history, operation["index"] - 1))
-        return result
+        result = _with_missing_writes(result, [write for write in missing if write.is_missing_everywhere])
+        reason = (self.options.reason or "the campaign names that level") if level else _NO_LEVEL_NAMED
+        demand = Demand.of(level).describe(reason, is_run=True)
+        return replace(
+            result, sentence=f"{result.sentence}; {demand}", statistics={**result.statistics, "demand": demand}
+        )
+
+
+def _with_missing_writes(result: CheckResult, missing: Sequence[MissingWrite]) -> CheckResult:
+    """Return the result, with the writes that the final reads found on no replica. It is never `valid` if there are any."""
+    lost = [write for write in missing if write.was_read_in_last_round]
+    if not lost:
+        if not missing or result.verdict != "valid":
+            return result
+        sentence = (
+            f"the final reads miss the {seen(missing[0].value)} that was written to {missing[0].key}, but they were not "
+            "repeated until `recovery_seconds` were over, so the write may be lost or late: run the campaign again"
+        )
+        return replace(result, verdict="unknown", sentence=f"{sentence}; {result.sentence}")
+
+    by_key: dict[str, list[Operation]] = {}
+    for write in lost:
+        by_key.setdefault(write.key, []).append(structs.replace(write.transaction, f=_NOUNS[write.f]))
+    gone = [Gone(key, len(writes), writes) for key, writes in by_key.items()]
+    writers = {write.transaction.index for write in lost}
+    return replace(
+        result,
+        verdict="violation",
+        sentence=f"the final reads show that acknowledged writes were lost; {result.sentence}",
+        findings=[_finding(lost[0]), *result.findings],
+        allowed=[other for other in result.allowed if writers.isdisjoint(shown["index"] for shown in other.operations)],
+        statistics={**result.statistics, "gone": gone_statistics(gone)},
+        gone=describe_gone(gone),
+    )
+
+
+def _finding(write: MissingWrite) -> Finding:
+    """Return the finding of a lost write: its transaction, and the last read of its key on each replica."""
+    transactions = [write.transaction, *(read.transaction for read in write.reads), *write.older_writers]
+    names = {transaction: f"T{number}" for number, transaction in enumerate(transactions, 1)}
+
+    def place(transaction: Operation) -> str:
+        return f"{who(transaction)} at {called(transaction)}"
+
+    def introduce(transaction: Operation) -> str:
+        replica = f", on {transaction.replica}" if transaction.replica else ""
+        return f"{names[transaction]} ({place(transaction)}{replica})"
+
+    reads = " and ".join(f"{introduce(read.transaction)} read {seen(read.result)}" for read in write.reads)
+    sentence = (
+        f"{introduce(write.transaction)} {'appended' if write.f == 'append' else 'wrote'} {seen(write.value)} to {write.key} "
+        f"and was acknowledged, but the repeated final reads found it on no replica: {reads}"
+    )
+    if write.older_writers:
+        sentence += f"; {' and '.join(map(introduce, write.older_writers))} wrote that before T1 was called"
+    shown = [
+        {**transaction.as_json(), "name": names[transaction], "before": [], "place": round_times(place(transaction))}
+        for transaction in sorted(transactions, key=lambda transaction: transaction.began)
+    ]
+    return Finding(Isolation.name, "lost write", sentence, None, shown, max(operation["return"] for operation in shown))
 
 
 def _as_recorded(history: Sequence[Event], end: int) -> dict[str, Any]:

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 from rashomon.harness.checkers.checker import Checker, CheckOptions, Limits
 from rashomon.harness.checkers.describe import called, span, what
+from rashomon.harness.checkers.final_reads import final_reads_begin, were_cut_short
 from rashomon.harness.checkers.limits import Budget, Stopped, most_operations
 from rashomon.harness.checkers.linearizable.scheduler import (
     Partition,
@@ -94,14 +95,14 @@ class Linearizable(Checker):
         if violated and not self.verdict_only:
             # Slow to import:
             from rashomon.harness.checkers.linearizable.explain.findings import explain_violations
-            from rashomon.harness.checkers.linearizable.explain.gone import final_reads_begin, find_gone
+            from rashomon.harness.checkers.linearizable.explain.gone import find_gone
 
             reporter.set_phase("explaining")
             left_mb = max(_MIN_MB_TO_EXPLAIN, reporter.limits.memory_mb - round(max(0.0, budget.grown_mb())))
             limits = replace(reporter.limits, memory_mb=left_mb)
             since = final_reads_begin(history)
             part.findings = explain_violations(violated, model, limits, budget.seconds_left, since)
-            if since is not None:
+            if since is not None and not were_cut_short(history, since):
                 found = (find_gone(partition.key, partition.operations, model, since) for partition in violated)
                 part.gone = [one for one in found if one is not None]
         elif self.linearization and not violated and not undecided:

@@ -82,7 +82,7 @@ def find_needed_faults(spec: RunSpec, kind: FindingKind) -> tuple[str, ...]:
 
     Lost, late and repeated messages are left out in the same way.
     """
-    scenario_run = as_scenario(spec, simulate(spec, trace=True))
+    scenario_run = as_scenario(spec, simulate(spec, trace=True), kind)
     if not has_finding(scenario_run, kind):
         return _find_needed_scheduled_faults(spec, kind)
     for name in dict.fromkeys(fault.fault for fault in _scenario(scenario_run).faults):

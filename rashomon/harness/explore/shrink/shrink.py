@@ -90,7 +90,7 @@ def shrink(
     in_time = budget.interrupt(_END_OF_OWN_RUN, EXTRA_SECONDS)
     simulated, finding = _simulate_until_found(spec, kind, found_at_ns, in_time)
     search = _Search(spec, finding, budget, progress, min_replicas, search_number)
-    scenario_run = spec if spec.scenario is not None else as_scenario(spec, simulated)
+    scenario_run = spec if spec.scenario is not None else as_scenario(spec, simulated, finding.kind)
     kept = finding if scenario_run is spec and finding.sentence else _same_finding(scenario_run, finding, in_time)
     was_in_time = not in_time.is_set()
     budget.begin_again()
@@ -252,7 +252,7 @@ class _Search:
         interrupt = self._budget.interrupt()
         if _same_finding(spec, self._finding, interrupt) is None:
             return None
-        scenario_run = as_scenario(spec, simulate(spec, trace=True))
+        scenario_run = as_scenario(spec, simulate(spec, trace=True), self._finding.kind)
         finding = _same_finding(scenario_run, self._finding, interrupt)
         return None if finding is None else self.shrinker(scenario_run, finding)
 

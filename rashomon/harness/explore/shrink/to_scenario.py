@@ -12,7 +12,9 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
 from rashomon.faults.partitions import SHAPES_WITH_TARGET
+from rashomon.harness.checkers.final_reads import LAST_ROUND, final_reads_begin, harness_events
 from rashomon.harness.clusters.simulated.trace import Step
+from rashomon.harness.explore.simulate_and_check import FindingKind
 from rashomon.harness.fault_catalogue import FAULTS
 from rashomon.harness.history.events import FINAL_READS, Event
 from rashomon.harness.history.faults import RecordedInjection, find_injections
@@ -30,18 +32,24 @@ _RELIABLE_NETWORK = {"lost": 0.0, "duplicated": 0.0, "late": 0.0, "old_copies": 
 _MESSAGE_FAULTS = ("message-loss", "duplicate", "reorder")
 """Faults that are left out: the scenario lists the messages that they affected."""
 _LINK_FAULTS = ("partition", "latency", "slow", "reset")
+_SHOWN_BY_FINAL_READS = (FindingKind("isolation", "lost write"), FindingKind("convergent", "lost write"))
+"""These checkers allow stale reads, so only repeated final reads tell a lost write from a late one."""
 _EXTRA_SECONDS = 0.25  # a client that pauses after a failure may do its final reads later than in the run
 
 
-def as_scenario(spec: RunSpec, simulated: SimulationResult) -> RunSpec:
+def as_scenario(spec: RunSpec, simulated: SimulationResult, kind: FindingKind | None = None) -> RunSpec:
     """Return the same run with a scenario. `simulated` is its result, with the trace.
 
-    Kills by the check for liveness become faults of the scenario, unless that check found the cluster stalled.
+    Kills by the check for liveness become faults of the scenario, unless that check found the cluster stalled. The final
+    reads become operations of the scenario, unless the `kind` of finding that is to be kept needs them to be repeated.
     """
     # After a standstill, and if it cuts links instead of killing replicas, the check of liveness itself stays.
     keeps_check = simulated.stalled is not None or spec.simulation.minority != "killed"
+    begin = final_reads_begin(simulated.events)
+    was_repeated = begin is not None and LAST_ROUND in harness_events(simulated.events, begin)
+    keeps_final_reads = kind in _SHOWN_BY_FINAL_READS and was_repeated
     scenario = ScenarioSpec(
-        operations=_operations(spec, simulated.events),
+        operations=_operations(spec, simulated.events[: begin if keeps_final_reads else None]),
         faults=_faults(simulated) + ([] if keeps_check else _kills_of_liveness_check(spec, simulated)),
         messages={
             name: _delivery(step)
@@ -54,6 +62,7 @@ def as_scenario(spec: RunSpec, simulated: SimulationResult) -> RunSpec:
         "scenario": scenario,
         "nemesis": NemesisSpec(name="scenario", allowed=sorted(spec.allowed_faults)),
         "explore": None,
+        "patient_final_reads": keeps_final_reads,
         "minimum_operations": 0,
         "duration_seconds": _duration_seconds(simulated),
         "simulation": spec.simulation.model_copy(update=simulation),
@@ -151,7 +160,7 @@ def _kill(replica: str, begin: float, end: float) -> ScenarioFault:
     return ScenarioFault(fault="kill", options={"target": replica}, at_seconds=begin, until_seconds=end)
 
 
-def delays_as_messages(spec: RunSpec, simulated: SimulationResult) -> RunSpec:
+def delays_as_messages(spec: RunSpec, simulated: SimulationResult, kind: FindingKind | None = None) -> RunSpec:
     """Write the delay of every message into the scenario of a run. `simulated` is its result, with the trace.
 
     A drawn delay depends on the message's number, which changes when an earlier message is left out.

@@ -147,6 +147,9 @@ class _History:
     def note(self, text: str) -> Event:
         return self.append({"type": "info", "process": HARNESS, "f": "note", "value": text})
 
+    def recorded(self) -> list[Event]:
+        return self.events
+
     def note_observation(self, f: str, text: str, replicas: Sequence[str] = (), **more: Any) -> None:
         """Append what only a simulation can see; see `rashomon.harness.checkers.invariants`."""
         self.append({**observation(f, text, replicas), **more})

@@ -9,6 +9,7 @@ from collections import Counter
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from typing import Any, NamedTuple
 
+from rashomon.harness.checkers.final_reads import final_reads_begin
 from rashomon.harness.checkers.models.counter import Counter as CounterModel
 from rashomon.harness.checkers.models.kv import KeyValue
 from rashomon.harness.checkers.models.log import Log
@@ -16,8 +17,8 @@ from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.queue import Queue, Stack
 from rashomon.harness.checkers.models.register import Register, WriteOnce
 from rashomon.harness.checkers.models.set import Set
-from rashomon.harness.history.events import FINAL_READS, HARNESS, Event
-from rashomon.harness.history.operations import NEVER, Operation, end_of
+from rashomon.harness.history.events import Event
+from rashomon.harness.history.operations import NEVER, Operation, end_of, pair_events
 from rashomon.harness.history.values import canonical
 
 _READS = frozenset({"read", "get", "dequeue", "pop"})
@@ -25,7 +26,6 @@ _CHANGES = frozenset({"write", "cas", "put", "delete", "append", "add", "remove"
 _WRITES = frozenset({"write", "cas", "put"})
 FEWEST_FINAL_READS = 2
 """A single read may have been stale."""
-_MOST_FINAL_EVENTS, _EVENTS_AT_ONCE = 100_000, 2_000
 _MOST_KEYS_IN_SENTENCE = 3
 
 
@@ -38,14 +38,15 @@ class Gone(NamedTuple):
     """The operations that are gone. If it isn't known which of several they are, there are more than `number`."""
 
 
-def final_reads_begin(history: Sequence[Event]) -> int | None:
-    """Return the position in the history of a run from which on new clients read what is left; None if they didn't."""
-    for end in range(len(history), max(0, len(history) - _MOST_FINAL_EVENTS), -_EVENTS_AT_ONCE):
-        begin = max(0, end - _EVENTS_AT_ONCE)
-        for place, event in enumerate(history[begin:end], begin):
-            if event.get("process") == HARNESS and event.get("value") == FINAL_READS:
-                return place
-    return None
+def keys_with_gone_operations(history: Sequence[Event], model: Model) -> set[str]:
+    """Return the keys of a run of which acknowledged operations are gone, according to the final reads so far."""
+    begin = final_reads_begin(history) if type(model) in _RULES else None
+    if begin is None:
+        return set()
+    by_key: dict[str, list[Operation]] = {event["key"]: [] for event in history[begin:] if "key" in event}
+    for operation in pair_events(history, lambda operation: operation.key in by_key).operations:
+        by_key[operation.key].append(operation)
+    return {key for key, operations in by_key.items() if find_gone(key, operations, model, begin)}
 
 
 def find_gone(key: str, operations: Sequence[Operation], model: Model, final_reads: int) -> Gone | None:

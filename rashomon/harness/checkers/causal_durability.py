@@ -1,0 +1,58 @@
+"""Finds acknowledged writes that a store with causal consistency has lost, according to the final reads of a run.
+
+Of two concurrent writes either may win, whichever returned first. So a write counts as missing only if every final read of its
+key returns nothing, or a value that the writer's process had read or written in that key before.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Hashable, Iterator, Sequence
+from typing import NamedTuple
+
+from rashomon.harness.checkers.describe import via, who
+from rashomon.harness.checkers.written_values import NO_VALUE, READS, ambiguous_keys, written_value
+from rashomon.harness.history.operations import Operation
+from rashomon.harness.history.values import canonical, show
+
+
+class MissingWrite(NamedTuple):
+    write: Operation
+    reads: Sequence[Operation]
+    """The last final read of the key on each replica."""
+    earlier: Sequence[Operation]
+    """The operations with which the writer had read or written the values that those reads returned."""
+
+    def describe(self) -> str:
+        write = self.write
+        found = " and ".join(
+            f"{'nothing' if read.result is None else show(read.result)}{via(read)}" for read in self.reads
+        )
+        known = f", which {who(write)} had seen before it wrote" if self.earlier else ""
+        return (
+            f"{who(write)} wrote {show(written_value(write))} to {write.key}{via(write)} and was acknowledged, but the "
+            f"repeated final reads found only {found}{known}"
+        )
+
+
+def find_missing_writes(operations: Sequence[Operation], final_from: float) -> Iterator[MissingWrite]:
+    """Yield at most one missing write of each key. The final reads begin at the position `final_from`."""
+    acknowledged = [operation for operation in operations if operation.type == "ok"]
+    skipped = ambiguous_keys(operations)
+    final_reads: dict[str, list[Operation]] = {}
+    for operation in acknowledged:
+        if operation.began > final_from and operation.f in READS and operation.key not in skipped:
+            final_reads.setdefault(operation.key, []).append(operation)
+    final_values = {key: {canonical(read.result) for read in reads} - {None} for key, reads in final_reads.items()}
+    known: dict[tuple[int | str, str], dict[Hashable, Operation]] = {}
+    """For each process and key, those of the final values that the process has read or written."""
+    for operation in acknowledged:
+        if operation.key not in final_reads or operation.began > final_from:
+            continue
+        seen = known.setdefault((operation.process, operation.key), {})
+        written = written_value(operation)
+        if written is not NO_VALUE and written is not None and len(seen) == len(final_values[operation.key]):
+            last_reads = {read.replica: read for read in final_reads.pop(operation.key)}
+            yield MissingWrite(operation, list(last_reads.values()), list(seen.values()))
+        value = operation.result if operation.f in READS else written
+        if value is not NO_VALUE and canonical(value) in final_values[operation.key]:
+            seen.setdefault(canonical(value), operation)

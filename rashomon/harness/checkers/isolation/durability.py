@@ -1,0 +1,131 @@
+"""Compares the acknowledged writes of a run's transactions with its final reads.
+
+A read **misses** an append if its list lacks the element. It misses a write to a register if it returns the initial value, or a
+value whose writer had returned before that write was called. Of each key, only the latest final read on each replica counts.
+
+The harness repeats the final reads while one of these misses a write, until `recovery_seconds` are over. It then records the
+event `LAST_ROUND` and reads once more. A write is **lost** if every replica that answered misses it, and its key was read in
+the last round. Keys that were not read prove nothing.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Hashable, Iterable, Sequence
+from typing import Any, NamedTuple
+
+from rashomon.harness.checkers.final_reads import LAST_ROUND, final_reads_begin, harness_events
+from rashomon.harness.history.events import Event
+from rashomon.harness.history.operations import TRANSACTION, Operation, pair_events, precedes
+from rashomon.harness.history.values import canonical
+
+
+class Read(NamedTuple):
+    transaction: Operation
+    result: Any
+
+
+class MissingWrite(NamedTuple):
+    """An acknowledged write that the latest final read of at least one replica misses."""
+
+    transaction: Operation
+    f: str
+    key: str
+    value: Any
+    reads: Sequence[Read]
+    """The latest final read of the key on each replica."""
+    older_writers: Sequence[Operation]
+    """For a register, the transactions whose values those reads returned."""
+    missed_by: Sequence[Read]
+    was_read_in_last_round: bool
+
+    @property
+    def is_missing_everywhere(self) -> bool:
+        return len(self.missed_by) == len(self.reads)
+
+
+def find_missing_writes(history: Sequence[Event]) -> list[MissingWrite]:
+    """Return the writes that final reads miss, in the order of their calls. Raises `BadHistory` for a malformed history."""
+    begin = final_reads_begin(history)
+    if begin is None:
+        return []
+    last_round = harness_events(history, begin).get(LAST_ROUND, len(history))
+    keys = {step[1] for event in history[begin:] if _is_acknowledged(event) for step in event["value"]}
+
+    def is_relevant(operation: Operation) -> bool:
+        is_final = operation.began > begin
+        return operation.f == TRANSACTION and any(
+            key in keys and (is_final or f != "r") for f, key, _ in operation.value
+        )
+
+    transactions = [operation for operation in pair_events(history, is_relevant).operations if operation.type == "ok"]
+    latest_reads: dict[str, dict[str | None, Read]] = {}
+    writers: dict[str, dict[Hashable, Operation]] = {}
+    for transaction in transactions:
+        for f, key, value in transaction.result if transaction.began > begin else transaction.value:
+            if f == "r" and transaction.began > begin:
+                latest_reads.setdefault(key, {})[transaction.replica] = Read(transaction, value)
+            elif f == "w":
+                writers.setdefault(key, {})[canonical(value)] = transaction
+    states = {key: _FinalState(list(reads.values()), writers.get(key, {})) for key, reads in latest_reads.items()}
+
+    missing = []
+    for transaction in transactions:
+        if transaction.ended is None or transaction.ended > begin:
+            continue
+        for f, key, value in _effective_writes(transaction.value):
+            state = states.get(key)
+            if state is not None and (misses := state.misses(transaction, f, value)):
+                is_confirmed = any(read.transaction.began > last_round for read in state.reads)
+                missing.append(
+                    MissingWrite(transaction, f, key, value, state.reads, state.writers, misses, is_confirmed)
+                )
+    return missing
+
+
+def keys_with_unseen_appends(history: Iterable[Event]) -> list[str]:
+    """Return the keys with an acknowledged append that a later read lacked, and that no read has returned since."""
+    unseen: dict[str, dict[Hashable, bool]] = {}
+    """For each key, its appends that were not read since they were acknowledged, and whether a read has lacked each."""
+    for event in filter(_is_acknowledged, history):
+        for f, key, value in event["result"]:
+            if f == "append":
+                unseen.setdefault(key, {})[canonical(value)] = False
+            elif f == "r" and unseen.get(key):
+                elements = _elements(value)
+                unseen[key] = {element: True for element in unseen[key] if element not in elements}
+    return [key for key, appends in unseen.items() if any(appends.values())]
+
+
+class _FinalState:
+    """What the replicas returned last for one key."""
+
+    def __init__(self, reads: Sequence[Read], writers_by_value: dict[Hashable, Operation]) -> None:
+        self.reads = reads
+        self._elements = [_elements(read.result) for read in reads]
+        self._writers = [writers_by_value.get(canonical(read.result)) for read in reads]
+        self.writers = [writer for writer in dict.fromkeys(self._writers) if writer is not None]
+
+    def misses(self, transaction: Operation, f: str, value: Any) -> list[Read]:
+        """Return the reads that miss a write of the transaction."""
+        if f == "append":
+            element = canonical(value)
+            return [read for read, elements in zip(self.reads, self._elements, strict=True) if element not in elements]
+        return [
+            read
+            for read, writer in zip(self.reads, self._writers, strict=True)
+            if (read.result is None and value is not None) or (writer is not None and precedes(writer, transaction))
+        ]
+
+
+def _effective_writes(steps: Sequence[Sequence[Any]]) -> list[Sequence[Any]]:
+    """Return all appends of a transaction, and its last write to each register."""
+    last_writes = {step[1]: step for step in steps if step[0] == "w"}
+    return [*(step for step in steps if step[0] == "append"), *last_writes.values()]
+
+
+def _elements(result: Any) -> frozenset[Hashable]:
+    return frozenset(map(canonical, result)) if isinstance(result, list) else frozenset()
+
+
+def _is_acknowledged(event: Event) -> bool:
+    return event.get("type") == "ok" and event.get("f") == TRANSACTION

@@ -1,0 +1,196 @@
+"""The clients that send the final operations of a workload, once all faults are healed. No I/O, no clock.
+
+`rashomon.harness.runs.final_reads` decides when they run, and how often.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
+
+from rashomon.faults.randomness import rng_for
+from rashomon.harness.history.events import Event
+from rashomon.harness.workloads.client_process import ClientContext, ClientProcess, ReplicaSelector, Task, Wait
+from rashomon.harness.workloads.pacing import first_unused_process
+from rashomon.harness.workloads.replica_activity import is_unreachable
+from rashomon.harness.workloads.workload import FinalOperation
+from rashomon.node.protocol import Outcome
+
+_MAX_FINAL_ATTEMPTS = 10  # for each final operation; each may itself be sent several times
+_FIRST_PAUSE_SECONDS = 0.05
+_MAX_PAUSE_SECONDS = 1.0
+
+
+class FinalReads:
+    """One round of final operations, distributed among new processes. An operation that fails is sent to other replicas."""
+
+    def __init__(
+        self,
+        context: ClientContext,
+        clients: Iterable[ClientProcess],
+        timeout_seconds: float,
+        operations: Sequence[FinalOperation] | None = None,
+    ) -> None:
+        """`clients` are all clients of the run so far.
+
+        Without `operations`, the keys that the clients used are read once, as in runs without `patient_final_reads`.
+        """
+        clients = list(clients)
+        self.is_patient = operations is not None
+        if operations is None:
+            operations = context.workload.final_operations(used_keys(clients), context.present_replicas)
+        self.queue = deque(operations)
+        self.until = context.now() + timeout_seconds
+        self.unreachable: set[str] = set()
+        """The replicas that did not respond to their last attempt. Their operations go to others, to save the timeouts."""
+        self.responsive: set[str] = set()
+        """The replicas that gave a healthy response."""
+        self.failed: list[FinalOperation] = []
+        self.diverted: list[FinalOperation] = []
+        """The operations to which the replica that they were meant for gave no healthy response."""
+        self._events: list[Event] = []
+        first = _first_new_process(context, clients)
+        self._append = context.append
+        context = replace(context, append=self._record)
+        self.readers: Sequence[FinalReader] = [
+            FinalReader(context, first + number, self)
+            for number in range(min(context.spec.concurrency, len(operations)))
+        ]
+
+    def _record(self, event: Event) -> Event:
+        recorded = self._append(event)
+        if "time" in recorded:
+            self._events.append(recorded)
+        return recorded
+
+    @property
+    def events(self) -> list[Event]:
+        """The events of this round, in the order of the history."""
+        return sorted(self._events, key=lambda event: event["index"])
+
+    @property
+    def unanswered(self) -> int:
+        """How many operations did not succeed, once the readers have ended."""
+        return len(self.unanswered_operations)
+
+    @property
+    def unanswered_operations(self) -> list[FinalOperation]:
+        return [*self.failed, *self.queue]
+
+
+class FinalReader(ClientProcess):
+    """Takes final operations from the queue of its round, and repeats each until it succeeds."""
+
+    def __init__(self, context: ClientContext, process: int, round: FinalReads) -> None:
+        super().__init__(context, process, moves=True)
+        self._round = round
+        self._any_replica = ReplicaSelector(context.replicas, 0, True, rng_for(context.seed, "any replica", process))
+        self._responded: set[str] = set()
+        """The replicas that gave a healthy response to the present operation."""
+
+    def run(self) -> Task[None]:
+        while True:
+            try:
+                final = self._round.queue.popleft()  # atomic: readers in other threads take from the same queue
+            except IndexError:
+                return
+            self._responded.clear()
+            if not (yield from self._succeeds(final)):
+                self._round.failed.append(final)
+            if final.replica not in self._responded and self._may_choose_replica(final):
+                self._round.diverted.append(final)
+
+    def record_attempt(self, replica: str, outcome: Outcome, called: int) -> None:
+        super().record_attempt(replica, outcome, called)
+        if self.context.activity.is_healthy_response(outcome):
+            self._responded.add(replica)
+            self._round.responsive.add(replica)
+        if self._round.is_patient:
+            (self._round.unreachable.add if is_unreachable(outcome) else self._round.unreachable.discard)(replica)
+
+    def _succeeds(self, final: FinalOperation) -> Task[bool]:
+        bypasses_leader = (
+            self._round.is_patient and self.context.leaders is not None and self._may_choose_replica(final)
+        )
+        selector = self._any_replica if bypasses_leader else self.selector
+        selector.select(self._reachable(final.replica))
+        for _ in range(_MAX_FINAL_ATTEMPTS):
+            if self.context.now() > self._round.until or (yield Wait(selector.delay_seconds())):
+                return False
+            outcome = yield from self.perform(final.operation, selector)
+            if outcome is None or outcome.type == "ok":
+                return outcome is not None
+        return False
+
+    def _may_choose_replica(self, final: FinalOperation) -> bool:
+        """Return False if the operation has to go to the leader that the harness knows."""
+        return self.context.leaders is None or self.context.workload.asks_any_replica(final.operation)
+
+    def _reachable(self, replica: str) -> str:
+        """Return the replica, or the next one that is reachable."""
+        if replica not in self._round.unreachable:
+            return replica
+        replicas = list(self.context.present_replicas)
+        after = replicas.index(replica) if replica in replicas else 0
+        return next(
+            (other for other in replicas[after:] + replicas[:after] if other not in self._round.unreachable), replica
+        )
+
+
+class ReplicaReader(ClientProcess):
+    """Waits for replicas: sends each of them its final operations until it responds, or the time is up."""
+
+    def __init__(
+        self,
+        context: ClientContext,
+        clients: Iterable[ClientProcess],
+        operations: Iterable[FinalOperation],
+        responsive: Iterable[str],
+        timeout_seconds: float,
+    ) -> None:
+        """`clients` are all clients of the run so far. `responsive` are the replicas that have responded to a final read."""
+        process = _first_new_process(context, clients)
+        super().__init__(context, process, moves=False)
+        self.selector = ReplicaSelector(context.replicas, 0, False, rng_for(context.seed, "backoff", process))
+        self.succeeded: list[FinalOperation] = []
+        self._pending: dict[str, deque[FinalOperation]] = {}
+        for final in operations:
+            self._pending.setdefault(final.replica, deque()).append(final)
+        self._responsive = set(responsive)
+        self._until = context.now() + timeout_seconds
+
+    def run(self) -> Task[None]:
+        pause_seconds = _FIRST_PAUSE_SECONDS
+        while True:
+            for replica, pending in self._pending.items():
+                self.selector.select(replica)
+                while pending:
+                    if self.context.now() > self._until or (yield Wait(0.0)):
+                        return
+                    outcome = yield from self.perform(pending[0].operation)
+                    if outcome is None:
+                        return
+                    if self.context.activity.is_healthy_response(outcome):
+                        self._responsive.add(replica)
+                    elif replica not in self._responsive or is_unreachable(outcome):
+                        break  # else the replica works, and only rejects this operation
+                    final = pending.popleft()
+                    if outcome.type == "ok":
+                        self.succeeded.append(final)
+            if not any(self._pending.values()) or (yield Wait(pause_seconds)):
+                return
+            pause_seconds = min(2 * pause_seconds, _MAX_PAUSE_SECONDS)
+
+
+def used_keys(clients: Iterable[ClientProcess]) -> list[str]:
+    """Return every key that a client operated on, the latest last."""
+    latest: dict[str, int] = {}
+    for client in clients:
+        for key, called in client.last_used.items():
+            latest[key] = max(called, latest.get(key, 0))
+    return sorted(latest, key=lambda key: (latest[key], key))
+
+
+def _first_new_process(context: ClientContext, clients: Iterable[ClientProcess]) -> int:
+    return first_unused_process(max((client.process for client in clients), default=0) + 1, context.spec.concurrency)

@@ -1,0 +1,93 @@
+"""Tracks how each replica responds to clients, so that final reads know which replicas to wait for."""
+
+from __future__ import annotations
+
+import re
+import threading
+from collections.abc import Iterable
+
+from rashomon.node.protocol import Outcome
+
+CANNOT_CONNECT = "cannot connect"
+"""How the error of an attempt begins if no connection could be opened (`rashomon.harness.clusters.systems.client`)."""
+_MAX_ERRORS_PER_REPLICA = 20
+
+
+def is_unreachable(outcome: Outcome) -> bool:
+    """Return whether an attempt got no response from the replica."""
+    return outcome.type == "info" or (outcome.error or "").startswith(CANNOT_CONNECT)
+
+
+class ReplicaActivity:
+    """What the attempts of all clients have shown about each replica. Thread-safe.
+
+    A healthy replica need not serve clients: it may name the leader, or reject them because it is a standby. The errors of a
+    standby are recognized because replicas that served nobody returned them before the first fault.
+    """
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._served: set[str] = set()
+        self._early_errors: dict[str, set[str]] = {}
+        """For each replica, how it rejected operations before the first fault."""
+        self._standby_errors: frozenset[str] | None = None
+        """None until the first fault."""
+        self._healed_at: int | None = None
+        self._asked_after_healing: set[str] = set()
+        self._working_after_healing: set[str] = set()
+        self._standbys_after_healing: set[str] = set()
+
+    def record(self, replica: str, outcome: Outcome, called: int) -> None:
+        """Record one attempt of an operation that was called at this time of the history."""
+        with self._lock:
+            if outcome.type == "ok":
+                self._served.add(replica)
+            elif self._standby_errors is None and not is_unreachable(outcome):
+                errors = self._early_errors.setdefault(replica, set())
+                if len(errors) < _MAX_ERRORS_PER_REPLICA:
+                    errors.add(_kind_of_error(outcome))
+            if self._healed_at is not None and called >= self._healed_at:
+                self._asked_after_healing.add(replica)
+                if outcome.type == "ok" or outcome.leader is not None:
+                    self._working_after_healing.add(replica)
+                elif self._is_standby_error(outcome):
+                    self._standbys_after_healing.add(replica)
+
+    def faults_began(self) -> None:
+        """Note that a fault is active. Only the first call counts."""
+        with self._lock:
+            if self._standby_errors is None:
+                standbys = (errors for replica, errors in self._early_errors.items() if replica not in self._served)
+                self._standby_errors = frozenset().union(*standbys)
+
+    def healed(self, time: int) -> None:
+        """Note that all faults are healed at this time of the history."""
+        self.faults_began()
+        self._healed_at = time
+
+    def has_served(self, replica: str) -> bool:
+        """Return whether the replica has completed an operation successfully at any time of the run."""
+        return replica in self._served
+
+    def is_healthy_response(self, outcome: Outcome) -> bool:
+        """Return whether a replica that is in order may respond like this for good."""
+        return outcome.type == "ok" or outcome.leader is not None or self._is_standby_error(outcome)
+
+    def silent_replicas(self, replicas: Iterable[str], has_standbys: bool) -> list[str]:
+        """Return the replicas that were sent operations after healing, and neither served one nor named the leader.
+
+        With `has_standbys`, the system is known to have a leader, and replicas that respond like a standby are left out.
+        """
+        with self._lock:
+            silent = self._asked_after_healing - self._working_after_healing
+            if has_standbys:
+                silent -= self._standbys_after_healing
+        return [replica for replica in replicas if replica in silent]
+
+    def _is_standby_error(self, outcome: Outcome) -> bool:
+        return not is_unreachable(outcome) and _kind_of_error(outcome) in (self._standby_errors or ())
+
+
+def _kind_of_error(outcome: Outcome) -> str:
+    """Return the error without the numbers in it, such as those of replicas, addresses and terms."""
+    return re.sub(r"\d+", "0", outcome.error or "")

@@ -1,0 +1,79 @@
+"""Every workload against every standard way in which a store is broken: the verdict is never `valid`.
+
+A new workload is tested here as soon as it is registered. If it cannot observe a break, list that with the reason.
+"""
+
+from __future__ import annotations
+
+import pytest
+
+from rashomon.harness.checkers.invariants import SIMULATION_CHECKERS
+from rashomon.harness.checkers.result import worst
+from rashomon.harness.runs.campaign import load_campaign
+from rashomon.harness.runs.checks import check_options, make_checkers, run_checkers
+from rashomon.harness.runs.simulated.run import simulate
+from rashomon.harness.workloads import WORKLOADS
+from tests.support.broken_stores import (
+    BROKEN_STORES,
+    AppliesWritesAgainLater,
+    AppliesWritesTwice,
+    Correct,
+    DropsWrites,
+    ForgetsOnRestart,
+)
+
+_OVERWRITE = "writing the same value again at once changes nothing"
+UNOBSERVABLE = {
+    ("auction", AppliesWritesTwice): "the auction house refuses a repeated operation",
+    ("auction", AppliesWritesAgainLater): "the auction house refuses a repeated operation",
+    ("causal", AppliesWritesTwice): _OVERWRITE,
+    ("causal", AppliesWritesAgainLater): "causal consistency lets the earlier of two concurrent writes win",
+    ("lock", AppliesWritesTwice): "a held lock is not granted again, and a free one is not released",
+    ("mailbox", AppliesWritesTwice): "a mailbox holds each message once",
+    ("mailbox", AppliesWritesAgainLater): "a mailbox holds each message once, and none is ever deleted",
+    ("register", AppliesWritesTwice): _OVERWRITE,
+    ("rw-register", AppliesWritesTwice): _OVERWRITE,
+    ("set", AppliesWritesTwice): "adding or removing an element again at once changes nothing",
+    ("write-once", AppliesWritesTwice): "the register refuses every write after the first",
+    ("write-once", AppliesWritesAgainLater): "the register refuses every write after the first",
+}
+
+
+def check_store(tmp_path, store, workload, rate=100, more=""):
+    """Return the results of the workload's own checkers. The simulator's see inside the store, so they are left out."""
+    (tmp_path / "campaign.yaml").write_text(
+        f"systems: ['{store.__module__}:{store.__name__}']\nworkloads: {workload}\ncluster: simulated\nreplicas: 1\n"
+        f"duration_seconds: 12\nclients: {{rate_per_second: {rate}}}\n"
+        f"faults: {{kill: {{at_seconds: [4], for_seconds: 1}}}}\n{more}"
+    )
+    (spec,) = load_campaign(tmp_path / "campaign.yaml")
+    print("seed", spec.seed)
+    return run_checkers(make_checkers(spec, without=SIMULATION_CHECKERS), simulate(spec).events, check_options(spec))
+
+
+@pytest.mark.parametrize("store", [Correct, *BROKEN_STORES], ids=lambda store: store.__name__)
+@pytest.mark.parametrize("workload", WORKLOADS.paths)
+def test_a_broken_store_is_a_violation_and_a_correct_one_is_valid(tmp_path, workload, store):
+    expected = "valid" if store is Correct or (workload, store) in UNOBSERVABLE else "violation"
+    results = check_store(tmp_path, store, workload)
+    assert worst(result.verdict for result in results) == expected, [result.sentence for result in results]
+
+
+def test_every_exception_names_a_workload_that_exists():
+    assert {workload for workload, _ in UNOBSERVABLE} <= set(WORKLOADS.paths)
+
+
+@pytest.mark.parametrize("level", ["read-uncommitted", "read-committed", "serializable"])
+@pytest.mark.parametrize("store", [ForgetsOnRestart, DropsWrites], ids=lambda store: store.__name__)
+@pytest.mark.parametrize("workload", [name for name in WORKLOADS.paths if WORKLOADS[name].has_transactions()])
+def test_a_lost_write_is_a_violation_at_every_level(tmp_path, workload, store, level):
+    results = check_store(tmp_path, store, workload, more=f"checks: {{options: {{isolation: {{level: {level}}}}}}}")
+    (result,) = [result for result in results if result.checker == "isolation"]
+    assert (result.verdict, result.findings[0].anomaly) == ("violation", "lost write")
+    assert "gone" in result.gone
+    assert result.sentence.endswith(f"demanded: {level} and no lost write, because the campaign names that level")
+
+
+def test_registers_that_are_all_overwritten_after_the_restart_do_not_hide_the_loss(tmp_path):
+    results = check_store(tmp_path, ForgetsOnRestart, "{rw-register: {keys: 2, writes_per_key: 10000}}", rate=40)
+    assert [result.findings[0].anomaly for result in results if result.findings] == ["lost write"]

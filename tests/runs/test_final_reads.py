@@ -1,0 +1,246 @@
+"""Final reads wait for replicas, and are repeated while a write is missing. The stores are simulated, so waiting is quick."""
+
+from __future__ import annotations
+
+import pytest
+from pydantic import Field
+
+from rashomon.harness.checkers.checker import Limits
+from rashomon.harness.checkers.final_reads import LAST_ROUND, REPEATING, final_reads_begin, harness_events
+from rashomon.harness.checkers.invariants import SIMULATION_CHECKERS
+from rashomon.harness.explore.shrink.shrink import shrink
+from rashomon.harness.explore.simulate_and_check import FindingKind
+from rashomon.harness.runs.campaign import load_campaign
+from rashomon.harness.runs.checks import check_options, make_checkers, run_checkers
+from rashomon.harness.runs.simulated.run import simulate
+from rashomon.node.protocol import Outcome, ProtocolOptions
+from tests.support.broken_stores import Correct, ForgetsOnRestart
+
+RECOVERY_SECONDS = 30
+TRANSACTION_WORKLOADS = ["list-append", "rw-register", "bank"]
+
+
+class Options(ProtocolOptions):
+    seconds: float = Field(default=10.0, description="how long the trouble lasts after a restart")
+
+
+class Restarting(Correct):
+    """Knows whether it was restarted less than `seconds` ago. It reports no digest, like a system that is not built in."""
+
+    Options = Options
+
+    def recover(self, records):
+        self.records, self.is_starting = records, bool(records)
+        self.io.append({"effect": None})
+        if self.is_starting:
+            self.io.set_timer("started", self.options.seconds)
+
+    def on_timer(self, name):
+        self.is_starting = False
+        super().recover(self.records)
+
+    def status(self):
+        return {**super().status(), "digest": ""}
+
+
+class LoadsItsDataLate(Restarting):
+    """After a restart it serves reads from an empty state, and rejects writes."""
+
+    def on_request(self, request):
+        if self.is_starting and not self.machine.is_query(request.operation):
+            self.io.reply(request, Outcome.fail("starting"))
+        else:
+            super().on_request(request)
+
+
+class Proxies(Restarting):
+    """All replicas pass requests on to n1, except while they start."""
+
+    def on_request(self, request):
+        if self.is_starting:
+            self.while_starting(request)
+        elif self.io.id == "n1":
+            super().on_request(request)
+        else:
+            self.waiting = {**getattr(self, "waiting", {}), request.token: request}
+            self.io.send("n1", {"token": request.token, "operation": request.operation})
+
+    def while_starting(self, request):
+        self.io.reply(request, Outcome.fail("starting"))
+
+    def on_message(self, sender, message):
+        if "operation" in message:
+            self.io.send(sender, {"token": message["token"], "result": self.machine.apply(message["operation"])})
+        elif request := getattr(self, "waiting", {}).get(message["token"]):
+            self.io.reply(request, Outcome.ok(message["result"]))
+
+
+class HangingProxies(Proxies):
+    def while_starting(self, request):
+        pass
+
+
+class ThirdNeverServes(Proxies):
+    def on_request(self, request):
+        if self.io.id != "n3":
+            super().on_request(request)
+
+
+class Standbys(Proxies):
+    """n2 is a standby from the start, and n3 becomes one when it restarts. Neither names a leader."""
+
+    def on_request(self, request):
+        if self.io.id == "n2" or self.records:
+            self.io.reply(request, Outcome.fail(f"{self.io.id} is a standby"))
+        else:
+            super().on_request(request)
+
+
+def spec_for(tmp_path, system, workload="register", replicas=1, victim="n1", options="{}", more=""):
+    name = system if isinstance(system, str) else f"{system.__module__}:{system.__name__}"
+    (tmp_path / "campaign.yaml").write_text(
+        f"systems: {{'{name}': {options}}}\nworkloads: {workload}\ncluster: simulated\nreplicas: {replicas}\n"
+        f"duration_seconds: 4\nrecovery_seconds: {RECOVERY_SECONDS}\nsimulation: {{liveness_seconds: 0}}\n"
+        f"clients: {{concurrency: 6, rate_per_second: 60, mode: pinned}}\n"
+        f"faults: {{kill: {{target: {victim}, at_seconds: [3], for_seconds: 1}}}}\n{more}"
+    )
+    (spec,) = load_campaign(tmp_path / "campaign.yaml")
+    return spec
+
+
+class Run:
+    def __init__(self, spec, events=None):
+        print("seed", spec.seed)
+        self.events = simulate(spec).events if events is None else events
+        without = set(SIMULATION_CHECKERS) - {"liveness"}
+        results = run_checkers(make_checkers(spec, without=without), self.events, check_options(spec, Limits(jobs=1)))
+        self.results = {result.checker: result for result in results}
+        self.begin = final_reads_begin(self.events)
+        self.final = [event for event in self.events[self.begin :] if isinstance(event["process"], int)]
+        self.seconds = (self.final[-1]["time"] - self.events[self.begin]["time"]) / 1e9
+        self.silent = self.results["liveness"].statistics.get("silent_replicas", [])
+
+    def keys_read_on(self, replica):
+        return {event["key"] for event in self.final if event["type"] == "ok" and event["replica"] == replica}
+
+
+@pytest.mark.parametrize("system", [Proxies, HangingProxies])
+def test_a_replica_that_comes_back_late_is_waited_for_and_read(tmp_path, system):
+    run = Run(spec_for(tmp_path, system, replicas=3, victim="n3"))
+    assert run.keys_read_on("n3") == run.keys_read_on("n1") != set()
+    assert run.seconds < RECOVERY_SECONDS / 2
+    assert run.silent == []
+
+
+@pytest.mark.parametrize("system", [Proxies, HangingProxies])
+def test_a_replica_that_never_comes_back_is_named(tmp_path, system):
+    run = Run(spec_for(tmp_path, system, replicas=3, victim="n3", options="{seconds: 1000}"))
+    assert run.silent == ["n3"]
+    assert run.seconds >= RECOVERY_SECONDS - 1
+    assert run.results["liveness"].verdict == "valid"
+    assert "n3 served no operation after healing" in run.results["liveness"].sentence
+
+
+def test_a_replica_that_never_served_is_named_but_not_waited_for(tmp_path):
+    run = Run(spec_for(tmp_path, ThirdNeverServes, replicas=3, victim="n2", options="{seconds: 0.01}"))
+    assert run.silent == ["n3"]
+    assert run.seconds < 5
+
+
+def test_a_replica_that_has_become_a_standby_is_not_waited_for(tmp_path):
+    assert Run(spec_for(tmp_path, Standbys, replicas=3, victim="n3")).seconds < 5
+
+
+def test_a_former_leader_that_names_the_leader_is_neither_waited_for_nor_named(tmp_path):
+    run = Run(spec_for(tmp_path, "raft", replicas=3, victim="leader"))
+    assert (run.silent, run.results["linearizable"].verdict) == ([], "valid")
+    assert run.seconds < 5
+
+
+def test_a_write_that_appears_late_is_not_gone(tmp_path):
+    result = Run(spec_for(tmp_path, LoadsItsDataLate, "{register: {cas: 0}}")).results["linearizable"]
+    assert (result.verdict, result.gone) == ("violation", "")
+    assert {finding.anomaly for finding in result.findings} == {"stale read"}
+
+
+def test_a_write_that_stays_missing_is_gone(tmp_path):
+    run = Run(spec_for(tmp_path, LoadsItsDataLate, "{register: {cas: 0}}", options="{seconds: 1000}"))
+    assert "gone" in run.results["linearizable"].gone
+    assert run.seconds >= RECOVERY_SECONDS
+
+
+def test_the_wait_ends_when_all_replicas_report_the_same_state(tmp_path):
+    run = Run(spec_for(tmp_path, ForgetsOnRestart))
+    assert "gone" in run.results["linearizable"].gone
+    assert run.seconds < 5
+
+
+@pytest.mark.parametrize("workload", TRANSACTION_WORKLOADS)
+def test_transactions_that_appear_late_are_stale_reads_which_are_listed_as_allowed(tmp_path, workload):
+    run = Run(spec_for(tmp_path, LoadsItsDataLate, workload))
+    result = run.results["isolation"]
+    assert (result.verdict, result.findings, result.gone) == ("valid", [], "")
+    assert {finding.anomaly for finding in result.allowed} == {"stale read"}
+    assert REPEATING in harness_events(run.events, run.begin)
+
+
+@pytest.mark.parametrize("workload", TRANSACTION_WORKLOADS)
+def test_transactions_that_stay_missing_are_lost_though_they_are_serializable(tmp_path, workload):
+    checks = "checks: {options: {isolation: {level: serializable}}}"
+    run = Run(spec_for(tmp_path, LoadsItsDataLate, workload, options="{seconds: 1000}", more=checks))
+    result = run.results["isolation"]
+    assert (result.verdict, [finding.anomaly for finding in result.findings]) == ("violation", ["lost write"])
+    assert "serializable" in result.statistics["strongest"][0]
+    assert "on n1" in result.findings[0].sentence
+    assert run.seconds >= RECOVERY_SECONDS
+
+
+@pytest.mark.parametrize(("workload", "checker"), [("list-append", "isolation"), ("causal", "convergent")])
+def test_a_run_that_ends_while_writes_are_missing_is_not_valid(tmp_path, workload, checker):
+    spec = spec_for(tmp_path, LoadsItsDataLate, workload, options="{seconds: 1000}")
+    whole = Run(spec)
+    cut = whole.events[: harness_events(whole.events, whole.begin)[LAST_ROUND]]
+    assert "lost write" not in [finding.anomaly for finding in Run(spec, cut).results[checker].findings]
+    assert Run(spec, cut).results[checker].verdict != "valid"
+
+
+def test_a_run_that_ends_while_writes_are_missing_calls_none_gone(tmp_path):
+    spec = spec_for(tmp_path, LoadsItsDataLate, "{register: {cas: 0}}", options="{seconds: 1000}")
+    whole = Run(spec)
+    cut = whole.events[: harness_events(whole.events, whole.begin)[LAST_ROUND]]
+    assert Run(spec, cut).results["linearizable"].gone == ""
+
+
+def test_keys_that_are_not_read_prove_nothing(tmp_path):
+    spec = spec_for(tmp_path, LoadsItsDataLate, "{list-append: {final_keys: 0}}", options="{seconds: 1000}")
+    (result,) = run_checkers(make_checkers(spec)[:1], simulate(spec).events, check_options(spec))
+    assert (result.checker, result.verdict) == ("isolation", "valid")
+
+
+def test_earlier_keys_are_read_too(tmp_path):
+    workload = "{list-append: {final_keys: 10, writes_per_key: 1}}"
+    spec = spec_for(tmp_path, ForgetsOnRestart, workload).model_copy(update={"duration_seconds": 8.0})
+    assert Run(spec).results["isolation"].findings[0].anomaly == "lost write"
+
+
+@pytest.mark.parametrize("workload", TRANSACTION_WORKLOADS)
+def test_lagging_replicas_stay_valid(tmp_path, workload):
+    options = "{spread: pull, ttl_seconds: 3}"
+    run = Run(spec_for(tmp_path, "read-only-replicas", workload, replicas=3, victim="n3", options=options))
+    assert run.results["isolation"].verdict == "valid"
+    assert run.results["isolation"].allowed
+
+
+def test_a_run_that_was_stored_by_an_earlier_version_reads_each_key_once(tmp_path):
+    spec = spec_for(tmp_path, LoadsItsDataLate, "list-append").model_copy(update={"patient_final_reads": False})
+    assert "patient_final_reads" not in spec.as_yaml()
+    run = Run(spec)
+    assert run.seconds < 1
+    assert run.results["isolation"].verdict == "unknown", "the writes may be lost or late"
+
+
+def test_a_lost_write_can_be_shrunk(tmp_path):
+    spec = spec_for(tmp_path, ForgetsOnRestart, "list-append")
+    shrunk = shrink(spec, FindingKind("isolation", "lost write"), max_attempts=100)
+    assert shrunk.finding.kind.anomaly == "lost write"
+    assert (shrunk.after.operations, shrunk.after.faults) == (1, 1)
