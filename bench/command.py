@@ -3,9 +3,14 @@
     python bench/command.py                             this version
     python bench/command.py --against ../old-checkout   and another one, taking turns
     python bench/command.py --history history.jsonl --against ../old-checkout
+    python bench/command.py --transactions --against ../old-checkout
 
-The long history is one register with values written once, 25 clients, and 1 % of the operations of unknown outcome. Shown are
-the median CPU seconds, the peak memory, and how many times faster this version is. All use this Python and its packages.
+The long history is one register with values written once, 25 clients, and 1 % of the operations of unknown outcome. With
+--transactions it is the list-append history of bench/isolation.py, as JSON lines and as EDN, and a history of one long list,
+which must take far less memory than its file.
+
+Shown are the median CPU seconds, the peak memory, and the ratio of this version's CPU time to the other's. All use this Python
+and its packages.
 """
 
 from __future__ import annotations
@@ -16,15 +21,19 @@ import statistics
 import subprocess
 import sys
 import tempfile
+from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 
+from bench.isolation import events as list_append_events
 from rashomon.harness.history.formats import events_of, write_history
 from rashomon.harness.history.operations import PairedOperations
 from tests.support.long_histories import RegisterMachine, long_history
 
 ROOT = Path(__file__).resolve().parent.parent
+LONG_LIST_TRANSACTIONS = 3000
 PROGRAM = """
 import sys
 from rashomon.harness.cli.main import main
@@ -42,7 +51,7 @@ def measure(checkout: Path, history: Path) -> tuple[float, int]:
     # With `-c`, Python looks for modules in the working folder first.
     ran = subprocess.run([sys.executable, "-c", PROGRAM, history], cwd=checkout, capture_output=True, text=True)
     after = os.times()
-    if not ran.stdout.startswith("valid"):
+    if ran.returncode:
         raise SystemExit(f"{checkout}: {ran.stdout or ran.stderr}")
     used = after.children_user + after.children_system - before.children_user - before.children_system
     return used, int(ran.stderr.split()[-1])
@@ -52,8 +61,31 @@ def print_row(name: str, history: Path, checkouts: list[Path], rounds: int) -> N
     measured = [[measure(checkout, history) for checkout in checkouts] for _ in range(rounds)]
     medians = [statistics.median(seconds for seconds, _ in column) for column in zip(*measured, strict=True)]
     cells = [f"{seconds:>8.2f} s {mb:>5} MB" for seconds, (_, mb) in zip(medians, measured[0], strict=True)]
-    faster = f"  {medians[1] / medians[0]:.1f} times faster" if len(medians) > 1 else ""
-    print(f"{name:<20}{''.join(cells)}{faster}", flush=True)
+    ratio = f"  {medians[0] / medians[1]:.2f} times the CPU time" if len(medians) > 1 else ""
+    print(f"{name:<30}{''.join(cells)}{ratio}", flush=True)
+
+
+def long_list_events(transactions: int) -> Iterator[dict[str, Any]]:
+    """Yield a history in which every transaction appends ten values to the same list, and reads it."""
+    elements: list[int] = []
+    for _ in range(transactions):
+        appends = [["append", 0, len(elements) + number] for number in range(10)]
+        elements += [value for _, _, value in appends]
+        yield {"type": "invoke", "process": 0, "f": "txn", "value": [*appends, ["r", 0, None]]}
+        yield {"type": "ok", "process": 0, "f": "txn", "value": [*appends, ["r", 0, elements]]}
+
+
+def print_transaction_rows(directory: Path, transactions: int, checkouts: list[Path], rounds: int) -> None:
+    for name, format, events in (
+        ("list-append", "jsonl", list_append_events(transactions, 1, False)),
+        ("list-append", "edn", list_append_events(transactions, 1, False)),
+        ("one long list", "jsonl", long_list_events(LONG_LIST_TRANSACTIONS)),
+    ):
+        file = directory / f"transactions.{format}"
+        write_history(
+            ({"index": index, "time": 1000 * index, **event} for index, event in enumerate(events)), file, format
+        )
+        print_row(f"{name}, {format}, {file.stat().st_size / 2**20:.0f} MB", file, checkouts, rounds)
 
 
 def main() -> None:
@@ -61,10 +93,14 @@ def main() -> None:
     parser.add_argument("--against", type=Path, metavar="FOLDER", help="another checkout of this project")
     parser.add_argument("--history", type=Path, metavar="FILE", help="a valid history, instead of a generated one")
     parser.add_argument("--operations", type=int, default=100_000, help="how many are generated")
+    parser.add_argument("--transactions", action="store_true", help="generate transactions, not single operations")
     parser.add_argument("--rounds", type=int, default=3)
     chosen = parser.parse_args()
     checkouts = [ROOT, *([chosen.against.resolve()] if chosen.against else [])]
     with tempfile.TemporaryDirectory() as folder:
+        if chosen.transactions:
+            print_transaction_rows(Path(folder), chosen.operations, checkouts, chosen.rounds)
+            return
         short, long = Path(folder, "short.csv"), chosen.history and chosen.history.resolve()
         short.write_text("f,value,result,call,return\nwrite,5,,0,1\nread,,5,2,3\n")
         if long is None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import secrets
 from collections.abc import Iterator
@@ -21,6 +22,10 @@ def atomic_file(path: Path) -> Iterator[TextIO]:
         with unfinished.open("x", encoding="utf-8", errors="replace", newline="") as file:
             yield file
         unfinished.replace(path)
+    except OSError as error:
+        if error.filename is None and error.errno in (errno.ENOSPC, errno.EDQUOT, errno.EFBIG):
+            error.filename = str(path)  # a failed write does not name its file
+        raise
     finally:
         unfinished.unlink(missing_ok=True)
 

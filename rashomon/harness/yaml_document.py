@@ -16,6 +16,8 @@ from rashomon.node.registry import renamed, unknown_name
 
 _MAX_REPEATED_VALUES = 10_000
 """Values that aliases (`*name`) may add to a file: a few lines of them can stand for more than fits into memory."""
+MAX_FILE_BYTES = 16 * 2**20
+"""Larger files are rejected without being read to their end."""
 _MERGE = "tag:yaml.org,2002:merge"
 _NO_BREAK = ":\xa0"
 _NO_BREAK_SENTENCE = "the space after a colon is a no-break space (U+00A0): type an ordinary one"
@@ -159,7 +161,13 @@ class Document:
 def read_document(path: Path, number_keys: Sequence[str] = (), most_items: int | None = None) -> Document:
     """Read a YAML file, as `Document` says. Raises `BadInput`."""
     try:
-        return Document(path, path.read_text("utf-8"), number_keys, most_items)
+        with path.open("rb") as file:
+            data = file.read(MAX_FILE_BYTES + 1)
+        if len(data) > MAX_FILE_BYTES:
+            raise BadInput(
+                f"{path}: is larger than {MAX_FILE_BYTES // 2**20} MB, the limit for a YAML file: is it the right file?"
+            )
+        return Document(path, re.sub(r"\r\n?", "\n", data.decode("utf-8")), number_keys, most_items)
     except FileNotFoundError as error:
         raise BadInput(f"{path}: there is no such file") from error
     except IsADirectoryError as error:

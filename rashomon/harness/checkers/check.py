@@ -15,6 +15,8 @@ for finding in result.findings:
 
 from __future__ import annotations
 
+import json
+import shlex
 import time
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
@@ -45,6 +47,7 @@ from rashomon.harness.history.formats.python import record_from
 from rashomon.harness.history.formats.rows import interpret_results
 from rashomon.harness.history.formats.transactions import look_for_transactions
 from rashomon.harness.history.operations import Operation, PairedOperations
+from rashomon.harness.history.values import show
 from rashomon.node.registry import unknown_name
 
 if TYPE_CHECKING:
@@ -128,6 +131,8 @@ def check(
             and _may_be_reentrant(record, limits)
         ):
             return replace(result, verdict="unknown", sentence=_MAY_BE_REENTRANT, findings=[])
+        if initial is None and type(chosen) in [MODELS[name] for name in _WITH_INITIAL_VALUE]:
+            _suggest_initial_value(result, record, type(chosen), limits)
         return result
 
     if not isinstance(history, str | PathLike):
@@ -190,6 +195,26 @@ def _isolation_level(
     if model not in ISOLATION_LEVELS:
         raise BadInput(str(unknown_name("isolation level", model, ISOLATION_LEVELS)))
     return model
+
+
+def _suggest_initial_value(result: Result, record: PairedOperations, model: type[Model], limits: Limits) -> None:
+    """Add a warning if a value was seen before it was written, and the history is valid with that as the initial value."""
+    early = [
+        finding for finding in result.findings if finding.anomaly in ("value from the future", "failed write seen")
+    ]
+    if not early or "--initial" in early[0].sentence:
+        return
+    observers = [
+        shown for shown in early[0].operations if shown["f"] in ("read", "get", "cas") and shown["type"] == "ok"
+    ]
+    for observer in observers[:1]:
+        value = observer["value"][0] if observer["f"] == "cas" else observer["result"]
+        starting_with_it = model_from_class(model, model.name, value)
+        if Linearizable(verdict_only=True).check_record(record, starting_with_it, limits):
+            option = f"--initial {shlex.quote(json.dumps(value))}"
+            result.statistics.setdefault(
+                "warning", f"the history is valid if every key holds {show(value)} at first: {option}"
+            )
 
 
 def _explain_nil(result: Result, nil_reads: int, is_unknown: bool) -> Result:

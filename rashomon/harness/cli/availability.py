@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import shutil
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import wait
@@ -18,7 +19,7 @@ from rich.text import Text
 
 from rashomon.harness.cli.options import jobs_option, usable_cores
 from rashomon.harness.cli.terminal import LiveDisplay, console, counted, plain_table
-from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_RUN_FAILED, EXIT_UNKNOWN, BadInput
+from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_RUN_FAILED, EXIT_UNKNOWN, BadInput, RunFailed
 from rashomon.harness.explore.availability.estimate import (
     CHECKPOINT_EVERY,
     COLD_STANDBY,
@@ -34,7 +35,7 @@ from rashomon.harness.explore.availability.failures import Failures
 from rashomon.harness.explore.availability.outages import CAUSES, Variant
 from rashomon.harness.explore.availability.picture import draw, format_seconds
 from rashomon.harness.explore.executor import POLL_SECONDS, LocalExecutor, as_rashomon_error
-from rashomon.harness.files import write_atomically
+from rashomon.harness.files import LEAST_FREE_BYTES, write_atomically
 
 T = TypeVar("T")
 
@@ -114,7 +115,8 @@ def availability_command(
     All protocols get the same failures. Only the time around each failure is simulated, and the rest is added up. Times have a
     unit: ms, s, min, h, d or y.
 
-    Exit codes: 0 done, 2 --verify found a difference of more than 10 %, 3 bad input, 4 a protocol could not be simulated.
+    Exit codes: 0 done, 2 --verify found a difference of more than 10 %, 3 bad input, 4 a protocol could not be simulated,
+    or the picture could not be written.
     """
     if mttf < mttr:
         raise BadInput(
@@ -125,6 +127,7 @@ def availability_command(
     title = f"{counted(replicas, 'replica')}, each with MTTF {_format_time(mttf)} and MTTR {_format_time(mttr)}"
     out, code = console(log_columns=120, quiet=as_json), EXIT_AS_EXPECTED
     rows: list[dict[str, Any]]
+    picture_error = ""
     if verify is None:
         _prepare_picture(picture)
         out.print(f"{title}; {kills:,} simulated failures, seed {seed}")
@@ -134,7 +137,12 @@ def availability_command(
         rows = [asdict(one) for one in estimates]
         if estimates:
             _print_estimates(out, estimates, replay)
-            out.print(f"picture: {write_atomically(picture, draw(title, estimates))}", markup=False)
+            try:
+                write_atomically(picture, draw(title, estimates))
+            except OSError as error:
+                picture_error = _describe_unwritable(picture, error.strerror)
+            else:
+                out.print(f"picture: {picture}", markup=False)
     else:
         kills = sum(span.is_kill for span in failures.draw_period(verify))
         out.print(f"{title}; {counted(kills, 'failure')} in {_format_time(verify)}, seed {seed}")
@@ -147,6 +155,8 @@ def availability_command(
         click.echo(json.dumps({**asdict(failures), "protocols": rows, "errors": errors}, indent=2))
     for name, sentence in errors.items():
         out.print(f"{name} could not be simulated: {sentence}", markup=False, style="red")
+    if picture_error:
+        raise RunFailed(picture_error)
     sys.exit(EXIT_RUN_FAILED if errors else code)
 
 
@@ -158,6 +168,12 @@ def _prepare_picture(path: Path) -> None:
         path.parent.mkdir(parents=True, exist_ok=True)
     except OSError as error:
         raise BadInput(f"--picture {path}: its folder can't be made ({error.strerror}): name another one") from error
+    if shutil.disk_usage(path.parent).free < LEAST_FREE_BYTES:
+        raise RunFailed(_describe_unwritable(path, "the disk is full"))
+
+
+def _describe_unwritable(picture: Path, reason: str | None) -> str:
+    return f"cannot write the picture {picture} ({reason}): free some space, or name another file with --picture"
 
 
 def _simulate(

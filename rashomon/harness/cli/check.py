@@ -268,6 +268,8 @@ def _print_result(out: Console, result: CheckResult, explain: bool) -> None:
     if result.gone:
         print_indented(out, f"  [red]{escape(result.gone)}[/]", "    ")
     for finding in result.findings:
+        if finding in result.allowed:  # a valid result lists it in both places
+            continue
         print_indented(out, f"  [red]{escape(finding.anomaly)}[/]: {escape(finding.sentence)}", "    ")
         _print_operations(out, finding, explain)
     for finding in result.allowed:

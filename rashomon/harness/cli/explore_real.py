@@ -57,8 +57,10 @@ def explore_real(
     state = SearchState(fingerprint=fingerprint(subjects), seed=first.seed if seed is None else seed)
     if dry_run:
         search = Search(subjects, state)
-        entries = [search.shape(draw).entry for draw in range(budget.runs or _PLANNED_RUNS)]
-        click.echo(yaml.safe_dump_all(entries, sort_keys=False, default_flow_style=None, width=120), nl=False)
+        for number in range(budget.runs or _PLANNED_RUNS):
+            entry = search.shape(number).entry
+            text = yaml.safe_dump(entry, explicit_start=number > 0, sort_keys=False, default_flow_style=None, width=120)
+            click.echo(text, nl=False)
         return EXIT_AS_EXPECTED
     earlier = find_state(results, first.campaign, state.fingerprint) if seed is None else None
     with interruptible() as interrupt:

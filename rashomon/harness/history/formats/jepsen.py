@@ -29,7 +29,7 @@ from typing import Any
 from rashomon.harness.history.events import NEMESIS, Event
 from rashomon.harness.history.formats import edn
 from rashomon.harness.history.formats.text import BadLine, numbered_lines, open_text
-from rashomon.harness.history.operations import Operation, PairedOperations
+from rashomon.harness.history.operations import TRANSACTION, Operation, PairedOperations
 from rashomon.harness.history.values import canonical, show
 
 RETURNING = frozenset({"read", "get", "dequeue", "pop", "contains"})
@@ -125,7 +125,11 @@ class ResultTracker:
         elif kind == "ok":
             if event["f"] == "cas":
                 event["result"] = True
-            elif event["f"] in RETURNING or canonical(value) != canonical(event["value"]):
+            elif (
+                event["f"] in RETURNING
+                or (event["f"] == TRANSACTION and is_transaction(value))
+                or canonical(value) != canonical(event["value"])
+            ):
                 event["result"] = value
         elif event.pop("refused", False) and canonical(value) == canonical(event["value"]):
             event["type"], event["result"] = "ok", False

@@ -93,8 +93,15 @@ def with_defaults(events: Iterable[Event]) -> Iterator[Event]:
             event["process"] = f"client {anonymous_count}"
         if is_keyed_transaction(event.get("value")):
             outer_key, steps = event["value"]
-            event["value"] = [[f, [outer_key, key], *rest] for f, key, *rest in steps]
+            event["value"] = _with_outer_key(outer_key, steps)
+            if is_transaction(event.get("result")):
+                event["result"] = _with_outer_key(outer_key, event["result"])
         yield event
+
+
+def _with_outer_key(outer_key: Any, steps: Iterable[Any]) -> list[Any]:
+    """Return the steps of `jepsen.independent` with keys that include the key of the whole transaction."""
+    return [[f, [outer_key, key], *rest] for f, key, *rest in steps]
 
 
 def with_results(events: Iterable[Event]) -> Iterator[Event]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections import Counter
 from collections.abc import Callable, Hashable, Sequence
 from typing import Any
@@ -20,6 +21,7 @@ from rashomon.harness.checkers.describe import (
     who,
 )
 from rashomon.harness.checkers.linearizable.explain.sentences.missing_value import are_enough
+from rashomon.harness.checkers.linearizable.explain.sentences.unwritten_value import explain_other_type
 from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation
 from rashomon.harness.checkers.linearizable.fast.register_clusters import (
     is_failed_cas,
@@ -172,12 +174,16 @@ class _Explainer:
         ]
         said, shown = self._did_by(observer), show(_seen_json(observer))
         if not attempts:
+            writes = ((self.original(write), _written_json(write)) for write in self.history if is_writer(write))
+            nobody = f"{said}, but nobody ever wrote {shown}"
+            if explanation := explain_other_type(observer, _seen_json(observer), writes, nobody):
+                return explanation
             has_begun = any(is_writer(one) and precedes(one, observer) for one in self.history)
             at_first = f"`rashomon check --initial {shown}`, but in a run let the client return null for them"
             hint = "" if has_begun else f" (if new keys hold it: {at_first})"
             if observer.f == "cas" and not has_begun and self.original(observer).f == "cas":
                 hint = f": {IGNORED_ON_MISSING_KEY} (if new keys do hold it: `rashomon check --initial {shown}`)"
-            return Explanation("value from nowhere", f"{said}, but nobody ever wrote {shown}{hint}")
+            return Explanation("value from nowhere", f"{nobody}{hint}")
         (first, *others) = map(self.original, attempts)
         more = f", and so {'was' if len(others) == 1 else 'were'} {len(others)} more" if others else ""
         refused = f"{what(first)} was refused ({span(first)}){more}"
@@ -197,8 +203,17 @@ class _Explainer:
                 if reader is not None:
                     return self._appended_too_early(observer, shown_by, first, reader)
                 sentence = f"{self._did_by(observer)}, but {self._what(first)} began only at {called(first)}"
-                return Explanation("value from the future", sentence, (first,))
+                return Explanation("value from the future", sentence + self._default_value_hint(observer), (first,))
         return None
+
+    def _default_value_hint(self, observer: Operation) -> str:
+        """Suggest `--initial` if a typical default such as 0 or "" was seen before any write had been acknowledged."""
+        value = _seen_json(observer)
+        if value or self.initial_json is not None:
+            return ""
+        if any(is_writer(write) and precedes(write, observer) for write in self.history):
+            return ""
+        return f" (if new keys hold it: `rashomon check --initial {shlex.quote(show(value))}`)"
 
     def _appended_too_early(
         self, append: Operation, shown_by: Operation, writer: Operation, reader: Operation

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+import json
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
 
 from rashomon.harness.checkers.describe import called, doubt_failures, returned, via, what, who
@@ -54,7 +55,32 @@ def explain_unwritten_value(
         if not precedes(observer, one):
             why = "found it there already" if write == "add" else "was refused"
             return Explanation("value from nowhere", f"{nobody}: {what(one)} {why}", (one,))
-    return Explanation("value from nowhere", nobody)
+    attempts = ((operation, operation.value) for operation in violation.history if operation.f == write)
+    return explain_other_type(observer, value, attempts, nobody) or Explanation("value from nowhere", nobody)
+
+
+def explain_other_type(
+    observer: Operation, value: object, writes: Iterable[tuple[Operation, object]], sentence: str
+) -> Explanation | None:
+    """Extend the sentence about an unwritten value if it was written with another type, such as `58` for `"58"`.
+
+    `writes` has each write with its value. Returns None if no such write was called before `observer` returned.
+    """
+    text = _as_text(value)
+    for write, written in writes:
+        if (
+            isinstance(written, str) != isinstance(value, str)
+            and _as_text(written) == text
+            and not precedes(observer, write)
+        ):
+            difference = f"{what(write)} differs only in its type: does the client convert values in both directions?"
+            return Explanation("value from nowhere", f"{sentence}: {difference}", (write,))
+    return None
+
+
+def _as_text(value: object) -> str:
+    """Return a value as a client would print it, without the blanks and capitals that differ between languages."""
+    return "".join((value if isinstance(value, str) else json.dumps(value)).lower().split())
 
 
 def explain_unwritten_element(violation: Violation, reads: Sequence[Operation], write: str) -> Explanation | None:

@@ -1,0 +1,112 @@
+"""`rashomon check` gives advice that helps, and names no times that the history does not have."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+from typing import Any
+
+import pytest
+from rich.console import Console
+
+from rashomon import BadInput, check
+from rashomon.harness.checkers.result import CheckResult
+from rashomon.harness.cli.check import _print_result
+from tests.support.typed_transactions import SKEW, events, rashomon, write
+
+SECONDS = re.compile(r"\d\.\d+ s\b|\d\.000")
+
+
+def serial(*calls: tuple[str, Any, Any]) -> list[dict[str, Any]]:
+    return [
+        {"process": number, "f": f, "value": value, "result": result, "call": 2 * number, "return": 2 * number + 1}
+        for number, (f, value, result) in enumerate(calls)
+    ]
+
+
+def test_a_default_that_is_written_later_gets_the_advice_initial() -> None:
+    history = serial(("read", None, 0), ("write", 7, None), ("write", 0, None))
+    assert "--initial 0" in check(history).findings[0].sentence
+    assert check(history, initial=0)
+    assert (
+        "--initial" not in check(serial(("write", 7, None), ("read", None, 0), ("write", 0, None))).findings[0].sentence
+    )
+
+
+def test_another_initial_value_is_suggested_only_if_it_explains_the_history() -> None:
+    calls = [("read", None, 100), ("write", 7, None), ("write", 100, None)]
+    assert "--initial 100" in check(serial(*calls)).statistics["warning"]
+    assert "warning" not in check(serial(*calls, ("read", None, 7))).statistics
+
+
+@pytest.mark.parametrize(
+    ("write_f", "written", "read_f", "read"),
+    [
+        ("write", 58, "read", "58"),
+        ("write", "58", "read", 58),
+        ("put", True, "get", "True"),
+        ("enqueue", 58, "dequeue", "58"),
+        ("append", 58, "read", ["58"]),
+    ],
+)
+def test_a_value_that_was_written_with_another_type_is_shown(
+    write_f: str, written: Any, read_f: str, read: Any
+) -> None:
+    (finding,) = check(serial((write_f, written, None), (read_f, None, read))).findings
+    assert "differs only in its type" in finding.sentence
+    assert [operation["f"] for operation in finding.operations] == [write_f, read_f]
+
+
+@pytest.mark.parametrize("options", [[], ["--explain"], ["--consistency", "linearizable"]])
+def test_a_history_without_times_is_explained_by_its_lines(tmp_path: Path, options: list[str]) -> None:
+    file = tmp_path / "history.txt"
+    file.write_text("\n0\t:invoke\t:write\t3\n0\t:ok\t:write\t3\n1\t:invoke\t:read\tnil\n1\t:ok\t:read\tnil\n")
+    assert rashomon("convert", file, tmp_path / "converted.jsonl", "--to", "jsonl").exit_code == 0
+    for history, span in ((file, "line 4 - 5"), (tmp_path / "converted.jsonl", "line 3 - 4")):
+        checked = rashomon("check", history, *options)
+        assert checked.exit_code == 1
+        assert span in checked.stdout
+        assert not SECONDS.search(checked.stdout), checked.stdout
+
+
+def test_no_other_output_has_made_up_seconds(tmp_path: Path) -> None:
+    history = [{"process": 0, "type": kind, "f": "write", "value": 1} for kind in ("invoke", "ok")]
+    ordered = rashomon("check", write(tmp_path, "jsonl", history), "--linearization").stdout
+    drawn = rashomon("check", write(tmp_path, "jsonl", events(SKEW)), "--explain").stdout
+    assert "write 1" in ordered
+    assert "|--" in drawn
+    assert not SECONDS.search(ordered + drawn)
+    history += [{"process": 0, "type": kind, "f": "read", "result": "7.000 s"} for kind in ("invoke", "ok")]
+    assert 'read "7.000 s" by event 3' in check(history).findings[0].sentence
+
+
+@pytest.mark.parametrize("name", ["rw-register", "list-append", "txn-list-append"])
+def test_the_workloads_of_elle_stand_for_isolation(name: str) -> None:
+    assert check(events(SKEW), name).statistics["strongest"] == ["strong-snapshot-isolation"]
+
+
+def test_a_name_in_the_wrong_option_leads_to_the_right_one(tmp_path: Path) -> None:
+    with pytest.raises(BadInput, match="use --model serializable"):
+        check(events(SKEW), consistency="serializable")
+    with pytest.raises(BadInput, match="use --consistency sequential"):
+        check(serial(("write", 1, None)), "sequential")
+    with pytest.raises(BadInput, match="strict-serializable"):
+        check(events(SKEW), "linearizable")
+    (tmp_path / "table.csv").write_text("client,transaction\nann,w x 1\n")
+    with pytest.raises(BadInput, match="did you mean 'snapshot-isolation'"):
+        check(tmp_path / "table.csv", "snapshot")
+    with pytest.raises(BadInput, match="this is a table of transactions"):
+        check(tmp_path / "table.csv", "register")
+
+
+@pytest.mark.parametrize("is_also_a_finding", [False, True])
+def test_an_allowed_anomaly_is_printed_once(is_also_a_finding: bool) -> None:
+    findings = check(events(SKEW), "serializable").findings
+    result = CheckResult("isolation", "valid", "it fits", findings if is_also_a_finding else [], allowed=findings)
+    out = Console(width=500)
+    with out.capture() as capture:
+        _print_result(out, result, explain=False)
+    verdict, allowed, *operations = capture.get().splitlines()
+    assert verdict == "valid (isolation): it fits"
+    assert allowed.startswith("  allowed: write skew: T1")
+    assert len(operations) == 2
