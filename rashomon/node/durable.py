@@ -13,6 +13,14 @@ def write_all(descriptor: int, data: bytes | bytearray) -> None:
         rest = rest[os.write(descriptor, rest) :]
 
 
+def sync_data(descriptor: int) -> None:
+    """Make a file's content durable, with `fdatasync` where it exists (macOS has only `fsync`).
+
+    The function is looked up at each call, because `rashomon.node.synced` replaces it.
+    """
+    getattr(os, "fdatasync", os.fsync)(descriptor)
+
+
 def sync_folder(folder: Path) -> None:
     """Make the names of the folder's files durable, after files were created, renamed or removed."""
     descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)

@@ -34,7 +34,7 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import NamedTuple, Self
 
-from rashomon.node.durable import replace_file, write_all
+from rashomon.node.durable import replace_file, sync_data, write_all
 from rashomon.node.protocol import Record
 
 _FILE_MAGIC = b"\x89RASHJ2\n"
@@ -93,7 +93,7 @@ class Journal:
             _truncate(path, end)
         journal = cls(path, len(records), len(data) - end)
         # The last records may come from a process that was killed before it could sync them.
-        os.fdatasync(journal._descriptor)
+        sync_data(journal._descriptor)
         journal._write_durable_count()
         return journal, records
 
@@ -130,7 +130,7 @@ class Journal:
                 self._replace_file()
             else:
                 write_all(self._descriptor, self._pending)
-                os.fdatasync(self._descriptor)
+                sync_data(self._descriptor)
                 self._durable_bytes += len(self._pending)
             self._write_durable_count()
         except OSError as error:

@@ -38,7 +38,8 @@ def record_syncs(folder: Path) -> None:
     names.mkdir(parents=True, exist_ok=True)
     sizes.mkdir(exist_ok=True)
     for name in ("fsync", "fdatasync"):
-        setattr(os, name, _recording(getattr(os, name), folder))
+        if hasattr(os, name):  # macOS has no `fdatasync`
+            setattr(os, name, _recording(getattr(os, name), folder))
 
 
 def lose_unsynced(folder: Path) -> int:
@@ -96,8 +97,12 @@ def _recording(sync: Callable[[Any], None], folder: Path) -> Callable[[Any], Non
             _record_names(folder)
             checked.clear()  # another file may get an inode that was free by now
             return
-        # The descriptor itself may be for writing only.
-        with Path(f"/proc/self/fd/{descriptor}").open("rb", buffering=0) as readable:
+        # The descriptor itself may be for writing only, and only Linux can open a file again by its descriptor.
+        name = next((name for name, inode in _files(folder).items() if inode == status.st_ino), None)
+        if name is None:  # a power loss doesn't touch this file
+            sync(file)
+            return
+        with (folder / name).open("rb", buffering=0) as readable:
             head = readable.read(_HEAD_BYTES)
             end, checksum = checked.get(status.st_ino, (_HEAD_BYTES, 0))
             if end > status.st_size:
