@@ -33,12 +33,18 @@ class Etcd:
         return list(self.member_ids())
 
     def join(self, name):
-        if name not in self.member_ids():
+        if name not in self.current_member_ids():
             self.call("cluster/member/add", peerURLs=[f"http://{name}:2380"])
 
     def leave(self, name):
-        if name in (ids := self.member_ids()):
+        if name in (ids := self.current_member_ids()):
             self.call("cluster/member/remove", ID=ids[name])
+
+    def current_member_ids(self):
+        # The member list is the replica's own copy, which is stale if the replica is cut off. A linearizable read succeeds
+        # only after the replica has applied everything that a majority has committed.
+        self.call("kv/range", key=text("members"))
+        return self.member_ids()
 
     def member_ids(self):
         members = self.call("cluster/member/list")["members"]

@@ -445,11 +445,22 @@ class Cluster:
                     question = questions.send(outcome)
             if change.outcome is None:
                 change.outcome = "failed"
-            elif self.system.starts_anew(replica, self.members() if f == "join" else ()):
+            elif self.system.starts_anew(
+                replica, self._members_after_join(replica, question.replica) if f == "join" else ()
+            ):
                 self._start_anew(replica)
         finally:
             self._changing.discard(replica)
         return change
+
+    def _members_after_join(self, newcomer: str, confirmed_by: str) -> tuple[str, ...]:
+        """Return the members to start a newcomer with.
+
+        The replica that has confirmed the change knows them. Another one may lag, or be a former leader that is cut off.
+        """
+        members = (self.status(confirmed_by) or {}).get("members") or self.members()
+        self._known_members = tuple(replica for replica in self.replicas if replica in members or replica == newcomer)
+        return self._known_members
 
     def _start_anew(self, replica: str) -> None:
         """Start a replica that has joined or left, with an empty folder; not if a fault keeps it down."""

@@ -4,7 +4,8 @@
     Ask("n3", 0.0)      ->  Outcome.info("no answer within 2 s")
     Ask("n1", 0.1)      ->  ...
 
-Repeating is safe, since a replica confirms what is so already.
+Repeating a request is safe, since a replica also confirms a change that has happened already. It may do so only with the
+agreement of a majority, never from its own copy of the member list.
 """
 
 from __future__ import annotations
