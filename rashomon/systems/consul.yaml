@@ -1,6 +1,8 @@
 description: "Consul's key-value store, with the program `consul`; reads: consistent, default, or stale, from any replica's own copy"
 leader_role: Leader
 options: {reads: consistent}
+# Consul doesn't sync the id that it generates, and can't start with an empty one after a power loss.
+prepare: mkdir data; cp /proc/sys/kernel/random/uuid data/node-id
 run: |
   PATH=$PATH:/opt/rashomon/consul/bin
   exec consul agent -server -node=$ME -data-dir=data -bind=$(getent hosts $ME | cut -d ' ' -f 1) -client=0.0.0.0 \

@@ -26,11 +26,20 @@ prepare: |
   wsrep-node-address = $ME
   wsrep-sync-wait = $sync_wait
   END
-  mkdir data
+  mkdir data bin
+  # Galera's script for state transfers doesn't sync the files that a joining replica receives. This wrapper does.
+  cat > bin/wsrep_sst_rsync_synced <<END
+  #!/bin/sh -e
+  $(command -v wsrep_sst_rsync) "\$@"
+  case "\$*" in *"--role joiner"*) sync --file-system $PWD/data;; esac
+  END
+  chmod +x bin/wsrep_sst_rsync_synced
+  [ ! -x bin/wsrep_sst_rsync_synced ] || echo "wsrep-sst-method = rsync_synced" >> my.cnf  # unless the mount is noexec
   [ $ME != n1 ] || mariadb-install-db --defaults-file=$PWD/my.cnf --wsrep-on=OFF --skip-test-db >/dev/null
 # The cluster comes back after a kill of one replica, or of all at once. But if another one is killed while the first is still
 # joining, Galera may wait for somebody who decides which replica has the newest data.
 run: |
+  PATH=$PWD/bin:$PATH
   has_cluster() {
     for one in $REPLICAS; do mariadb --no-defaults --connect-timeout=2 -h $one -e "" 2>/dev/null && return; done
     false

@@ -18,8 +18,10 @@ prepare: |
   printf 'host %s all all trust\n' all replication >> data/pg_hba.conf
 run: |
   PATH=$(ls -d /usr/lib/postgresql/*/bin | sort -V | tail -n 1):$PATH
-  until [ -e data/PG_VERSION ] || pg_basebackup --host n1 --pgdata data --checkpoint fast --no-sync --write-recovery-conf
-  do sleep 0.1; done 2>/dev/null
+  until [ -e data ]; do  # the copy gets its name only when it is complete and synced
+    rm -rf copy
+    pg_basebackup --host n1 --pgdata copy --checkpoint fast --write-recovery-conf && mv copy data || sleep 0.1
+  done 2>/dev/null
   exec postgres -D data
 assemble: |
   primary="host=n1 dbname=postgres user=postgres"

@@ -18,14 +18,15 @@ prepare: |
       retry_timeout: 3
       synchronous_mode: $synchronous
       postgresql: {use_pg_rewind: true, parameters: {max_connections: 300}}
-    initdb: [data-checksums, no-sync]
-    pg_hba: [host all all all trust, host replication all all trust]
+    initdb: [data-checksums]
   postgresql:
+    # Patroni doesn't sync pg_hba.conf. It writes these rules at each start, those under bootstrap only once.
+    pg_hba: [local all all trust, local replication all trust, host all all all trust, host replication all all trust]
     listen: 0.0.0.0:5432
     connect_address: $ME:5432
     data_dir: data
     bin_dir: $(ls -d /usr/lib/postgresql/*/bin | sort -V | tail -n 1)
-    basebackup: [checkpoint: fast, no-sync]
+    basebackup: [checkpoint: fast]
     authentication: {superuser: {username: postgres}, replication: {username: postgres}}
     parameters: {unix_socket_directories: $PWD}
   END

@@ -1,7 +1,7 @@
 description: "Tarantool with one master, with the program `tarantool`; local_reads: from a replica's own copy; synchronous: to a majority"
 client: tarantool_client.py:Tarantool
 leader_role: master
-options: {synchronous: false, local_reads: false}
+options: {synchronous: false, local_reads: false, wal_mode: write}  # wal_mode `fsync` survives a power loss
 # Replicas and clients are the user `guest`, who has no password. It gets its rights last, so a replica that answers has the spaces.
 prepare: |
   cat > replica.lua <<END
@@ -9,6 +9,7 @@ prepare: |
       listen = '0.0.0.0:3301',
       read_only = $([ $ME = n1 ] && echo false || echo true),
       replication = {$(printf "'%s:3301', " $REPLICAS)},
+      wal_mode = '$wal_mode',
       replication_timeout = 0.5,
       replication_synchro_quorum = $((COUNT / 2 + 1)),
       replication_synchro_timeout = 3600,

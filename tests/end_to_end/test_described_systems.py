@@ -39,7 +39,7 @@ from tests.support.ordinary_user import NOBODY, as_ordinary_user
 from tests.support.proxy import ProxyProcess
 from tests.support.trial import Trial, ended, read_until
 from tests.support.waiting import wait_for
-from tests.support.wired import require_networks
+from tests.support.wired import require_networks, require_strace
 
 pytestmark = pytest.mark.slow
 
@@ -723,6 +723,36 @@ def test_a_shipped_system_is_valid_under_faults_that_it_tolerates(trial: Trial, 
     output = run_shipped_system(trial, campaign)
     assert "look at the client first" not in output
     assert trial.outcome()["faults"]["verified"] >= 2
+
+
+SURVIVE_POWER_LOSS = {  # the number of replicas for each system
+    "postgresql-plain": 2,
+    "consul": 3,
+    "etcd": 3,
+    "galera": 3,
+    "mariadb": 1,
+    "mongodb": 3,
+    "postgresql: {synchronous: true}": 3,
+    "tarantool: {wal_mode: fsync}": 3,
+    "vault": 3,
+}
+
+
+@pytest.mark.parametrize("system", SURVIVE_POWER_LOSS if ALL_SYSTEMS else ["postgresql-plain"])
+def test_a_shipped_system_that_syncs_is_set_up_to_survive_a_power_loss(trial: Trial, system: str) -> None:
+    require_strace()
+    skip_client_check(trial, str(SHIPPED_SYSTEMS / f"{system.partition(':')[0]}.yaml"))
+    campaign = f"""
+        systems: [{system}]
+        replicas: {SURVIVE_POWER_LOSS[system]}
+        duration_seconds: 3
+        minimum_operations: 1
+        workloads: register
+        clients: {{concurrency: 3, rate_per_second: 20}}
+        faults: {{power: [kill: {{power: true, target: all, at_seconds: [2], for_seconds: 0.1}}]}}
+    """
+    run_shipped_system(trial, campaign)
+    assert trial.outcome()["faults"]["verified"] == 1
 
 
 @pytest.mark.parametrize("system", ["etcd", "redis"])
