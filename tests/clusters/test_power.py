@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import random
 import shutil
-import subprocess
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -13,37 +11,7 @@ import pytest
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters.power import Loss, lose_unsynced, why_no_tracing
-from rashomon.harness.clusters.programs.inside import STRACE, _begin_record
-from tests.support.wired import require_strace
-
-PRELUDE = "import mmap, os\nfrom os import *\ndef new(name, flags=0): return open(name, O_RDWR | O_CREAT | flags)\n"
-
-
-class Replica:
-    """Has the file `old` when it starts."""
-
-    def __init__(self, parent: Path) -> None:
-        self.folder, self.record = parent / 'n1 <"ä>', parent / "record"
-        self.folder.mkdir()
-        (self.folder / "old").write_bytes(b"0123456789")
-        _begin_record(self.record, str(self.folder))
-
-    def run(self, *programs: str) -> Loss:
-        require_strace()
-        for number, program in enumerate(programs):
-            tracing = [*STRACE, "-o", str(self.record / f"{number}.calls")]
-            subprocess.run([*tracing, sys.executable, "-ISc", PRELUDE + program], cwd=self.folder, check=True)
-        return lose_unsynced(self.folder, self.record)
-
-    def was_noted(self, *lines: str) -> Loss:
-        """`@` stands for the folder."""
-        (self.record / "root").write_text("/data")
-        calls = [line.replace("@", "/data").replace(" ", " 1.0 ", 1) for line in lines]
-        (self.record / "0.calls").write_text("\n".join(calls))
-        return lose_unsynced(self.folder, self.record)
-
-    def files(self) -> dict[str, bytes]:
-        return {str(it.relative_to(self.folder)): it.read_bytes() for it in self.folder.rglob("*") if it.is_file()}
+from tests.support.traced_replica import Replica
 
 
 @pytest.fixture
@@ -85,8 +53,18 @@ def test_one_program_syncs_what_another_wrote(replica: Replica) -> None:
     ("program", "reason"),
     [
         ("f = new('old'); write(f, b'x'); mmap.mmap(f, 0)[1] = 65", "mapped into memory"),
-        ("f = new('old'); read(f, 1); write(f, b'x')", "changed in a way that strace doesn't show"),
-        ("f = new('old'); write(f, b'x'); link('old', 'a'); unlink('a')", "it has had several names"),
+        ("f = new('old'); write(f, b'x'); link('old', '../outside')", "it has a hard link that can't be followed"),
+        (
+            "f = new('old'); m = mmap.mmap(f, 0, prot=mmap.PROT_READ); write(f, b'x')\n"
+            "line = next(line for line in __builtins__.open('/proc/self/maps') if line.endswith('/old\\n'))\n"
+            "assert libc.mprotect(ctypes.c_void_p(int(line.split('-')[0], 16)), 1, 3) == 0",
+            "mapped into memory",
+        ),
+        (
+            "import socket; a, b = socket.socketpair(); socket.send_fds(a, [b'.'], [f := new('old', O_DSYNC)]); close(f)\n"
+            "write(socket.recv_fds(b, 1, 1)[1][0], b'x')",
+            "written through a descriptor that strace didn't see being opened",
+        ),
         ("f = new('old'); write(f, b'x'); sendfile(f, new('old'), 5, 1)", "written by sendfile"),
     ],
 )
@@ -167,3 +145,9 @@ def test_strace_is_missing_or_forbidden(tmp_path: Path, no_strace: None) -> None
     (tmp_path / "strace").chmod(0o755)
     why_no_tracing.cache_clear()
     assert "(PTRACE_TRACEME: Operation not permitted): it needs" in str(why_no_tracing())
+
+
+def test_strace_must_show_working_directories(tmp_path: Path, no_strace: None) -> None:
+    (tmp_path / "strace").write_text("#!/bin/sh\necho 'strace -- version 5.10'")
+    (tmp_path / "strace").chmod(0o755)
+    assert why_no_tracing() == "strace 5.10 is too old to show working directories: install version 5.15 or later"

@@ -14,6 +14,7 @@ from tests.support.wired import require_strace
 pytestmark = pytest.mark.slow
 
 POWER = {"kill": {"power": True, "trigger": {"log": "snapshot written", "cooldown_seconds": 2}, "for_seconds": 0.1}}
+NOTHING_LOST = "no power loss in this run discarded a single byte"
 
 
 @pytest.fixture(autouse=True)
@@ -32,10 +33,27 @@ def test_a_store_that_forgets_one_sync_loses_writes(tmp_path: Path) -> None:
     results, history = run_until(tmp_path, lambda history: False, faults=POWER, **without_sync)
     assert {check["checker"]: check["verdict"] for check in results["checks"]}["linearizable"] == "violation"
     assert "n1 lost 0 bytes" not in completed(history, "inject")[0]["evidence"]["detail"]
+    assert not any(NOTHING_LOST in note for note in results["notes"])
 
 
-def test_a_store_that_syncs_holds_also_after_a_pause_and_a_mapped_file_is_named(tmp_path: Path) -> None:
-    mapper = "import mmap, time; f = open('table', 'w+b'); f.truncate(9); mmap.mmap(f.fileno(), 0); open('mapped', 'w')"
+def test_a_run_says_that_no_power_loss_discarded_anything(tmp_path: Path) -> None:
+    script = f"cd /dev/shm; exec {STORE}"  # outside the replica's directory
+    faults = {"kill": {"power": True, "at_seconds": [0], "for_seconds": 0.1}}
+    results, _ = run_until(tmp_path, lambda history: completed(history, "heal"), script, faults=faults)
+    assert any(NOTHING_LOST in note for note in results["notes"])
+
+
+def test_a_program_that_cannot_do_without_io_uring_gets_a_hint(tmp_path: Path) -> None:
+    program = "import ctypes, os; os._exit(-ctypes.CDLL(None).syscall(425, 8, ctypes.create_string_buffer(120)))"
+    with pytest.raises(RunFailed, match="`power: true` disables io_uring"):
+        run_until(tmp_path, bool, f'exec $PYTHON -ISc "{program}"', faults=POWER)
+
+
+def test_a_store_that_syncs_holds_also_after_a_pause_and_every_mapped_file_is_named(tmp_path: Path) -> None:
+    mapper = (
+        "import mmap, time; files = [open(f'table{number}', 'w+b') for number in range(5)]; "
+        "[(file.truncate(9), mmap.mmap(file.fileno(), 0)) for file in files]; open('mapped', 'w')"
+    )
     script = {
         "store": f"until [ -e mapped ]; do sleep 0.1; done; exec {STORE}",
         "mapper": f'exec $PYTHON -ISc "{mapper}; time.sleep(999)"',
@@ -44,7 +62,8 @@ def test_a_store_that_syncs_holds_also_after_a_pause_and_a_mapped_file_is_named(
     results, history = run_until(tmp_path, has_read_after_restart, script, faults=faults)
     assert results["verdict"] == "valid", results["reason"]
     assert "bytes that were not synced" in str(completed(history, "inject"))
-    assert any("can't be followed: n1/table (mapped into memory)" in note for note in results["notes"])
+    tables = ", ".join(f"n1/table{number}" for number in range(5))
+    assert any(f"can't be followed: {tables} (mapped into memory)" in note for note in results["notes"])
 
 
 def test_a_traced_replica_that_dies_has_its_exit_code_though_its_child_lives(tmp_path: Path) -> None:

@@ -355,8 +355,8 @@ class _Run:
                     history.append(shared_state(shared))
                 if is_described(spec.system.name):
                     self._note_leaders()
-                    for note in cluster.host.notes():
-                        self._note(note)
+                for note in cluster.host.notes():
+                    self._note(note)
             finally:
                 show_phase(self.progress, "stopping")
                 until_ns = time.monotonic_ns()

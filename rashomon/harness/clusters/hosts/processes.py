@@ -22,7 +22,6 @@ from rashomon.harness.clusters.systems.system import Place, Programs, System
 from rashomon.node.synced import lose_unsynced
 
 _ASSEMBLE = "assemble"
-_MOST_NAMED = 3
 _REPLICA = re.compile(r"n\d+")
 
 Enter = Callable[[str, Programs], list[str]]
@@ -39,6 +38,8 @@ class Processes(Host):
         """Of the replicas that are traced."""
         self._kept: dict[str, str] = {}
         """The files that a loss of power has left as they were, with the reason."""
+        self._lost_bytes: list[int] = []
+        """What each power loss of a replica has discarded."""
 
     def open(self) -> None:
         self._children.open()
@@ -105,21 +106,32 @@ class Processes(Host):
     def lose_unsynced(self, replica: str) -> int:
         folder = self._children.folder / replica
         try:
-            if replica not in self._records:
-                return lose_unsynced(folder)
-            loss = power.lose_unsynced(folder, self._records[replica])
+            if replica in self._records:
+                loss = power.lose_unsynced(folder, self._records[replica])
+            else:
+                loss = power.Loss(lose_unsynced(folder), {})
         except (OSError, ClusterError) as error:
             raise ClusterError(f"{replica} can't lose what it has not synced: {error}") from error
-        self._kept |= {f"{replica}/{name}": reason for name, reason in loss.kept.items()}
+        self._kept.update({f"{replica}/{name}": reason for name, reason in loss.kept.items()})
+        self._lost_bytes.append(loss.lost_bytes)
         return loss.lost_bytes
 
     def notes(self) -> list[str]:
-        if not self._kept:
-            return []
-        files = [f"{name} ({reason})" for name, reason in sorted(self._kept.items())]
-        more = f" and {len(files) - _MOST_NAMED} more" if len(files) > _MOST_NAMED else ""
-        named = redact(", ".join(files[:_MOST_NAMED]))
-        return [f"the loss of power took nothing from files that can't be followed: {named}{more}"]
+        notes = []
+        if self._lost_bytes and not any(self._lost_bytes):
+            files = "the files that can be followed" if self._kept else "the replicas' directories"
+            notes.append(
+                f"no power loss in this run discarded a single byte: there was no unsynced data in {files} "
+                "at the time of the kills"
+            )
+        names_by_reason: dict[str, list[str]] = {}
+        for name, reason in sorted(self._kept.items()):
+            names_by_reason.setdefault(reason, []).append(name)
+        if groups := [f"{', '.join(names)} ({reason})" for reason, names in names_by_reason.items()]:
+            notes.append(
+                f"the loss of power took nothing from files that can't be followed: {redact('; '.join(groups))}"
+            )
+        return notes
 
     def exit_code(self, replica: str) -> int | None:
         child = self._children.get(replica)

@@ -77,14 +77,27 @@ _JAVA_OPTIONS = ("JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "_JAVA_OPTIONS")
 _JAVA_PROXY = re.compile(r"""(["']?)-D(?:(?:https?|ftp)\.proxy|socksProxy)Host=[^\s"']*\1""")
 
 _TRACED = (
-    "open openat openat2 creat write writev pwrite64 pwritev pwritev2 lseek truncate ftruncate fallocate fsync fdatasync sync "
-    "syncfs msync rename renameat renameat2 link linkat unlink unlinkat mmap sendfile copy_file_range splice io_setup "
-    "io_uring_setup"
+    "clone clone3 fork vfork unshare chdir fchdir open openat openat2 creat close_range dup dup2 dup3 fcntl ioctl lseek "
+    "write writev pwrite64 pwritev pwritev2 truncate ftruncate fallocate sendfile copy_file_range splice "
+    "fsync fdatasync sync syncfs mmap mremap mprotect pkey_mprotect msync "
+    "mkdir mkdirat symlink symlinkat rename renameat renameat2 link linkat unlink unlinkat"
 )
+_TRACED_RAW = "execve execveat close read readv preadv2"
+"""Calls whose arguments strace prints as plain numbers. Reads matter only because they move the offset of later writes."""
+_DISABLED = "io_setup io_uring_setup"
+"""strace can't see asynchronous I/O. These calls fail as on a kernel without it, so programs fall back to ordinary calls."""
+
+
+def _call_set(*names: str) -> str:
+    return ",".join(f"?{call}" for call in " ".join(names).split())  # `?`: not every processor has each call
+
+
 STRACE = [
     *("strace", "-f", "--seccomp-bpf", "-qq", "-y", "-ttt", "-s", "33554432", "-e", "signal=none"),
-    *("-e", "trace=" + ",".join(f"?{call}" for call in _TRACED.split())),  # `?`: not every processor has each
+    *("-e", f"trace={_call_set(_TRACED, _TRACED_RAW, _DISABLED)}", "-e", f"raw={_call_set(_TRACED_RAW)}"),
+    *("-e", f"inject={_call_set(_DISABLED)}:error=ENOSYS"),
 ]
+_LAST_CALLS_BYTES = 4096
 _END_STRACE = '"$@"; echo $? > "$0"; kill -KILL $PPID'
 """A replica is down as soon as its program has ended, but strace would wait for all of the program's children."""
 
@@ -260,6 +273,7 @@ def run_programs(wish: dict[str, Any], lifeline: int) -> NoReturn:
         unfinished.unlink()
     names: dict[int, str] = {}
     exit_files: dict[int, int] = {}
+    traces: dict[int, int] = {}
     if wish["record"]:
         _begin_record(Path(wish["record"]), folder)
     for number, (name, command) in enumerate(wish["run"].items()):
@@ -267,6 +281,7 @@ def run_programs(wish: dict[str, Any], lifeline: int) -> NoReturn:
             calls, code = (_open_for_all(Path(wish["record"], f"{number}.{suffix}")) for suffix in ("calls", "exit"))
             tracing = [*STRACE, "-o", f"/proc/self/fd/{calls}", "sh", "-c", _END_STRACE, f"/proc/self/fd/{code}"]
             exit_files[pid := start([*tracing, *command], (calls, code))] = code
+            traces[pid] = calls
         else:
             pid = start(command)
         names[pid] = name
@@ -287,20 +302,34 @@ def run_programs(wish: dict[str, Any], lifeline: int) -> NoReturn:
                         break
                     if pid in names:
                         code = int((pid in exit_files and os.pread(exit_files[pid], 9, 0)) or _exit_code(status))
+                        if code and pid in traces:
+                            _mention_disabled_call(traces[pid])
                         if len(names) > 1:
                             print(f"{names[pid]} ended: exit code {code}", file=sys.stderr, flush=True)
                         os._exit(code)
 
 
+def _mention_disabled_call(trace: int) -> None:
+    """Explain in the log why a program may have failed, if strace has rejected one of its last calls."""
+    last_calls = os.pread(trace, _LAST_CALLS_BYTES, max(0, os.fstat(trace).st_size - _LAST_CALLS_BYTES))
+    if re.search(rb"ENOSYS [^\n]*\(INJECTED\)\n", last_calls):
+        hint = (
+            "`power: true` disables io_uring and Linux AIO: if the program needs them, configure it to use ordinary I/O"
+        )
+        print(hint, file=sys.stderr, flush=True)
+
+
 def _begin_record(record: Path, folder: str) -> None:
     record.mkdir()
     (record / "root").write_bytes(os.fsencode(os.path.realpath(folder)))
+    shutil.copyfile("/proc/self/mountinfo", record / "mountinfo")
     copy = [
         "cp",
         "-R",
         "--sparse=always",
         "--reflink=auto",
         "--no-preserve=mode",
+        "--preserve=links",
         f"{folder}/.",
         str(record / "synced"),
     ]

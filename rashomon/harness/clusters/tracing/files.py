@@ -1,0 +1,117 @@
+"""The model of a regular file: its content as of the last sync, and the changes that followed."""
+
+from __future__ import annotations
+
+import os
+from collections import deque
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from pathlib import Path
+
+UNSEEN = "changed in a way that strace doesn't show"
+
+
+@dataclass(eq=False, slots=True)
+class Change:
+    """A write of `length` bytes at `offset`. If `length` is None, the file's size is set to `offset`."""
+
+    offset: int
+    length: int | None = None
+    data: bytes = b""
+    """Empty unless the file's content is replayed."""
+    is_positioned: bool = False
+    """Whether the program gave the offset, which then doesn't depend on the order of concurrent calls."""
+    ended_at: int = 0
+    """When the call ended, counted in events of the trace."""
+    is_durable: bool = False
+    doubt: str = ""
+    """Why the change may be durable, although no call is known to have synced it."""
+
+    def touches(self, start: int, end: int) -> bool:
+        """Whether syncing this range makes the change durable. Like `fdatasync`, that includes the file's size."""
+        return self.length is None or (self.offset < end and start < self.offset + self.length)
+
+    def commutes_with(self, other: Change) -> bool:
+        are_positioned = self.is_positioned and other.is_positioned
+        return are_positioned and not self.touches(other.offset, other.offset + (other.length or 0))
+
+
+@dataclass(eq=False)
+class File:
+    """An inode. Its names are in `names.py`."""
+
+    synced: Path | None = None
+    """A scratch file with the content before `pending`, which need not exist if that is empty. None if `unknown`."""
+    size: int = 0
+    unknown: str = ""
+    """Why the content can't be followed. Such a file is never changed."""
+    replays_content: bool = False
+    """If false, only the positions of changes are tracked, and `synced` is not updated."""
+    created_at: float | None = None
+    """The time of the call that created the file. None if it existed at the start."""
+    is_changed: bool = False
+    uses_direct_io: bool = False
+    has_races: bool = False
+    """Whether concurrent changes may have taken effect in another order than the trace shows."""
+    pending: deque[Change] = field(default_factory=deque)
+    """All changes from the oldest one that is not durable."""
+    interrupted: list[Change] = field(default_factory=list)
+    """The changes of threads that were killed during the call. Each may have taken effect or not."""
+    calls_in_progress: dict[object, list[Change]] = field(default_factory=dict)
+    """For each call that is changing the file, the changes that other calls have completed in the meantime."""
+
+    def give_up(self, reason: str) -> None:
+        self.unknown = self.unknown or reason
+        self.pending.clear()
+        self.interrupted.clear()
+
+    def add(self, change: Change, concurrent: Iterable[Change] = ()) -> None:
+        """Record a change whose call has succeeded."""
+        self._give_up_if_interrupted()
+        if self.unknown:
+            return
+        self.is_changed = True
+        self.has_races |= not all(change.commutes_with(other) for other in concurrent)
+        for completed in self.calls_in_progress.values():
+            completed.append(change)
+        self.size = change.offset if change.length is None else max(self.size, change.offset + change.length)
+        if change.is_durable:  # a synchronous write also syncs the file's size, but no other data
+            for earlier in self.pending:
+                earlier.is_durable |= earlier.length is None
+        self.pending.append(change)
+        self._retire_durable_changes()
+
+    def sync(self, began_at: int, byte_range: tuple[int, int] | None = None) -> None:
+        """Make those changes durable that had ended when the sync began. It promises nothing about later ones."""
+        self._give_up_if_interrupted()
+        for change in self.pending:
+            if change.ended_at < began_at and (byte_range is None or change.touches(*byte_range)):
+                change.is_durable = True
+        self._retire_durable_changes()
+
+    def maybe_sync(self, reason: str) -> None:
+        """Record a sync that may have applied to this file. A later sync of the file removes the doubt."""
+        for change in self.pending:
+            change.doubt = reason
+
+    def _give_up_if_interrupted(self) -> None:
+        if self.interrupted:
+            self.give_up("a process was killed while it changed the file")
+
+    def _retire_durable_changes(self) -> None:
+        durable = []
+        while self.pending and self.pending[0].is_durable:
+            durable.append(self.pending.popleft())
+        if durable and self.replays_content and self.synced:
+            apply_changes(durable, self.synced)
+
+
+def apply_changes(changes: Iterable[Change], path: Path) -> None:
+    """Apply changes to a scratch file, which is created if necessary."""
+    with os.fdopen(os.open(path, os.O_RDWR | os.O_CREAT, 0o600), "r+b") as file:
+        for change in changes:
+            if change.length is None:
+                file.truncate(change.offset)
+            else:
+                file.seek(change.offset)
+                file.write(change.data)

@@ -1,0 +1,101 @@
+"""The model of a thread: its descriptors, working directory and memory mappings, which it may share with other threads."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field, replace
+from typing import NamedTuple
+
+from rashomon.harness.clusters.tracing.files import File
+from rashomon.harness.clusters.tracing.names import Directory
+
+
+@dataclass(eq=False)
+class OpenFile:
+    """An open file description, as open(2) calls it. `dup` and `fork` share it, with its offset and its flags."""
+
+    file: File
+    is_synchronous: bool
+    """`O_SYNC` or `O_DSYNC`. On Linux, `fcntl` cannot change these flags."""
+    appends: bool
+    offset: int = 0
+    verified: tuple[str, int] = ("", 0)
+    """The path and the version of the directory tree with which `file` was last found to agree."""
+
+
+class Slot(NamedTuple):
+    """An entry of a descriptor table."""
+
+    open_file: OpenFile
+    close_on_exec: bool
+
+
+class Mapping(NamedTuple):
+    """A shared mapping of a file, from address `start` to `end`."""
+
+    start: int
+    end: int
+    file: File
+    offset: int
+
+
+@dataclass
+class WorkingDirectory:
+    directory: Directory | None = None
+    """None while it is not known."""
+
+
+@dataclass
+class AddressSpace:
+    """`munmap` is not traced: a mapping is removed when another one replaces it, and no call can succeed on it before."""
+
+    is_known: bool = False
+    mappings: list[Mapping] = field(default_factory=list)
+
+    def within(self, start: int, end: int) -> list[Mapping]:
+        """Return the parts of the mappings that lie in a range of addresses."""
+        return [
+            Mapping(low, high, mapping.file, mapping.offset + low - mapping.start)
+            for mapping in self.mappings
+            if (low := max(start, mapping.start)) < (high := min(end, mapping.end))
+        ]
+
+    def unmap(self, start: int, end: int) -> None:
+        if any(mapping.start < end and start < mapping.end for mapping in self.mappings):
+            self.mappings = self.within(0, start) + self.within(end, 2**64)
+
+
+@dataclass
+class Thread:
+    descriptors: dict[int, Slot] = field(default_factory=dict)
+    """Only those of files that are modeled."""
+    cwd: WorkingDirectory = field(default_factory=WorkingDirectory)
+    memory: AddressSpace = field(default_factory=AddressSpace)
+
+    def clone(self, flags: bytes) -> Thread:
+        """Return a new thread or process, which shares what the flags of clone(2) say and has a copy of the rest."""
+        return Thread(
+            self.descriptors if b"CLONE_FILES" in flags else dict(self.descriptors),
+            self.cwd if b"CLONE_FS" in flags else replace(self.cwd),
+            self.memory if b"CLONE_VM" in flags else replace(self.memory, mappings=list(self.memory.mappings)),
+        )
+
+    def unshare(self, flags: bytes) -> None:
+        if b"CLONE_FILES" in flags:
+            self.descriptors = dict(self.descriptors)
+        if any(flag in flags for flag in (b"CLONE_FS", b"CLONE_NEWNS", b"CLONE_NEWUSER")):
+            self.cwd = replace(self.cwd)
+
+    def execute(self) -> None:
+        self.descriptors = {number: slot for number, slot in self.descriptors.items() if not slot.close_on_exec}
+        self.memory = AddressSpace(is_known=True)
+
+    def open_file(self, number: int) -> OpenFile | None:
+        slot = self.descriptors.get(number)
+        return None if slot is None else slot.open_file
+
+    def assign(self, number: int, open_file: OpenFile | None, close_on_exec: bool = False) -> None:
+        """Let a descriptor refer to an open file, or (None) to nothing that is modeled."""
+        if open_file is None:
+            self.descriptors.pop(number, None)
+        else:
+            self.descriptors[number] = Slot(open_file, close_on_exec)

@@ -1,0 +1,48 @@
+"""Runs small programs under strace in a replica's directory, and then lets the power fail."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+from pathlib import Path
+
+from rashomon.harness.clusters.power import Loss, lose_unsynced
+from rashomon.harness.clusters.programs.inside import STRACE, _begin_record
+from tests.support.wired import require_strace
+
+PRELUDE = """
+import ctypes, fcntl, mmap, os
+from os import *
+libc = ctypes.CDLL(None, use_errno=True)
+def new(name, flags=0): return open(name, O_RDWR | O_CREAT | flags)
+def synced(name, data): f = new(name); write(f, data); fsync(f); close(f)
+"""
+
+
+class Replica:
+    """Has the file `old` when it starts."""
+
+    def __init__(self, parent: Path, prepare: str = "") -> None:
+        self.folder, self.record = parent / 'n1 <"ä>', parent / "record"
+        self.folder.mkdir()
+        (self.folder / "old").write_bytes(b"0123456789")
+        subprocess.run(["sh", "-euc", prepare], cwd=self.folder, check=True)
+        _begin_record(self.record, str(self.folder))
+
+    def run(self, *programs: str) -> Loss:
+        require_strace()
+        for number, program in enumerate(programs):
+            tracing = [*STRACE, "-o", str(self.record / f"{number}.calls")]
+            subprocess.run([*tracing, sys.executable, "-ISc", PRELUDE + program], cwd=self.folder, check=True)
+        return lose_unsynced(self.folder, self.record)
+
+    def was_noted(self, *lines: str) -> Loss:
+        """`@` stands for the folder."""
+        (self.record / "root").write_text("/data")
+        calls = [line.replace("@", "/data").replace(" ", " 1.0 ", 1) for line in lines]
+        (self.record / "0.calls").write_text("\n".join(calls))
+        return lose_unsynced(self.folder, self.record)
+
+    def files(self) -> dict[str, bytes]:
+        files = [path for path in self.folder.rglob("*") if path.is_file() and not path.is_symlink()]
+        return {str(path.relative_to(self.folder)): path.read_bytes() for path in files}
