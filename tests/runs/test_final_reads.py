@@ -89,11 +89,17 @@ class ThirdNeverServes(Proxies):
 class Standbys(Proxies):
     """n2 is a standby from the start, and n3 becomes one when it restarts. Neither names a leader."""
 
+    error = "{} is a standby"
+
     def on_request(self, request):
         if self.io.id == "n2" or self.records:
-            self.io.reply(request, Outcome.fail(f"{self.io.id} is a standby"))
+            self.io.reply(request, Outcome.fail(self.error.format(self.io.id)))
         else:
             super().on_request(request)
+
+
+class StandbysWithoutSessions(Standbys):
+    error = "cannot connect: the session of {} is read-only"
 
 
 def spec_for(tmp_path, system, workload="register", replicas=1, victim="n1", options="{}", more=""):
@@ -147,8 +153,9 @@ def test_a_replica_that_never_served_is_named_but_not_waited_for(tmp_path):
     assert run.seconds < 5
 
 
-def test_a_replica_that_has_become_a_standby_is_not_waited_for(tmp_path):
-    assert Run(spec_for(tmp_path, Standbys, replicas=3, victim="n3")).seconds < 5
+@pytest.mark.parametrize("system", [Standbys, StandbysWithoutSessions])
+def test_a_replica_that_has_become_a_standby_is_not_waited_for(tmp_path, system):
+    assert Run(spec_for(tmp_path, system, replicas=3, victim="n3")).seconds < 5
 
 
 def test_a_former_leader_that_names_the_leader_is_neither_waited_for_nor_named(tmp_path):

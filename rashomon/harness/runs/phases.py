@@ -291,7 +291,7 @@ class Phases:
 
     def _tick(self, seconds_left: float) -> bool:
         if faults := self.nemesis.active():
-            self.clients.activity.faults_began()
+            self.clients.activity.faults_began(self._history.now())
         if self._progress is not None:
             try:
                 self._progress.tick(self.clients.outcomes.counts(), faults, seconds_left)

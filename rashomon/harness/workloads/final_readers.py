@@ -106,8 +106,9 @@ class FinalReader(ClientProcess):
         if self.context.activity.is_healthy_response(outcome):
             self._responded.add(replica)
             self._round.responsive.add(replica)
-        if self._round.is_patient:
-            (self._round.unreachable.add if is_unreachable(outcome) else self._round.unreachable.discard)(replica)
+            self._round.unreachable.discard(replica)
+        elif self._round.is_patient and is_unreachable(outcome):
+            self._round.unreachable.add(replica)
 
     def _succeeds(self, final: FinalOperation) -> Task[bool]:
         bypasses_leader = (

@@ -11,6 +11,8 @@ from rashomon.node.protocol import Outcome
 CANNOT_CONNECT = "cannot connect"
 """How the error of an attempt begins if no connection could be opened (`rashomon.harness.clusters.systems.client`)."""
 _MAX_ERRORS_PER_REPLICA = 20
+_FAULT_MARGIN_NS = 250_000_000
+"""A fault may take effect this long before the run notices that it is active."""
 
 
 def is_unreachable(outcome: Outcome) -> bool:
@@ -22,14 +24,15 @@ class ReplicaActivity:
     """What the attempts of all clients have shown about each replica. Thread-safe.
 
     A healthy replica need not serve clients: it may name the leader, or reject them because it is a standby. The errors of a
-    standby are recognized because replicas that served nobody returned them before the first fault.
+    standby are recognized because replicas that served nobody returned them before the first fault. They may be errors of
+    connecting, as when a PostgreSQL client asks for a writable session.
     """
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
         self._served: set[str] = set()
-        self._early_errors: dict[str, set[str]] = {}
-        """For each replica, how it rejected operations before the first fault."""
+        self._early_errors: dict[str, dict[str, int]] = {}
+        """For each replica, how it rejected operations before the first fault, and when it first did so."""
         self._standby_errors: frozenset[str] | None = None
         """None until the first fault."""
         self._healed_at: int | None = None
@@ -42,10 +45,10 @@ class ReplicaActivity:
         with self._lock:
             if outcome.type == "ok":
                 self._served.add(replica)
-            elif self._standby_errors is None and not is_unreachable(outcome):
-                errors = self._early_errors.setdefault(replica, set())
+            elif self._standby_errors is None and outcome.type == "fail":
+                errors = self._early_errors.setdefault(replica, {})
                 if len(errors) < _MAX_ERRORS_PER_REPLICA:
-                    errors.add(_kind_of_error(outcome))
+                    errors.setdefault(_kind_of_error(outcome), called)
             if self._healed_at is not None and called >= self._healed_at:
                 self._asked_after_healing.add(replica)
                 if outcome.type == "ok" or outcome.leader is not None:
@@ -53,16 +56,20 @@ class ReplicaActivity:
                 elif self._is_standby_error(outcome):
                     self._standbys_after_healing.add(replica)
 
-    def faults_began(self) -> None:
-        """Note that a fault is active. Only the first call counts."""
+    def faults_began(self, time: int) -> None:
+        """Note that a fault is active at this time of the history. Only the first call counts."""
         with self._lock:
             if self._standby_errors is None:
-                standbys = (errors for replica, errors in self._early_errors.items() if replica not in self._served)
-                self._standby_errors = frozenset().union(*standbys)
+                self._standby_errors = frozenset(
+                    error
+                    for replica, errors in self._early_errors.items()
+                    for error, called in errors.items()
+                    if replica not in self._served and called < time - _FAULT_MARGIN_NS
+                )
 
     def healed(self, time: int) -> None:
         """Note that all faults are healed at this time of the history."""
-        self.faults_began()
+        self.faults_began(time)
         self._healed_at = time
 
     def has_served(self, replica: str) -> bool:
@@ -85,7 +92,7 @@ class ReplicaActivity:
         return [replica for replica in replicas if replica in silent]
 
     def _is_standby_error(self, outcome: Outcome) -> bool:
-        return not is_unreachable(outcome) and _kind_of_error(outcome) in (self._standby_errors or ())
+        return outcome.type == "fail" and _kind_of_error(outcome) in (self._standby_errors or ())
 
 
 def _kind_of_error(outcome: Outcome) -> str:
