@@ -6,7 +6,6 @@ from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
-from typing import NamedTuple
 
 from rashomon.harness.checkers.isolation.arrows import Times
 from rashomon.harness.checkers.isolation.assumed_times import are_plausible, initial_times, relax, with_stale_reads
@@ -17,7 +16,7 @@ from rashomon.harness.checkers.isolation.lists import Lists
 from rashomon.harness.checkers.isolation.models import CAUSAL, LEVELS, MODELS, ORDER_KINDS, READ_ATOMIC, TIME, Model
 from rashomon.harness.checkers.isolation.proofs import Proof
 from rashomon.harness.checkers.isolation.registers import Registers
-from rashomon.harness.checkers.isolation.search import MAX_CONFLICTS, Conflict, find_conflicts
+from rashomon.harness.checkers.isolation.search import Conflict, find_conflicts
 from rashomon.harness.checkers.isolation.transactions import OTHER_LIST, READ_LIST, Transactions
 from rashomon.harness.checkers.isolation.witnesses import Witnesses, minimize
 from rashomon.harness.checkers.isolation.writers import Writers
@@ -29,18 +28,15 @@ _FEW_PAIRS = 5000
 _MANY_PAIRS = 500_000
 """With more, the complete search is the last resort: relaxed times and excerpts are tried before it."""
 _MAX_RELAXATIONS = 6
+_EXCERPTS_PER_RELAXATION = 8
+_MARGIN = 16
+"""How far around a conflict times are relaxed and excerpts are taken. It doubles with each attempt."""
 _MAX_EXCERPT = 2000
 """Transactions. Larger excerpts are not searched for a violation."""
 _MAX_EXPLAINED = 200
 """Transactions. In a larger proof, the orders of writes that follow from real time are not explained one by one."""
 _MAX_PROOF_SECONDS = 10.0
 _BYTES_PER_STEP = 90
-
-
-class _Violation(NamedTuple):
-    model: Model
-    """The model that was asked for, or a weaker one."""
-    conflicts: list[Conflict]
 
 
 class Judge:
@@ -64,7 +60,7 @@ class Judge:
         """The number of contradictory lists whose elements were not kept. Only read uncommitted depends on them."""
         self._dependencies = Dependencies(self._lists, self._registers, budget)
         self._witnesses = Witnesses(self._lists, self._registers, writers)
-        self._violations: dict[Model, _Violation | None] = {}
+        self._conflicts_by_model: dict[Model, list[Conflict]] = {}
         self._undecided: set[Model] = set()
         self.stopped: Stopped | None = None
         """Why some models are undecided."""
@@ -76,7 +72,7 @@ class Judge:
 
     def fits(self, model: Model) -> bool:
         """Whether the history fits the model. Raises `Stopped` if a limit was reached."""
-        return self.contradiction(model) is None and self._violation(model) is None
+        return self.contradiction(model) is None and not self._conflicts(model)
 
     def prove(self, model: Model) -> Proof:
         """Return a short proof that the history doesn't fit the model. `fits` or `judge_all` must have said so.
@@ -86,33 +82,34 @@ class Judge:
         if (found := self.contradiction(model)) is not None:
             proof = Proof(found, is_minimal=True).with_witnesses(self.history, self._witnesses.of_contradiction(found))
         else:
-            weaker = (known for other, known in sorted(self._violations.items()) if known and model.implies(other))
-            violation = self._violations.get(model) or next(weaker, None) or self._violation(model)
-            assert violation is not None
-            proof = violation.conflicts[0]()
+            weaker = (
+                known for other, known in sorted(self._conflicts_by_model.items()) if known and model.implies(other)
+            )
+            conflicts = self._conflicts_by_model.get(model) or next(weaker, None) or self._conflicts(model)
+            proof = conflicts[0]()
             with suppress(Stopped), self.budget.share(0.5, _MAX_PROOF_SECONDS):
-                proof = self._complete(proof, violation.model)
+                proof = self._complete(proof, model)
         return replace(proof, other_writers=self._witnesses.other_writers(proof.transactions(self.history)))
 
-    def _violation(self, model: Model) -> _Violation | None:
-        """Return the cycles that violate the model, or None. The model must forbid none of the contradictions."""
-        if model not in self._violations:
+    def _conflicts(self, model: Model) -> list[Conflict]:
+        """Return cycles that violate the model, or none if it holds. The model must forbid none of the contradictions."""
+        if model not in self._conflicts_by_model:
             try:
-                self._violations[model] = self._find_violation(model)
+                self._conflicts_by_model[model] = self._find_conflicts(model)
             except Stopped:
                 self._undecided.add(model)
                 raise
-        return self._violations[model]
+        return self._conflicts_by_model[model]
 
-    def _find_violation(self, model: Model) -> _Violation | None:
+    def _find_conflicts(self, model: Model) -> list[Conflict]:
         if model.level in (READ_ATOMIC, CAUSAL):
-            if violation := self._violation(model._replace(level=READ_ATOMIC - 1)):
-                return violation
+            if conflicts := self._conflicts(model._replace(level=READ_ATOMIC - 1)):
+                return conflicts
             conflict = self._dependencies.visibility(model).find_conflict(model.level == CAUSAL)
-            return None if conflict is None else _Violation(model, [conflict])
+            return [] if conflict is None else [conflict]
         graph, shape = self._dependencies.known(model), LEVELS[model.level].cycles
         if graph.has_cycle(shape):
-            return _Violation(model, [partial(graph.prove_cycle, shape)])
+            return [partial(graph.prove_cycle, shape)]
         if self._unchecked_lists:
             raise Stopped(
                 "size",
@@ -120,20 +117,18 @@ class Judge:
                 "check a shorter history",
             )
         if model.level < FIRST_WITH_CHOICES:
-            return None
+            return []
         is_timed = TIME in ORDER_KINDS[model.order]
         if self._uses_heuristics and self._dependencies.versions.unordered_pairs > _FEW_PAIRS:
             if model != _STRONGEST and self._fits_cheaply(_STRONGEST):
-                return None
+                return []
             if not is_timed:
                 if self._fits_cheaply(model._replace(order=_STRONGEST.order)):
-                    return None
+                    return []
                 with suppress(Stopped), self.budget.share(0.5):
-                    is_decided, violation = self._decide_with_assumed_times(model)
-                    if is_decided:
-                        return violation
-        conflicts = self._search(model, Times(self.history.called, self.history.returned) if is_timed else None)
-        return _Violation(model, conflicts) if conflicts else None
+                    if (decided := self._decide_with_assumed_times(model)) is not None:
+                        return decided
+        return self._search(model, Times(self.history.called, self.history.returned) if is_timed else None)
 
     def _search(self, model: Model, times: Times | None, prunes: bool = True) -> list[Conflict]:
         graph = self._dependencies.with_choices(model, times, prunes)
@@ -146,59 +141,54 @@ class Judge:
                 return self.fits(model)
         return False
 
-    def _decide_with_assumed_times(self, model: Model) -> tuple[bool, _Violation | None]:
-        """Return whether a model without real time could be decided without the complete search, and its violation.
+    def _decide_with_assumed_times(self, model: Model) -> list[Conflict] | None:
+        """Return the conflicts of a model without real time, or None if only the complete search can tell.
 
         An order of the writes that works with assumed times proves the model, and a violation in an excerpt refutes it.
         """
         has_many_pairs = self._dependencies.versions.unordered_pairs > _MANY_PAIRS
-        if has_many_pairs and (violation := self._violation(model._replace(level=CAUSAL))):
-            return True, violation
+        if has_many_pairs and (conflicts := self._conflicts(model._replace(level=CAUSAL))):
+            return conflicts
         times = initial_times(self.history)
         if not are_plausible(times, self._registers):
-            return False, None
-        timed = self._violations.get(model._replace(order=_STRONGEST.order))
-        conflicts = timed.conflicts if timed else self._search(model, times)
-        if not conflicts or not has_many_pairs:
-            return not conflicts, None
-        for attempt in range(_MAX_RELAXATIONS):
-            suspects = [conflict().transactions(self.history) for conflict in conflicts]
-            for members in suspects[: MAX_CONFLICTS // 8]:
+            return None
+        obstacles = self._conflicts_by_model.get(model._replace(order=_STRONGEST.order)) or self._search(model, times)
+        for attempt in range(_MAX_RELAXATIONS if has_many_pairs else 0):
+            if not obstacles:
+                break
+            suspects = [obstacle().transactions(self.history) for obstacle in obstacles]
+            for members in suspects[:_EXCERPTS_PER_RELAXATION]:
                 related = self._witnesses.with_related(set(members))
-                nearby = self._witnesses.with_related(self._witnesses.with_neighbors(related, 16 << attempt))
-                if len(nearby) <= _MAX_EXCERPT and (violation := self._violation_in_excerpt(model, nearby)):
-                    return True, violation
-            times = (
-                relax(self.history, times, suspects, 16 << attempt)
-                if attempt
-                else with_stale_reads(self.history, times)
-            )
-            if not (conflicts := self._search(model, times)):
-                return True, None
-        return False, None
+                nearby = self._witnesses.with_related(self._witnesses.with_neighbors(related, _MARGIN << attempt))
+                if len(nearby) <= _MAX_EXCERPT and (conflicts := self._conflicts_in_excerpt(model, nearby)):
+                    return conflicts
+            if attempt:
+                times = relax(self.history, times, suspects, _MARGIN << attempt)
+            else:
+                times = with_stale_reads(self.history, times)
+            obstacles = self._search(model, times)
+        return None if obstacles else []
 
     def _excerpt(self, model: Model, members: set[int]) -> tuple[Judge, Excerpt]:
         self.budget.check()
         excerpt = make_excerpt(self._lists, self._registers, members, model.level)
         return Judge(excerpt.history, self.budget, uses_heuristics=False), excerpt
 
-    def _violation_in_excerpt(self, model: Model, members: set[int]) -> _Violation | None:
+    def _conflicts_in_excerpt(self, model: Model, members: set[int]) -> list[Conflict]:
         judge, excerpt = self._excerpt(model, members)
         if judge.fits(model):
-            return None
-        return _Violation(model, [lambda: judge._explain(model).renumbered(excerpt.transactions, excerpt.steps)])
+            return []
+        return [lambda: judge._explain(model).renumbered(excerpt.transactions, excerpt.steps)]
 
     def _explain(self, model: Model) -> Proof:
         """Return the first proof of a violation. In a small history, it also explains the orders that follow from real time."""
         if (found := self.contradiction(model)) is not None:
             return Proof(found)
-        violation = self._violation(model)
-        assert violation is not None
         is_timed_search = model.level >= FIRST_WITH_CHOICES and TIME in ORDER_KINDS[model.order]
         if is_timed_search and len(self.history) <= _MAX_EXPLAINED:
             times = Times(self.history.called, self.history.returned)
             return self._search(model, times, prunes=False)[0]()
-        return violation.conflicts[0]()
+        return self._conflicts(model)[0]()
 
     def _complete(self, proof: Proof, model: Model) -> Proof:
         """Return a proof whose transactions violate the model on their own, if such a set can be found and reduced in time."""

@@ -23,7 +23,7 @@ from rashomon.harness.checkers.isolation.proofs import Proof, prove_by_cycles
 from rashomon.harness.checkers.isolation.settle import settle, settle_bytes, with_choices
 from rashomon.harness.checkers.isolation.transactions import Numbers
 
-MAX_CONFLICTS = 64
+_MAX_CONFLICTS = 64
 _BATCH_NODES = 1000
 _WINDOW_NODES = 2000
 _MAX_NODES_TO_SETTLE = 20_000
@@ -33,7 +33,7 @@ Conflict = Callable[[], Proof]
 
 
 def find_conflicts(graph: Graph, shape: Shape) -> list[Conflict]:
-    """Return up to `MAX_CONFLICTS` conflicts, or none if some order of the writes avoids all cycles of the shape.
+    """Return up to `_MAX_CONFLICTS` conflicts, or none if some order of the writes avoids all cycles of the shape.
 
     Raises `Stopped` if a limit was reached.
     """
@@ -53,7 +53,7 @@ def _certain_conflicts(graph: Graph, shape: Shape) -> list[Conflict]:
     """Return a conflict for each component that has a forbidden cycle without any choice."""
     batches = (batch for batch in graph.certain().split(_BATCH_NODES) if batch.has_cycle(shape))
     parts = (part for batch in batches for part in batch.split(1) if part.has_cycle(shape))
-    return [partial(part.prove_cycle, shape) for part in islice(parts, MAX_CONFLICTS)]
+    return [partial(part.prove_cycle, shape) for part in islice(parts, _MAX_CONFLICTS)]
 
 
 def _search_large_component(graph: Graph, shape: Shape) -> list[Conflict]:
