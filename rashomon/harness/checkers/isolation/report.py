@@ -149,13 +149,11 @@ class _Check:
                 yield replace(finding, anomaly="stale read" if misses_write else "writes out of order")
 
     def _fits_within_half_the_time(self, model: Model) -> bool:
-        self._budget.limit_seconds(self._budget.seconds_left / 2)
         try:
-            return self._fits(model)
+            with self._budget.share(0.5):
+                return self._fits(model)
         except Stopped:
             return False
-        finally:
-            self._budget.limit_seconds(self._budget.seconds_left)
 
     def _fits(self, model: Model) -> bool:
         """Return whether the history fits the model. Raises `Stopped` if a limit is reached."""
