@@ -54,6 +54,19 @@ def test_a_few_unneeded_writers_are_shown_but_not_many() -> None:
     assert processes(write_skew_after(20)) == [0, 1]
 
 
+def test_a_lost_write_is_shown_with_the_writers_of_what_was_read() -> None:
+    finding = only_finding(events("+y1 | +x1 | +x2 | x=2 y=1", overlapping=False), "isolation")
+    assert (finding.anomaly, processes(finding)) == ("lost write", [0, 1, 2, 3])
+
+
+def test_a_proof_is_minimal_for_the_demanded_model_and_not_for_a_weaker_one() -> None:
+    history = events("x:1 z~1 v~ | x~1 y:1 | y~1 z:1 v:1")
+    assert "T3" in only_finding(history, "read-committed").sentence
+    finding = only_finding(history, "read-atomic")  # the first transaction saw half of the last one
+    assert finding.minimal
+    assert "T3" not in finding.sentence
+
+
 def test_the_sentence_names_the_replicas() -> None:
     history = [{**event, "replica": f"n{event['process'] + 1}"} for event in events("+x1 +x2 | x=2,1")]
     sentence = only_finding(history, "read-committed").sentence

@@ -89,7 +89,11 @@ class Judge:
             proof = conflicts[0]()
             with suppress(Stopped), self.budget.share(0.5, _MAX_PROOF_SECONDS):
                 proof = self._complete(proof, model)
-        return replace(proof, other_writers=self._witnesses.other_writers(proof.transactions(self.history)))
+        return replace(proof, other_writers=self.other_writers(proof.transactions(self.history)))
+
+    def other_writers(self, transactions: Iterable[int]) -> list[int]:
+        """Return the writers to show with these transactions so that each value read has its writer; none if there are many."""
+        return self._witnesses.other_writers(transactions)
 
     def _conflicts(self, model: Model) -> list[Conflict]:
         """Return cycles that violate the model, or none if it holds. The model must forbid none of the contradictions."""

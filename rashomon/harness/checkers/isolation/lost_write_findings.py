@@ -6,20 +6,22 @@ from typing import Final
 
 from rashomon.harness.checkers.describe import seen
 from rashomon.harness.checkers.isolation.findings import NAME, transaction_as_json
+from rashomon.harness.checkers.isolation.judge import Judge
 from rashomon.harness.checkers.isolation.lost_writes import LostWrite
-from rashomon.harness.checkers.isolation.sentences import Names, _key
-from rashomon.harness.checkers.isolation.transactions import NOWHERE, Transactions
+from rashomon.harness.checkers.isolation.sentences import Names, show_key
+from rashomon.harness.checkers.isolation.transactions import NOWHERE
 from rashomon.harness.checkers.result import Finding
 
 LOST_WRITE: Final = "lost write"
 
 
-def finding_from_lost_write(history: Transactions, lost: LostWrite) -> Finding:
+def finding_from_lost_write(judge: Judge, lost: LostWrite) -> Finding:
     """Return the finding that shows the lost write, the read that lacks it, and the write that this read saw instead."""
+    history = judge.history
     names = Names(history)
     writer, reader = (int(history.step_transaction[step]) for step in (lost.write, lost.read))
     f, key, value = history.as_written(lost.write)
-    sentence = f"{names(writer)} {'appended' if f == 'append' else 'wrote'} {seen(value)} to {_key(key)}"
+    sentence = f"{names(writer)} {'appended' if f == 'append' else 'wrote'} {seen(value)} to {show_key(key)}"
     other = None if lost.other_write == NOWHERE else int(history.step_transaction[lost.other_write])
     other_value = "" if other is None else seen(history.as_written(lost.other_write)[2])
     if lost.pattern == "skipped append":
@@ -34,6 +36,8 @@ def finding_from_lost_write(history: Transactions, lost: LostWrite) -> Finding:
             f" and was acknowledged, but {names(reader)}, a later transaction of the same process, read "
             f"{seen(history.as_written(lost.read)[2])}{older}, and no read from then on found the {seen(value)}"
         )
+    for transaction in judge.other_writers(list(names.numbers)):
+        names(transaction)  # numbers those that the sentence does not mention
     shown = [
         {**transaction_as_json(history, transaction), "name": f"T{number}", "before": []}
         for transaction, number in sorted(names.numbers.items(), key=lambda item: int(history.called[item[0]]))

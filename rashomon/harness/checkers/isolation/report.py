@@ -130,7 +130,7 @@ class _Check:
         search = LostWrites(self._history, self._budget)
         # The history of a run may still be growing, or end early. Only its final reads show that a write stays missing.
         lost = search.skipped_append() or (None if self._is_run else search.missing_own_write())
-        return None if lost is None else finding_from_lost_write(self._history, lost)
+        return None if lost is None else finding_from_lost_write(self._judge, lost)
 
     def _allowed(self, broken: Iterable[Model], has_lost_write: bool) -> Iterator[Finding]:
         """Yield an anomaly for each broken model that was not demanded, as far as the limits permit."""

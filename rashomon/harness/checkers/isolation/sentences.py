@@ -103,7 +103,7 @@ def _describe_steps(history: Transactions, transaction: int, keys: set[int]) -> 
     steps = [step for step in history.steps_of(transaction) if history.step_kind[step] != READ_UNKNOWN]
     steps = [step for step in steps if history.step_key[step] in keys] or steps
     parts = [
-        _ACTIONS[f].format(value=shorten(value), key=_key(key))
+        _ACTIONS[f].format(value=shorten(value), key=show_key(key))
         for f, key, value in map(history.as_written, steps[:_MAX_DESCRIBED])
     ]
     return _enumerate(parts) or "has no steps"
@@ -117,7 +117,7 @@ def _explain_order(history: Transactions, names: Names, lemma: Lemma) -> str:
     """Say which of two writes came first, and why. In the other order there would be a cycle."""
     place = next(place for place, link in enumerate(lemma.cycle) if link.choice == lemma.order.choice)
     wrong, rest = lemma.cycle[place], [*lemma.cycle[place + 1 :], *lemma.cycle[:place]]
-    key = _key(history.as_written(lemma.order.step)[1])
+    key = show_key(history.as_written(lemma.order.step)[1])
     order = f"{names(lemma.order.target)} wrote {key} before {names(lemma.order.source)} did"
     reasons = [_reason(history, link, names(link.source), names(link.target)) for link in rest]
     if wrong.kind == RW:
@@ -139,7 +139,7 @@ def _reason(history: Transactions, link: Link, one: str, other: str) -> str:
     if link.kind == TIME:
         return f"{one} had returned when {other} was called"
     f, name, value = history.as_written(link.step)
-    key, written = _key(name), show(value)
+    key, written = show_key(name), show(value)
     if link.kind == WR:
         return f"{other} read the {written} that {one} wrote to {key}"
     if link.kind == RW and f == "append":
@@ -179,7 +179,8 @@ def _last_write(history: Transactions, link: Link) -> str:
     return show(history.as_written(steps[-1])[2])
 
 
-def _key(name: Any) -> str:
+def show_key(name: Any) -> str:
+    """Return a key as sentences name it: `x`, or `key 7`."""
     return name if isinstance(name, str) and name.isidentifier() else f"key {show(name)}"
 
 
@@ -193,7 +194,7 @@ def explain_contradiction(history: Transactions, found: Found, names: Names) -> 
     reader, writer = (int(history.step_transaction[step]) for step in (found.steps[0], found.steps[-1]))
     _, key, seen = history.as_written(found.steps[0])
     _, _, value = history.as_written(found.steps[-1])
-    words = {"seen": shorten(seen), "value": shorten(value), "key": _key(key)}
+    words = {"seen": shorten(seen), "value": shorten(value), "key": show_key(key)}
     if found.kind == "lists differ":
         words |= dict(zip(("seen", "value"), _where_they_differ(seen, value), strict=True))
     if found.kind == "appends out of order":
