@@ -511,7 +511,11 @@ class Replay:
         is_unresolved = any(location.directory is None for location in change.locations)
         if call.is_interrupted or change.is_racing or is_unresolved:
             reason = (
-                f"the kill interrupted a {kind}" if call.is_interrupted else _UNRESOLVED if is_unresolved else _RACING
+                f"the kill interrupted a call of {kind}"
+                if call.is_interrupted
+                else _UNRESOLVED
+                if is_unresolved
+                else _RACING
             )
             for location in change.locations:
                 self.names.distrust(location, reason)
