@@ -19,10 +19,11 @@ from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.exploration import Budget, Exploration
 from rashomon.harness.explore.real.search import Outcome, Search, SearchState
 from rashomon.harness.explore.real.subject import subjects_of
-from rashomon.harness.explore.simulate_and_check import FindingKind, RunFinding, RunResult
+from rashomon.harness.explore.simulate_and_check import FindingKind, RunFinding, RunResult, explore_run
 from rashomon.harness.explore.summary import exit_code
 from rashomon.harness.report import make_report, write_index
 from rashomon.harness.runs.campaign import SHIPPED, load_campaign, parse_campaign
+from rashomon.harness.runs.expectation import anomalies_of, anomaly_name
 from rashomon.harness.runs.replay import read_spec
 from rashomon.harness.runs.results import RunRecord, write_results
 from rashomon.harness.spec import RunSpec
@@ -102,6 +103,20 @@ def test_a_user_s_checker_chooses_its_own_names(tmp_path: Path) -> None:
     assert without_findings.results()["as_expected"]
 
 
+@pytest.mark.parametrize(("key", "name"), [("x", LOST), ("y", STALE)])
+def test_a_stale_read_of_a_key_whose_writes_are_gone_is_a_lost_write(key: str, name: str) -> None:
+    finding = Finding("linearizable", STALE, "so", key)
+    assert anomalies_of([CheckResult("linearizable", "violation", "", [finding], {"gone": {"by_key": {"x": 1}}})]) == [
+        name
+    ]
+
+
+def test_an_explored_run_names_its_anomalies() -> None:
+    system = {"multi-paxos": {"bugs": ["replies-before-commit"]}}
+    (case,) = cases_of("{violation: broken invariant}", systems=system, duration_seconds=2)
+    assert "broken invariant" in explore_run(case, 1).anomalies
+
+
 def test_anomalies_are_stored_only_if_they_are_named(tmp_path: Path) -> None:
     assert "anomalies" not in cases_of("violation")[0].as_yaml()
     (case,) = cases_of("{violation: lost write, tolerate: stale read}")
@@ -137,7 +152,10 @@ def test_until_violation_passes_over_what_is_only_tolerated(
 
 
 def found_by_seed(case: RunSpec, seed: int) -> RunResult:
-    return RunResult(tuple(RunFinding(FindingKind(checker_of(name), name), "so") for name in FOUND_BY_SEED[seed]))
+    kinds = [FindingKind(checker_of(name), name) for name in FOUND_BY_SEED[seed]]
+    return RunResult(
+        tuple(RunFinding(kind, "so") for kind in kinds), anomalies=tuple(anomaly_name(*kind) for kind in kinds)
+    )
 
 
 @pytest.mark.parametrize(("expect", "tried", "code"), SEARCHES)

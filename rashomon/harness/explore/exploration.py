@@ -87,6 +87,8 @@ class CaseResult:
     seconds: float = 0.0
     """Sum of the durations of all runs."""
     coverage: Coverage = field(default_factory=Coverage)
+    anomalies: list[str] = field(default_factory=list)
+    """The anomalies of all runs so far, named as in `expect`."""
 
     @property
     def verdict(self) -> Verdict:
@@ -101,11 +103,6 @@ class CaseResult:
     @property
     def expectation(self) -> Expectation:
         return Expectation.of(self.spec)
-
-    @property
-    def anomalies(self) -> list[str]:
-        """The anomalies of all runs so far, named as in `expect`."""
-        return [anomaly_name(*kind) for kind in self.findings]
 
     @property
     def mismatch(self) -> str | None:
@@ -148,6 +145,7 @@ class CaseResult:
         self.proving += result.ok_operations >= self.spec.minimum_operations
         if result.findings:
             self.violations += 1
+            self.anomalies += [name for name in result.anomalies if name not in self.anomalies]
             return self._add_findings(seed, result.findings)
         if result.undecided:
             self.undecided_total += 1
@@ -304,5 +302,5 @@ class Exploration:
             for seed, result in queue.results_in_order():
                 if new := queue.result.add(seed, result):
                     on_found(queue.result, seed, new)
-                    is_decided = queue.result.expectation.is_decided_by(queue.result.anomalies)
-                    queue.done = is_decided and not self.budget.keep_going
+                if queue.result.findings and queue.result.expectation.is_decided_by(queue.result.anomalies):
+                    queue.done = not self.budget.keep_going

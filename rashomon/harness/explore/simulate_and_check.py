@@ -15,6 +15,7 @@ from rashomon.harness.explore.coverage import Coverage, count_circumstances, cou
 from rashomon.harness.explore.draw_run import draw_run
 from rashomon.harness.history.validate import validate
 from rashomon.harness.runs.checks import check_options, make_checkers, run_checkers
+from rashomon.harness.runs.expectation import anomalies_of
 from rashomon.harness.runs.simulated.run import SimulationResult, simulate
 from rashomon.harness.spec import RunSpec
 
@@ -66,6 +67,8 @@ class RunResult:
     ok_operations: int = 0
     seconds: float = 0.0
     """Real time that the run took."""
+    anomalies: tuple[str, ...] = ()
+    """The names by which `expect` refers to the findings."""
 
 
 def explore_run(case: RunSpec, seed: int) -> RunResult:
@@ -79,10 +82,13 @@ def explore_run(case: RunSpec, seed: int) -> RunResult:
     except RunFailed as error:
         return RunResult(undecided=(str(error),), coverage=coverage, seconds=time.monotonic() - began)
     count_events(coverage, simulated)
-    findings, undecided = check_run(spec, simulated)
+    results = _run_checkers(spec, simulated, None)
+    findings, undecided = _summarize(simulated, results)
     ok_operations = sum(outcomes.get("ok", 0) for outcomes in coverage.rows("operations").values())
     seconds = time.monotonic() - began
-    return RunResult(findings, undecided, coverage, simulated.virtual_seconds, ok_operations, seconds)
+    return RunResult(
+        findings, undecided, coverage, simulated.virtual_seconds, ok_operations, seconds, tuple(anomalies_of(results))
+    )
 
 
 def findings_of(
@@ -120,9 +126,15 @@ def check_run(
     spec: RunSpec, simulated: SimulationResult, interrupt: threading.Event | None = None
 ) -> tuple[tuple[RunFinding, ...], tuple[str, ...]]:
     """Return the first finding of each kind, and a sentence for each checker that could not decide."""
+    return _summarize(simulated, _run_checkers(spec, simulated, interrupt))
+
+
+def _summarize(
+    simulated: SimulationResult, results: list[CheckResult]
+) -> tuple[tuple[RunFinding, ...], tuple[str, ...]]:
     findings: dict[FindingKind, RunFinding] = {}
     undecided = [f"the history is malformed: {sentence}" for sentence in validate(simulated.events)[:1]]
-    for result in _run_checkers(spec, simulated, interrupt):
+    for result in results:
         for finding in result.findings if result.verdict == "violation" else ():
             kind = FindingKind(finding.checker, finding.anomaly)
             detector_wrong = simulated.detector_wrong is not None

@@ -18,7 +18,7 @@ from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.anomalies import ANOMALIES, OTHER_ANOMALIES
 from rashomon.harness.checkers.invariants import Invariants
 from rashomon.harness.checkers.isolation.models import Contradiction
-from rashomon.harness.checkers.result import CheckResult, Verdict
+from rashomon.harness.checkers.result import CheckResult, Finding, Verdict
 from rashomon.harness.runs.checks import checker_names, is_built_in
 from rashomon.harness.spec import RunSpec
 from rashomon.harness.yaml_document import validation_error
@@ -86,9 +86,19 @@ def anomalies_of(checks: Iterable[CheckResult]) -> list[str]:
         anomaly_name(check.checker, anomaly)
         for check in checks
         if check.verdict == "violation"
-        for anomaly in [finding.anomaly for finding in check.findings] or [check.checker]
+        for anomaly in [_final_name(finding, check) for finding in check.findings] or [check.checker]
     ]
     return list(dict.fromkeys(names))
+
+
+def _final_name(finding: Finding, check: CheckResult) -> str:
+    """Return the anomaly of a finding, except that a stale read of a key whose last writes are gone is a lost write.
+
+    A key has a single finding, for its first contradiction. That may be a stale read even if the final reads prove a loss.
+    """
+    gone = check.statistics.get("gone")
+    is_gone = isinstance(gone, dict) and finding.key in gone.get("by_key", ())
+    return "lost write" if finding.anomaly == "stale read" and is_gone else finding.anomaly
 
 
 def parse_expectation(value: Any) -> Expectation:
