@@ -80,8 +80,8 @@ class Recorder:
     def are_all_committed_empty(self) -> bool:
         """Whether transactions have committed, but none of them has a step."""
         ends = self._first_step
-        committed = [number for number, operation in enumerate(self._operations) if operation.type == "ok"]
-        return bool(committed) and all(ends[number] == ends[number + 1] for number in committed)
+        sizes = (ends[at + 1] - ends[at] for at, operation in enumerate(self._operations) if operation.type == "ok")
+        return next(sizes, None) == 0 and not any(sizes)
 
     def add(self, operation: Operation, number: int) -> None:
         """Take the steps out of an operation whose outcome is known. Raises `BadHistory` if they are not steps."""
@@ -91,7 +91,7 @@ class Recorder:
             raise BadHistory(describe_missing_steps(steps))
         try:
             self._add_steps(steps, operation.type == "ok")
-            if requested and requested != steps:
+            if requested:
                 _require_same_steps(requested, steps)
         except RecursionError as error:
             raise BadHistory("a value in the transaction is nested too deeply") from error
@@ -145,8 +145,13 @@ class Recorder:
     def _add_list(self, key: int, elements: list[Any]) -> int:
         """Return the length of a list that was read, or `OTHER_LIST` if it contradicts the longest list of its key."""
         longest, length = self._longest[key], len(elements)
-        is_longer = length > len(longest)
-        read, known = (elements[: len(longest)], longest) if is_longer else (elements, longest[:length])
+        known_length = len(longest)
+        if length == known_length:
+            read, known = elements, longest
+        elif length < known_length:
+            read, known = elements, longest[:length]
+        else:
+            read, known = elements[:known_length], longest
         agrees = read == known
         for position in self._lookalikes[key]:
             if position >= length:
@@ -159,8 +164,8 @@ class Recorder:
             if len(self._other_lists) < _MOST_OTHER_LISTS:
                 self._other_lists[len(self._value)] = _plain(elements)
             return OTHER_LIST
-        if is_longer:
-            for element in elements[len(longest) :]:
+        if length > known_length:
+            for element in elements[known_length:]:
                 if type(element) is not int or 0 <= element <= 1:
                     element = _plain(element)
                     if element in (0, 1) or element != element or type(element) not in PLAIN_TYPES:
@@ -257,10 +262,13 @@ def _require_same_steps(requested: Any, completed: Sequence[Any]) -> None:
     if not isinstance(requested, list | tuple):
         return  # the value is an argument of the client's own, and only the result has steps
     if len(requested) == len(completed):
-        for step, outcome in zip(requested, completed, strict=True):
+        for position, step in enumerate(requested):
+            outcome = completed[position]
+            if step == outcome:
+                continue
             if type(step) is list and len(step) == 3 and step[0] == "r" == outcome[0] and step[1] == outcome[1]:
                 continue
-            if step != outcome and _step_identity(step) != _step_identity(outcome):
+            if _step_identity(step) != _step_identity(outcome):
                 break
         else:
             return
