@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import random
 import tracemalloc
 from pathlib import Path
 from typing import Any
@@ -19,6 +20,7 @@ from rashomon.harness.history.events import BadHistory
 from rashomon.harness.history.formats import open_history
 from rashomon.harness.history.formats.python import record_from
 from rashomon.harness.history.formats.steps import parse_steps
+from tests.support.mutate import mutate_value
 from tests.support.typed_transactions import events, rashomon, write
 
 STRICT = "strict-serializable"
@@ -56,6 +58,7 @@ def anomalies(result: CheckResult) -> list[str]:
         ("R x None; W o'neil True", [["r", "x", None], ["w", "o'neil", True]]),
         ("w id=7 -1; w none YQ==", [["w", "id=7", -1], ["w", "none", "YQ=="]]),
         ('w "" "\\""', [["w", "", '"']]),
+        ("r 7 [0 10, 007]; r nil [3,4 5]", [["r", 7, [0, 10, "007"]], ["r", "nil", [3, 4, 5]]]),
         ('[["r", "x", 1]]', [["r", "x", 1]]),
         pytest.param(f"w x{' ' * 100_000}1{' ' * 100_000}", [["w", "x", 1]], id="many blanks"),
     ],
@@ -221,6 +224,31 @@ def test_the_history_of_a_run_is_never_rejected_for_its_times() -> None:
     history = [{**event, "time": at} for event, at in zip(events("+x1 | x=", overlapping=False), times, strict=True)]
     (finding,) = check_list(history, STRICT, Limits(), is_run=True).findings
     assert [operation["index"] - 1 for operation in finding.operations] == [1, 3]
+
+
+def test_the_quick_and_the_general_reader_of_json_lines_agree(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def read(file: Path) -> str:
+        try:
+            return repr(read_file(open_history(file, "jsonl"), lambda count: None))
+        except BadInput as error:
+            return str(error)
+
+    history = events("+x1 y~ | ? x=1 y:2 | ! x= y:3 | x=1 y~2")
+    history = [{**event, "time": at, "replica": f"n{at}"} for at, event in enumerate(history)]
+    accepted = 0
+    for seed in range(300):
+        rng = random.Random(seed)
+        damaged = [
+            mutate_value(rng, event, 1) if rng.random() < 0.1 else event for event in history[: rng.randint(4, 8)]
+        ]
+        file = tmp_path / "history"
+        file.write_text("".join(json.dumps(event, default=str) + rng.choice(["\n", "\n\n"]) for event in damaged))
+        quick = read(file)
+        accepted += quick.startswith("Transactions(")
+        with monkeypatch.context() as patch:
+            patch.setattr("rashomon.harness.history.formats.reader.read_operations", lambda *arguments: None)
+            assert read(file) == quick, f"seed {seed}"
+    assert 50 < accepted < 300
 
 
 def test_only_the_longest_list_of_a_key_is_kept(tmp_path: Path) -> None:

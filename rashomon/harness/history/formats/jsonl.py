@@ -150,7 +150,7 @@ def _items_in_any_lines(path: Path) -> Iterator[tuple[int, Any]]:
             start = next((place for place in range(position, len(text)) if text[place] not in ", \t\r\n"), len(text))
             try:
                 _, end = _DECODER.raw_decode(text, start)
-                item = parse_json(text[start:end])
+                item = _parse_quickly(text[start:end])
             except (ValueError, RecursionError) as error:
                 more = file.read(max(_BLOCK_BYTES, len(text))) if len(text) - start < MAX_LINE_LENGTH else ""
                 if more:

@@ -24,6 +24,7 @@ from rashomon.harness.history.formats.text import BadLine
 from rashomon.harness.history.formats.timestamps import TimeOrder, Timestamps
 from rashomon.harness.history.formats.transactions import StepCollector, collect_rows, with_defaults, with_results
 from rashomon.harness.history.operations import Operation, PairedOperations, pair_events
+from rashomon.harness.history.values import PLAIN_TYPES
 
 _EVENT_KEYS = ("process", "f", "key", "value", "result", "type", "time", "replica")
 _KEYS_BESIDES_STEPS = ("process", "f", "type", "time", "replica")
@@ -99,10 +100,11 @@ def _pair_transactions(
     items: Iterable[Mapping[str, Any] | Operation], timestamps: Timestamps, collector: StepCollector
 ) -> PairedOperations:
     """Pair the events of transactions as a stream. The collector converts their steps to plain values."""
-    events = (
-        dict(with_plain_values(_mapping(item, number), _KEYS_BESIDES_STEPS, number))
-        for number, item in enumerate(items)
-    )
+
+    def copy(item: Any, number: int) -> Event:
+        if type(item) is dict and PLAIN_TYPES.issuperset(map(type, map(item.get, _KEYS_BESIDES_STEPS))):
+            return item.copy()
+        return dict(with_plain_values(_mapping(item, number), _KEYS_BESIDES_STEPS, number))
 
     def collect(operation: Operation, number: int) -> None:
         try:
@@ -110,7 +112,7 @@ def _pair_transactions(
         except BadHistory as error:
             raise BadHistory(f"event {number}: {error}") from error
 
-    timed = map(timestamps.complete, with_defaults(events), count())
+    timed = map(timestamps.complete, with_defaults(map(copy, items, count())), count())
     return pair_events(with_results(timed), finished=collect, needs_invocations=False)
 
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 import re
+from functools import lru_cache
 from typing import Any, NamedTuple
 
 from rashomon.harness.history.events import BadHistory
@@ -27,6 +28,10 @@ _TOKEN = re.compile(
       | (?P<word> [^\s,;\[\]"\u201c]+ )""",
     re.VERBOSE | re.DOTALL,
 )
+_PLAIN_STEP = re.compile(
+    r" *+(r|w|append) (\w++) (?:(\w++)|\[((?:(?:0|[1-9]\d{0,17})\b,? ?)*+)\]) *+(?:;|\Z)", re.ASCII
+)
+"""A step of plain words, or with a list of whole numbers. Nearly all steps are such, and need not be read token by token."""
 _OPERATOR = re.compile(r"=|->|<-|\u2192|\u2190")
 _JSON_LIST_OF_LISTS = re.compile(r"\s*\[\s*[\[\]]")
 _BOOLEANS = {"true": True, "false": False}
@@ -51,6 +56,12 @@ def parse_steps(text: str, needs_results: bool) -> list[Any]:
     steps = []
     position = 0
     while position < len(text):
+        if plain := _PLAIN_STEP.match(text, position):
+            function, key, word, numbers = plain.groups()
+            value = _parse_word(word) if word else list(map(int, numbers.replace(",", " ").split()))
+            steps.append([function, _key_of(_Term(_parse_word(key), key)), value])
+            position = plain.end()
+            continue
         terms, end = _read_terms(text, position)
         if terms:
             steps.append(_make_step(terms, text[position:end].strip()[:60], needs_results))
@@ -120,8 +131,12 @@ def _make_step(terms: list[_Term], text: str, needs_results: bool) -> list[Any]:
         raise BadHistory(f"the step {text!r} lacks the value that it writes")
     if not values and needs_results:
         raise BadHistory(f"the step {text!r} lacks the value that it read: write `r x 1`, or `r x null` for nothing")
-    is_null_word = key.value is None and key.word != "null"
-    return [name, key.word if is_null_word else key.value, values[0].value if values else None]
+    return [name, _key_of(key), values[0].value if values else None]
+
+
+def _key_of(term: _Term) -> Any:
+    """Return the key that a term names. Words such as `none` and `nil` are different keys, although as values all are null."""
+    return term.word if term.value is None and term.word != "null" else term.value
 
 
 def _has_operator(key: str, values: list[str]) -> bool:
@@ -135,6 +150,7 @@ def _has_operator(key: str, values: list[str]) -> bool:
     return is_second_pair or _OPERATOR.match(value.removeprefix(":")) is not None
 
 
+@lru_cache(maxsize=4096)
 def _parse_word(word: str) -> Any:
     """Return a bare word as a number, a boolean or null, or else as a string."""
     lowercase = word.casefold()
