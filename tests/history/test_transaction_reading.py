@@ -317,6 +317,8 @@ def test_rows_that_are_no_transactions_are_rejected(tmp_path: Path, table: str, 
 
 def test_a_cut_table_proves_only_what_no_missing_row_can_explain(tmp_path: Path) -> None:
     assert check_text(tmp_path, "transaction\nw x 12\nr x 1").verdict == "unknown"
+    late_read = "client,transaction\nann,append x 1\nann,r x []\nann,r x [1"
+    assert check_text(tmp_path, late_read, "auto").verdict != "violation"
     assert check_text(tmp_path, "transaction\nr x 12\nw x 1").verdict == "unknown"
     assert check_text(tmp_path, "transaction\nr x null; w x 1\nr x null; w x 2\nw y 1").verdict == "violation"
 

@@ -9,8 +9,8 @@ from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.formats import HistoryReader
 
-_EXPLAINED_BY_MISSING_WRITES = ("value from nowhere", "aborted read")
-"""Anomalies of transactions that a missing row could explain. More transactions can't remove a cycle or a contradiction."""
+_EXPLAINED_BY_MISSING_ROWS = ("value from nowhere", "aborted read", "lost write")
+"""Anomalies of transactions that a missing write or a later read could explain. No further row removes a cycle."""
 _LEVEL_STATISTICS = ("strongest", "broken", "undecided")
 
 
@@ -41,5 +41,5 @@ def check_cut_file(reader: HistoryReader, check: Callable[[bool], CheckResult]) 
 
 def _survives_more_rows(result: CheckResult) -> bool:
     return result.checker == "isolation" and any(
-        finding.anomaly not in _EXPLAINED_BY_MISSING_WRITES for finding in result.findings
+        finding.anomaly not in _EXPLAINED_BY_MISSING_ROWS for finding in result.findings
     )
