@@ -58,7 +58,7 @@ def measure(checkout: Path, history: Path) -> tuple[float, int]:
 
 
 def print_row(name: str, history: Path, checkouts: list[Path], rounds: int) -> None:
-    measured = [[measure(checkout, history) for checkout in checkouts] for _ in range(rounds)]
+    _, *measured = [[measure(checkout, history) for checkout in checkouts] for _ in range(1 + rounds)]
     medians = [statistics.median(seconds for seconds, _ in column) for column in zip(*measured, strict=True)]
     cells = [f"{seconds:>8.2f} s {mb:>5} MB" for seconds, (_, mb) in zip(medians, measured[0], strict=True)]
     ratio = f"  {medians[0] / medians[1]:.2f} times the CPU time" if len(medians) > 1 else ""
@@ -98,6 +98,9 @@ def main() -> None:
     chosen = parser.parse_args()
     checkouts = [ROOT, *([chosen.against.resolve()] if chosen.against else [])]
     with tempfile.TemporaryDirectory() as folder:
+        # A checkout without cached bytecode would be charged for compiling. All get a new cache, which a first run fills.
+        os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
+        os.environ["PYTHONPYCACHEPREFIX"] = str(Path(folder, "bytecode"))
         if chosen.transactions:
             print_transaction_rows(Path(folder), chosen.operations, checkouts, chosen.rounds)
             return
