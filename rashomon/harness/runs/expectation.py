@@ -6,7 +6,8 @@
     expect: {violation: lost write, tolerate: stale read}     a lost write; stale reads may come with it
 
 A broken invariant is the cause of an anomaly rather than a second anomaly, and only some clusters can see it. So it is always
-tolerated. A case that wants to see one expects `broken invariant`.
+tolerated. A case that wants to see one expects `broken invariant`. Likewise, `lists differ` is tolerated if a lost write is
+expected: a list that loses an append and is then appended to again contradicts its earlier reads by necessity.
 """
 
 from __future__ import annotations
@@ -58,6 +59,8 @@ class Expectation(NamedTuple):
     def unexpected(self, found: Iterable[str]) -> list[str]:
         """Return the anomalies that are neither expected nor tolerated."""
         accepted = {*self.anomalies, *self.tolerated, BROKEN_INVARIANT}
+        if "lost write" in self.anomalies:
+            accepted.add("lists differ")
         return [name for name in dict.fromkeys(found) if name not in accepted] if self.anomalies else []
 
     def is_decided_by(self, found: Collection[str]) -> bool:
