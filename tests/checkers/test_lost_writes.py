@@ -57,7 +57,7 @@ def test_the_proof_of_a_lost_write_is_a_lost_write_on_its_own(name):
     shown = [
         {name: operation[name] for name in ("process", "value", "call", "return")} for operation in finding.operations
     ]
-    assert check(shown).findings[0].anomaly == "lost write"
+    assert [finding.anomaly for finding in check(shown).findings] == ["lost write"]
 
 
 @pytest.mark.parametrize("name", LOST)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 from pydantic import Field
 
+from rashomon import check
 from rashomon.harness.checkers.checker import Limits
 from rashomon.harness.checkers.final_reads import LAST_ROUND, REPEATING, final_reads_begin, harness_events
 from rashomon.harness.checkers.invariants import SIMULATION_CHECKERS
@@ -12,7 +13,7 @@ from rashomon.harness.explore.shrink.shrink import shrink
 from rashomon.harness.explore.simulate_and_check import FindingKind
 from rashomon.harness.runs.campaign import load_campaign
 from rashomon.harness.runs.checks import check_options, make_checkers, run_checkers
-from rashomon.harness.runs.simulated.run import simulate
+from rashomon.harness.runs.simulated.run import simulate, write_result
 from rashomon.node.protocol import Outcome, ProtocolOptions
 from tests.support.broken_stores import Correct, ForgetsOnRestart
 
@@ -216,6 +217,16 @@ def test_a_run_that_ends_while_writes_are_missing_calls_none_gone(tmp_path):
     whole = Run(spec)
     cut = whole.events[: harness_events(whole.events, whole.begin)[LAST_ROUND]]
     assert Run(spec, cut).results["linearizable"].gone == ""
+
+
+@pytest.mark.parametrize("model", ["read-uncommitted", "serializable", "isolation"])
+def test_a_stored_run_that_lost_a_write_is_a_violation_whatever_level_is_named(tmp_path, model):
+    spec = spec_for(tmp_path, LoadsItsDataLate, "list-append", options="{seconds: 1000}")
+    write_result(tmp_path, simulate(spec))
+    spec.save(tmp_path / "run.yaml")
+    result = check(tmp_path, model)
+    assert (result.verdict, result.findings[0].anomaly) == ("violation", "lost write")
+    assert "found it on no replica" in result.findings[0].sentence
 
 
 def test_keys_that_are_not_read_prove_nothing(tmp_path):

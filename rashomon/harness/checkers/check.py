@@ -42,6 +42,7 @@ from rashomon.harness.checkers.reading_notes import add_reading_notes, name_posi
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.formats import open_history
+from rashomon.harness.history.formats.directories import is_history_of_run
 from rashomon.harness.history.formats.jepsen import JEPSEN_FORMATS, is_read_of_nil
 from rashomon.harness.history.formats.python import record_from
 from rashomon.harness.history.formats.rows import interpret_results
@@ -152,7 +153,12 @@ def check(
             check_transactions = partial(
                 check_file, reader, level, limits, progress_of_reading.report_operations, initial
             )
-            return check_cut_file(reader, check_transactions) if reader.may_be_cut else check_transactions(True)
+            result = check_cut_file(reader, check_transactions) if reader.may_be_cut else check_transactions(True)
+            if is_history_of_run(reader.path):
+                from rashomon.harness.checkers.isolation.of_runs import with_lost_writes_of_run  # slow to import
+
+                return with_lost_writes_of_run(result, reader.path)
+            return result
         if nil_is_unknown and reader.format not in JEPSEN_FORMATS:
             raise BadInput(f"{history}: nil can only be unknown in Jepsen's formats, and this is {reader.format}")
 

@@ -27,7 +27,7 @@ from rashomon.harness.cli.options import SECONDS, interruptible
 from rashomon.harness.cli.terminal import VERDICT_STYLE, LiveDisplay, console, print_indented
 from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_UNKNOWN, EXIT_VIOLATION, BadInput
 from rashomon.harness.history.formats import open_history, write_history
-from rashomon.harness.history.formats.directories import RUN_HISTORY, find_history
+from rashomon.harness.history.formats.directories import RUN_HISTORY, find_history, is_history_of_run
 from rashomon.harness.history.formats.reader import STANDARD_INPUT
 from rashomon.harness.history.values import parse_json, visible
 
@@ -123,7 +123,7 @@ def check_command(
     with interruptible() as interrupt, show_progress(Console(stderr=True, highlight=False)) as progress:
         limits = Limits(time_limit, memory_limit, jobs=jobs, cancelled=interrupt.is_set, progress=progress)
         file = _history_file(history)
-        if _is_of_run(file) and (chosen, format, initial, nil_is_unknown) == (AUTO, AUTO, None, False):
+        if is_history_of_run(file) and (chosen, format, initial, nil_is_unknown) == (AUTO, AUTO, None, False):
             from rashomon.harness.runs.recheck import check_run  # needs all parts of a run
 
             results = check_run(file, limits, linearization, trust, verdict_only, consistency)
@@ -225,10 +225,6 @@ def _history_file(path: Path) -> Path:
     if file != path and file.name != RUN_HISTORY:
         click.echo(f"rashomon: {visible(f'{path}: reading {file}')}", err=True)
     return file
-
-
-def _is_of_run(history: Path) -> bool:
-    return history.name == RUN_HISTORY and (history.parent / "run.yaml").is_file()
 
 
 @contextmanager

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
+from pathlib import Path
 from typing import Any, ClassVar
 
 from msgspec import structs
@@ -20,7 +21,7 @@ from rashomon.harness.checkers.linearizable.explain.gone import Gone, describe_g
 from rashomon.harness.checkers.options import CheckerOptions
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.errors import BadInput
-from rashomon.harness.history.events import BadHistory, Event
+from rashomon.harness.history.events import BadHistory, Event, read_history
 from rashomon.harness.history.operations import Operation
 from rashomon.node.registry import unknown_name
 
@@ -74,6 +75,18 @@ class Isolation(Checker):
         return replace(
             result, sentence=f"{result.sentence}; {demand}", statistics={**result.statistics, "demand": demand}
         )
+
+
+def with_lost_writes_of_run(result: CheckResult, path: Path) -> CheckResult:
+    """Return the result of checking a run's history as a file, with what its final reads show: that holds at every level."""
+    try:
+        missing = [write for write in find_missing_writes(read_history(path)) if write.is_missing_everywhere]
+    except (BadHistory, KeyError, TypeError, ValueError):
+        return result  # the file was edited, and no longer has the events of a run
+    if not missing:
+        return result
+    violations = [finding for finding in result.findings if finding not in result.allowed]
+    return _with_missing_writes(replace(result, findings=violations), missing)
 
 
 def _with_missing_writes(result: CheckResult, missing: Sequence[MissingWrite]) -> CheckResult:

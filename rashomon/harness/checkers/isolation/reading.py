@@ -38,7 +38,8 @@ def read_list(items: Iterable[Mapping[str, Any] | Operation], is_run: bool = Fal
     rest = iter(items)
     first = list(islice(rest, 1))
     recorder = Recorder()
-    record = record_from(chain(first, rest), recorder, "any" if is_run else "sorted")
+    with garbage_collection_paused():
+        record = record_from(chain(first, rest), recorder, "any" if is_run else "sorted")
     if is_run:
         return recorder.finish(record, "")
     _require_steps(recorder, "the history")

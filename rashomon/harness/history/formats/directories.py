@@ -23,6 +23,11 @@ _START_TIME = re.compile(r"\d{8}T\d{6}")
 """The beginning of the directory name of one Jepsen run."""
 
 
+def is_history_of_run(path: Path) -> bool:
+    """Return whether the file is the history in the directory of a Rashomon run."""
+    return path.name == RUN_HISTORY and (path.parent / "run.yaml").is_file()
+
+
 def find_history(path: Path) -> Path:
     """Return the history file that `path` stands for: the path itself unless it is a directory.
 
