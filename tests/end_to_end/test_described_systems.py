@@ -345,7 +345,8 @@ def test_no_client_hides_that_a_store_forgets_everything(trial: Trial, methods: 
     (trial.folder / "dictionary.yaml").write_text(
         f"client: client.py:Client\nrun: exec python3 {SERVER} 0.0.0.0 8000\n"
     )
-    results = results_of(trial, dictionary(1, "{kill: {at_seconds: [1], for_seconds: 0.5}}"), codes=[1, 2])
+    campaign = dictionary(1, "{kill: {at_seconds: [1], for_seconds: 0.5}}") + "    recovery_seconds: 5\n"
+    results = results_of(trial, campaign, codes=[1, 2])
     assert results["verdict"] == verdict, results["reason"]
     if methods:
         assert results["reason"].startswith("client.py:29: IndexError: list index out of range")
