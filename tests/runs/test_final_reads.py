@@ -103,6 +103,14 @@ class StandbysWithoutSessions(Standbys):
     error = "cannot connect: the session of {} is read-only"
 
 
+class ClientCrashesOnMissingKeys(Restarting):
+    def on_request(self, request):
+        if request.operation["f"] == "read" and self.machine.execute(request.operation).result is None:
+            self.io.reply(request, Outcome.info("KeyError (mistake in client.py:9)"))
+        else:
+            super().on_request(request)
+
+
 def spec_for(tmp_path, system, workload="register", replicas=1, victim="n1", options="{}", more=""):
     name = system if isinstance(system, str) else f"{system.__module__}:{system.__name__}"
     (tmp_path / "campaign.yaml").write_text(
@@ -227,6 +235,24 @@ def test_a_stored_run_that_lost_a_write_is_a_violation_whatever_level_is_named(t
     result = check(tmp_path, model)
     assert (result.verdict, result.findings[0].anomaly) == ("violation", "lost write")
     assert "found it on no replica" in result.findings[0].sentence
+
+
+@pytest.mark.parametrize(("workload", "checker"), [("list-append", "isolation"), ("causal", "convergent")])
+@pytest.mark.parametrize(("error", "is_lost"), [("IndexError (mistake in client.py:9)", False), ("TimeoutError", True)])
+def test_a_write_is_not_lost_if_the_client_fails_to_read_another_replica(tmp_path, workload, checker, error, is_lost):
+    spec = spec_for(tmp_path, LoadsItsDataLate, workload, options="{seconds: 1000}")
+    whole = Run(spec)
+    events = list(whole.events)
+    for number, read in enumerate(event for event in whole.final if event["type"] == "invoke"):
+        call = {**read, "process": 10_000 + number, "replica": "n2", "time": events[-1]["time"]}
+        events += [call, {**call, "type": "info", "error": error}]
+    result = Run(spec, [{**event, "index": index} for index, event in enumerate(events)]).results[checker]
+    assert ("lost write" in [finding.anomaly for finding in result.findings]) == is_lost
+    assert result.verdict != "valid"
+
+
+def test_an_operation_on_which_the_client_crashes_is_not_waited_for(tmp_path):
+    assert Run(spec_for(tmp_path, ClientCrashesOnMissingKeys, options="{seconds: 0.01}")).seconds < RECOVERY_SECONDS - 1
 
 
 def test_keys_that_are_not_read_prove_nothing(tmp_path):

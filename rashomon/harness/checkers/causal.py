@@ -45,7 +45,15 @@ from rashomon.harness.checkers.anomalies import Anomaly
 from rashomon.harness.checkers.causal_durability import find_missing_writes
 from rashomon.harness.checkers.checker import Checker, CheckOptions, Limits
 from rashomon.harness.checkers.describe import called, returned, via, who
-from rashomon.harness.checkers.final_reads import FOUND_AGAIN, LAST_ROUND, REPEATING, final_reads_begin, harness_events
+from rashomon.harness.checkers.final_reads import (
+    FOUND_AGAIN,
+    LAST_ROUND,
+    REPEATING,
+    client_bugs_by_key,
+    describe_doubt,
+    final_reads_begin,
+    harness_events,
+)
 from rashomon.harness.checkers.limits import Budget, Stopped
 from rashomon.harness.checkers.result import CheckResult, Finding, Verdict
 from rashomon.harness.checkers.single_pass.base import MOST_FINDINGS
@@ -359,13 +367,13 @@ class Convergent(Causal):
             return result
         missing = list(find_missing_writes(pair_events(history).operations, begin))
         last_round = recorded.get(LAST_ROUND, len(history))
-        lost = [write for write in missing if any(read.began > last_round for read in write.reads)]
+        client_bugs = client_bugs_by_key(history, begin)
+        confirmed = (found for found in missing if any(read.began > last_round for read in found.reads))
+        lost = [found for found in confirmed if found.write.key not in client_bugs]
         if not lost:
             if missing and result.verdict == "valid":
-                sentence = (
-                    "the final reads miss a write, but the run ended before it was known to be lost: run it again"
-                )
-                return replace(result, verdict="unknown", sentence=sentence)
+                key = missing[0].write.key
+                return replace(result, verdict="unknown", sentence=describe_doubt(key, client_bugs.get(key)))
             return result
         self._findings = []
         for write in lost:

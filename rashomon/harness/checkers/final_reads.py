@@ -12,6 +12,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from rashomon.harness.history.events import FINAL_READS, HARNESS, Event
+from rashomon.harness.history.operations import TRANSACTION
 
 REPEATING: Final = "repeating final reads"
 LAST_ROUND: Final = "last round of final reads"
@@ -34,6 +35,30 @@ def harness_events(history: Sequence[Event], begin: int) -> dict[str, int]:
     """Return the position of the last event of the harness from `begin` on, for each `f`."""
     events = enumerate(history[begin:], begin)
     return {event["f"]: position for position, event in events if event.get("process") == HARNESS and "f" in event}
+
+
+def client_bugs_by_key(history: Sequence[Event], begin: int) -> dict[str, str]:
+    """Return the keys whose last final read on some replica ended with an error in the client's own code, with that error.
+
+    That replica may have returned the write that all others miss.
+    """
+    from rashomon.harness.checkers.client_errors import is_client_bug  # slow to import
+
+    last_errors: dict[tuple[str, str | None], str] = {}
+    for event in history[begin:]:
+        if event.get("type") != "invoke" and "key" in event:
+            for key in [step[1] for step in event["value"]] if event["f"] == TRANSACTION else [event["key"]]:
+                last_errors[key, event.get("replica")] = str(event.get("error") or "")
+    return {key: error for (key, _), error in last_errors.items() if error and is_client_bug(error)}
+
+
+def describe_doubt(key: str, client_bug: str | None) -> str:
+    """Return why a write that the final reads miss on every replica that answered is not known to be lost."""
+    if client_bug:
+        reason = f"one of them ended with an error in the client's own code ({client_bug}): fix the client"
+    else:
+        reason = "they were not repeated until `recovery_seconds` were over, so it may be lost or late: run the campaign again"
+    return f"the final reads miss an acknowledged write to {key}, but {reason}"
 
 
 def were_cut_short(history: Sequence[Event], begin: int) -> bool:

@@ -10,6 +10,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
 from rashomon.faults.randomness import rng_for
+from rashomon.harness.checkers.client_errors import is_client_bug
 from rashomon.harness.history.events import Event
 from rashomon.harness.workloads.client_process import ClientContext, ClientProcess, ReplicaSelector, Task, Wait
 from rashomon.harness.workloads.pacing import first_unused_process
@@ -174,14 +175,18 @@ class ReplicaReader(ClientProcess):
                         return
                     if self.context.activity.is_healthy_response(outcome):
                         self._responsive.add(replica)
-                    elif replica not in self._responsive or is_unreachable(outcome):
-                        break  # else the replica works, and only rejects this operation
+                    elif replica not in self._responsive or _may_be_down(outcome):
+                        break  # else the replica works, and only this operation fails
                     final = pending.popleft()
                     if outcome.type == "ok":
                         self.succeeded.append(final)
             if not any(self._pending.values()) or (yield Wait(pause_seconds)):
                 return
             pause_seconds = min(2 * pause_seconds, _MAX_PAUSE_SECONDS)
+
+
+def _may_be_down(outcome: Outcome) -> bool:
+    return is_unreachable(outcome) and not is_client_bug(outcome.error or "")
 
 
 def used_keys(clients: Iterable[ClientProcess]) -> list[str]:

@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterable, Sequence
 from typing import Any, NamedTuple
 
-from rashomon.harness.checkers.final_reads import LAST_ROUND, final_reads_begin, harness_events
+from rashomon.harness.checkers.final_reads import LAST_ROUND, client_bugs_by_key, final_reads_begin, harness_events
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.operations import TRANSACTION, Operation, pair_events, precedes
 from rashomon.harness.history.values import canonical
@@ -37,10 +37,16 @@ class MissingWrite(NamedTuple):
     """For a register, the transactions whose values those reads returned."""
     missed_by: Sequence[Read]
     was_read_in_last_round: bool
+    client_bug: str | None
+    """The error in the client's own code that kept a replica's answer from being read."""
 
     @property
     def is_missing_everywhere(self) -> bool:
         return len(self.missed_by) == len(self.reads)
+
+    @property
+    def is_lost(self) -> bool:
+        return self.is_missing_everywhere and self.was_read_in_last_round and not self.client_bug
 
 
 def find_missing_writes(history: Sequence[Event]) -> list[MissingWrite]:
@@ -68,7 +74,7 @@ def find_missing_writes(history: Sequence[Event]) -> list[MissingWrite]:
                 writers.setdefault(key, {})[canonical(value)] = transaction
     states = {key: _FinalState(list(reads.values()), writers.get(key, {})) for key, reads in latest_reads.items()}
 
-    missing = []
+    missing, client_bugs = [], client_bugs_by_key(history, begin)
     for transaction in transactions:
         if transaction.ended is None or transaction.ended > begin:
             continue
@@ -77,7 +83,17 @@ def find_missing_writes(history: Sequence[Event]) -> list[MissingWrite]:
             if state is not None and (misses := state.misses(transaction, f, value)):
                 is_confirmed = any(read.transaction.began > last_round for read in state.reads)
                 missing.append(
-                    MissingWrite(transaction, f, key, value, state.reads, state.writers, misses, is_confirmed)
+                    MissingWrite(
+                        transaction,
+                        f,
+                        key,
+                        value,
+                        state.reads,
+                        state.writers,
+                        misses,
+                        is_confirmed,
+                        client_bugs.get(key),
+                    )
                 )
     return missing
 

@@ -13,6 +13,7 @@ from pydantic_core import PydanticCustomError
 
 from rashomon.harness.checkers.checker import Checker, CheckOptions
 from rashomon.harness.checkers.describe import called, round_times, seen, who
+from rashomon.harness.checkers.final_reads import describe_doubt
 from rashomon.harness.checkers.isolation.checker import STRONGEST, check_list
 from rashomon.harness.checkers.isolation.demand import Demand
 from rashomon.harness.checkers.isolation.durability import MissingWrite, find_missing_writes
@@ -91,14 +92,11 @@ def with_lost_writes_of_run(result: CheckResult, path: Path) -> CheckResult:
 
 def _with_missing_writes(result: CheckResult, missing: Sequence[MissingWrite]) -> CheckResult:
     """Return the result, with the writes that the final reads found on no replica. It is never `valid` if there are any."""
-    lost = [write for write in missing if write.was_read_in_last_round]
+    lost = [write for write in missing if write.is_lost]
     if not lost:
         if not missing or result.verdict != "valid":
             return result
-        sentence = (
-            f"the final reads miss the {seen(missing[0].value)} that was written to {missing[0].key}, but they were not "
-            "repeated until `recovery_seconds` were over, so the write may be lost or late: run the campaign again"
-        )
+        sentence = describe_doubt(missing[0].key, missing[0].client_bug)
         return replace(result, verdict="unknown", sentence=f"{sentence}; {result.sentence}")
 
     by_key: dict[str, list[Operation]] = {}
