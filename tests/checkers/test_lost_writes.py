@@ -12,7 +12,7 @@ from rashomon.harness.checkers.isolation.lost_writes import LostWrites
 from rashomon.harness.checkers.isolation.reading import read_list
 from rashomon.harness.checkers.limits import Budget
 from tests.support.soundness import history_count
-from tests.support.typed_transactions import transactions
+from tests.support.typed_transactions import events, transactions, write
 
 
 def one_after_the_other(text):
@@ -82,6 +82,31 @@ def test_without_times_only_the_order_of_each_process_counts(tmp_path):
     assert verdict("bob,r x [1]", "ann,append x 1", "ann,r x []") == "valid", "bob may have read last"
 
 
+@pytest.mark.parametrize(
+    "rows",
+    [
+        ["bob,w x 1", "ann,r x 1; w x 2", "ann,r x 1"],
+        ["bob,w x 1", "ann,r x 1", "ann,w x 2", "ann,r x 1"],
+    ],
+)
+def test_a_value_that_was_read_before_a_write_cannot_have_replaced_it(tmp_path, rows):
+    (tmp_path / "history.csv").write_text("".join(f"{row}\n" for row in ("client,transaction", *rows)))
+    (finding,) = check(tmp_path / "history.csv").findings
+    assert (finding.anomaly, len(finding.operations)) == ("lost write", len(rows))
+    assert "had read before that write" in finding.sentence
+
+
+@pytest.mark.parametrize("kind", ["jsonl", "edn"])
+def test_the_missing_end_of_a_truncated_file_may_have_found_the_write(tmp_path, kind):
+    history = [{**event, "process": 0} for event in events("+x1 | x= | x=1", overlapping=False)]
+    file = write(tmp_path, kind, history)
+    assert check(file).verdict == "valid"
+    file.write_text(file.read_text()[:-5])
+    result = check(file)
+    assert result.verdict == "unknown"
+    assert "may have been cut" in result.sentence
+
+
 def random_history(rng):
     """Return transactions on a list and a register. All lists are prefixes of one order, which may lack appends."""
     history, clock, values = [], dict.fromkeys("abc", 0), iter(range(1, 100))
@@ -120,7 +145,12 @@ def by_definition(history):
 
     def misses(result, write):
         transaction, key, value = write
-        return value not in result if key == "x" else result is None or precedes(writer[result], transaction)
+        if key == "x":
+            return value not in result
+        earlier_steps = transaction["value"][: transaction["value"].index(["w", key, value])]
+        earlier_steps += [step for other in done if precedes(other, transaction) for step in other["value"]]
+        was_read = result != value and ["r", key, result] in earlier_steps
+        return result is None or precedes(writer[result], transaction) or was_read
 
     skips = any(
         key == write[1] == "x" and misses(result, write) and any(precedes(write[0], writer[value]) for value in result)

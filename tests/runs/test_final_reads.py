@@ -9,8 +9,10 @@ from rashomon import check
 from rashomon.harness.checkers.checker import Limits
 from rashomon.harness.checkers.final_reads import LAST_ROUND, REPEATING, final_reads_begin, harness_events
 from rashomon.harness.checkers.invariants import SIMULATION_CHECKERS
+from rashomon.harness.checkers.isolation.durability import find_missing_writes
 from rashomon.harness.explore.shrink.shrink import shrink
 from rashomon.harness.explore.simulate_and_check import FindingKind
+from rashomon.harness.history.events import FINAL_READS, HARNESS
 from rashomon.harness.runs.campaign import load_campaign
 from rashomon.harness.runs.checks import check_options, make_checkers, run_checkers
 from rashomon.harness.runs.simulated.run import simulate, write_result
@@ -253,6 +255,17 @@ def test_a_write_is_not_lost_if_the_client_fails_to_read_another_replica(tmp_pat
 
 def test_an_operation_on_which_the_client_crashes_is_not_waited_for(tmp_path):
     assert Run(spec_for(tmp_path, ClientCrashesOnMissingKeys, options="{seconds: 0.01}")).seconds < RECOVERY_SECONDS - 1
+
+
+def test_a_write_is_missing_if_the_register_holds_the_value_that_it_replaced():
+    def transaction(process, outcome, *steps):
+        event = {"process": process, "f": "transaction", "key": "", "value": list(steps), "replica": "n1"}
+        return [{**event, "type": "invoke"}, {**event, "type": outcome, "result": list(steps)}]
+
+    history = transaction(0, "info", ["w", "x", 1]) + transaction(1, "ok", ["r", "x", 1], ["w", "x", 2])
+    history.append({"process": HARNESS, "type": "info", "f": "note", "value": FINAL_READS})
+    assert [write.value for write in find_missing_writes(history + transaction(2, "ok", ["r", "x", 1]))] == [2]
+    assert find_missing_writes(history + transaction(2, "ok", ["r", "x", 2])) == []
 
 
 def test_keys_that_are_not_read_prove_nothing(tmp_path):

@@ -9,8 +9,10 @@ from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.formats import HistoryReader
 
+NEEDS_WHOLE_HISTORY = "needs_whole_history"
+"""A statistic that is true if the violation rests on there being no later operation, such as a read that finds a write."""
 _EXPLAINED_BY_MISSING_ROWS = ("value from nowhere", "aborted read", "lost write")
-"""Anomalies of transactions that a missing write or a later read could explain. No further row removes a cycle."""
+"""Anomalies of transactions that a missing write or read could explain. No further row removes a cycle."""
 _LEVEL_STATISTICS = ("strongest", "broken", "undecided")
 
 
@@ -27,7 +29,8 @@ def check_cut_file(reader: HistoryReader, check: Callable[[bool], CheckResult]) 
         return whole
     rest = check(False)
     cut = f"the last line of {reader.path} has no line break, so it may have been cut"
-    if rest.verdict == "violation" and (reader.has_all_rows or not reader.has_intervals or _survives_more_rows(rest)):
+    is_proved = reader.has_all_rows or not reader.has_intervals or _survives_more_rows(rest)
+    if rest.verdict == "violation" and is_proved and not rest.statistics.get(NEEDS_WHOLE_HISTORY):
         return rest
     if whole is None and rest.verdict != "violation":
         rest.statistics.setdefault("warning", f"{cut}: it was left out")

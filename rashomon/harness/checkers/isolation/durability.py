@@ -1,7 +1,8 @@
 """Compares the acknowledged writes of a run's transactions with its final reads.
 
 A read **misses** an append if its list lacks the element. It misses a write to a register if it returns the initial value, or a
-value whose writer had returned before that write was called. Of each key, only the latest final read on each replica counts.
+value whose writer had returned before that write was called, or the value that the write's own transaction had read and
+replaced. Of each key, only the latest final read on each replica counts.
 
 The harness repeats the final reads while one of these misses a write, until `recovery_seconds` are over. It then records the
 event `LAST_ROUND` and reads once more. A write is **lost** if every replica that answered misses it, and its key was read in
@@ -11,6 +12,7 @@ the last round. Keys that were not read prove nothing.
 from __future__ import annotations
 
 from collections.abc import Hashable, Iterable, Sequence
+from itertools import takewhile
 from typing import Any, NamedTuple
 
 from rashomon.harness.checkers.final_reads import LAST_ROUND, client_bugs_by_key, final_reads_begin, harness_events
@@ -80,7 +82,7 @@ def find_missing_writes(history: Sequence[Event]) -> list[MissingWrite]:
             continue
         for f, key, value in _effective_writes(transaction.value):
             state = states.get(key)
-            if state is not None and (misses := state.misses(transaction, f, value)):
+            if state is not None and (misses := state.misses(transaction, f, key, value)):
                 is_confirmed = any(read.transaction.began > last_round for read in state.reads)
                 missing.append(
                     MissingWrite(
@@ -121,15 +123,21 @@ class _FinalState:
         self._writers = [writers_by_value.get(canonical(read.result)) for read in reads]
         self.writers = [writer for writer in dict.fromkeys(self._writers) if writer is not None]
 
-    def misses(self, transaction: Operation, f: str, value: Any) -> list[Read]:
+    def misses(self, transaction: Operation, f: str, key: str, value: Any) -> list[Read]:
         """Return the reads that miss a write of the transaction."""
         if f == "append":
             element = canonical(value)
             return [read for read, elements in zip(self.reads, self._elements, strict=True) if element not in elements]
+        before_write = takewhile(lambda step: (step[0], step[1]) != ("w", key), transaction.result)
+        replaced = {canonical(step[2]) for step in before_write if (step[0], step[1]) == ("r", key)} - {
+            canonical(value)
+        }
         return [
             read
             for read, writer in zip(self.reads, self._writers, strict=True)
-            if (read.result is None and value is not None) or (writer is not None and precedes(writer, transaction))
+            if (read.result is None and value is not None)
+            or canonical(read.result) in replaced
+            or (writer is not None and precedes(writer, transaction))
         ]
 
 

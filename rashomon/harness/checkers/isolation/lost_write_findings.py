@@ -30,12 +30,19 @@ def finding_from_lost_write(judge: Judge, lost: LostWrite) -> Finding:
             f" and was acknowledged before {names(other)} was called, but {names(reader)} read a list that contains the "
             f"{other_value} of {names(other)} and lacks the {seen(value)}"
         )
+        elements = history.element_value[slice(*history.first_element[history.step_key[lost.write] :][:2])]
+        if history.step_value[lost.write] in elements:
+            sentence += ", which other reads found only behind it"
     else:
-        older = "" if other is None else f", which {names(other)} had written earlier"
         sentence += (
             f" and was acknowledged, but {names(reader)}, a later transaction of the same process, read "
-            f"{seen(history.as_written(lost.read)[2])}{older}, and no read from then on found the {seen(value)}"
+            f"{seen(history.as_written(lost.read)[2])}"
         )
+        if other is not None:
+            sentence += f", which {names(other)} had written"
+            witness = None if lost.earlier_read == NOWHERE else int(history.step_transaction[lost.earlier_read])
+            sentence += " earlier" if witness is None else f" and {names(witness)} had read before that write"
+        sentence += f", and no read from then on found the {seen(value)}"
     for transaction in judge.other_writers(list(names.numbers)):
         names(transaction)  # numbers those that the sentence does not mention
     shown = [

@@ -5,7 +5,7 @@ placed before that write. Two patterns cannot be explained by a lagging replica:
 
 - **A skipped append.** A list contains an element, but lacks another that was acknowledged before the first one was called.
 - **An own write that stays missing.** A process misses a write of its own that was acknowledged, and no read from then on
-  finds the write, or a value that may have replaced it.
+  finds the write, or a value that may have replaced it. Values that were written or read before it cannot have.
 
 A read that merely misses another process's write is a stale read. The second pattern needs a history that is complete, so runs
 use their final reads instead (`durability`).
@@ -13,7 +13,7 @@ use their final reads instead (`durability`).
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Literal, NamedTuple
 
 import numpy as np
@@ -48,6 +48,8 @@ class LostWrite(NamedTuple):
     """The read that lacks the write."""
     other_write: int = NOWHERE
     """The later append that the list contains, or the older write whose value the register holds."""
+    earlier_read: int = NOWHERE
+    """The read that shows that the register's value is older, if the order of the two writers does not."""
 
 
 class _Order(NamedTuple):
@@ -56,6 +58,35 @@ class _Order(NamedTuple):
     domain: Numbers
     begin: Numbers
     end: Numbers
+
+
+class _Sightings:
+    """The earliest reads of each value of a register. A value that was read before a write is older than that write."""
+
+    def __init__(self, history: Transactions, orders: Sequence[_Order], reads: Numbers, source: Numbers) -> None:
+        """`source` has the write that each of the `reads` saw, at the number of that read."""
+        of_step, steps = history.step_transaction, np.arange(len(history.step_kind))
+        self._orders = [_Order(*(column[of_step] for column in order)) for order in orders]
+        """The orders of steps instead of transactions."""
+        self._orders.append(_Order(of_step, steps, steps))
+        self._domains = len(history)
+        self._earliest: list[tuple[Numbers, Numbers]] = []
+        """For each order: the sorted codes of value and domain, and the read of each that ended first."""
+        for order in self._orders:
+            by_end = reads[np.argsort(order.end[reads], kind="stable")]
+            codes, first = np.unique(source[by_end] * self._domains + order.domain[by_end], return_index=True)
+            self._earliest.append((codes, by_end[first]))
+
+    def before(self, older_writes: Numbers, writes: Numbers | int) -> Numbers:
+        """Return for each pair a read of the first write's value that precedes the second write, or `NOWHERE`."""
+        found = np.full(len(older_writes), NOWHERE)
+        for order, (codes, reads) in zip(self._orders, self._earliest, strict=True):
+            if len(codes):
+                wanted = older_writes * self._domains + order.domain[writes]
+                position = np.minimum(np.searchsorted(codes, wanted), len(codes) - 1)
+                is_earlier = (codes[position] == wanted) & (order.end[reads[position]] < order.begin[writes])
+                found = np.where(is_earlier, reads[position], found)
+        return found
 
 
 class LostWrites:
@@ -138,8 +169,9 @@ class LostWrites:
         reads = np.flatnonzero(lists.is_read & self._is_acknowledged & ~is_contradicted[history.step_key])
         appends, last_reads = self._with_last_own_read(APPEND, reads)
         element = np.where(lists.element_of[appends] == NOWHERE, _NEVER, lists.element_of[appends])
-        is_missed = element >= lists.end_of_reads(last_reads)
-        for append, read, later_reads in self._suspects(appends[is_missed], last_reads[is_missed], reads):
+        missed = np.flatnonzero(element >= lists.end_of_reads(last_reads))
+        missed = missed[np.argsort(element[missed], kind="stable")]
+        for append, read, later_reads in self._suspects(appends[missed], last_reads[missed], reads):
             position = lists.element_of[append]
             if position == NOWHERE or position >= lists.end_of_reads(later_reads).max():
                 return LostWrite("own write", append, read)
@@ -153,16 +185,26 @@ class LostWrites:
         values = reads[history.step_kind[reads] == READ_VALUE]
         source[values] = self._writers.find(history.step_key[values], history.step_value[values])
 
+        sightings = _Sightings(history, self._orders, values[source[values] != NOWHERE], source)
+
+        def was_written_before(steps: Numbers, writes: Numbers | int) -> Flags:
+            return self._precedes(history.step_transaction[source[steps]], history.step_transaction[writes])
+
         def saw_older_value(steps: Numbers, writes: Numbers | int) -> Flags:
-            is_older = self._precedes(history.step_transaction[source[steps]], history.step_transaction[writes])
+            was_read_before = (sightings.before(source[steps], writes) != NOWHERE) & (source[steps] != writes)
+            is_older = was_written_before(steps, writes) | was_read_before
             result: Flags = (history.step_kind[steps] == READ_NULL) | ((source[steps] != NOWHERE) & is_older)
             return result
 
         writes, last_reads = self._with_last_own_read(WRITE, reads)
-        is_missed = saw_older_value(last_reads, writes)
-        for write, read, later_reads in self._suspects(writes[is_missed], last_reads[is_missed], reads):
+        missed = np.flatnonzero(saw_older_value(last_reads, writes))
+        missed = missed[np.argsort(self._rank[history.step_transaction[writes[missed]]], kind="stable")]
+        for write, read, later_reads in self._suspects(writes[missed], last_reads[missed], reads):
             if saw_older_value(later_reads, write).all():
-                return LostWrite("own write", write, read, int(source[read]))
+                steps = np.array([read])
+                is_evident = source[read] == NOWHERE or was_written_before(steps, write)[0]
+                sighting = NOWHERE if is_evident else int(sightings.before(source[steps], write)[0])
+                return LostWrite("own write", write, read, int(source[read]), sighting)
         return None
 
     def _with_last_own_read(self, kind: int, reads: Numbers) -> tuple[Numbers, Numbers]:
@@ -187,12 +229,14 @@ class LostWrites:
         return writes[found], last[found]
 
     def _suspects(self, writes: Numbers, misses: Numbers, reads: Numbers) -> Iterator[tuple[int, int, Numbers]]:
-        """Yield each read that misses a write, with the last such write and all reads of the key that do not precede it."""
+        """Yield each of the `misses` with the last of its `writes`, and all reads of the key that do not precede it.
+
+        The writes are sorted from old to new. A read that finds the newest one shows that the older ones survived too.
+        """
         history = self._history
         reads = reads[np.argsort(history.step_key[reads], kind="stable")]
         keys = history.step_key[reads]
-        in_order = np.argsort(self._rank[history.step_transaction[writes]], kind="stable")
-        for read, write in dict(zip(misses[in_order].tolist(), writes[in_order].tolist(), strict=True)).items():
+        for read, write in dict(zip(misses.tolist(), writes.tolist(), strict=True)).items():
             self._budget.check()
             key = history.step_key[read]
             of_key = reads[np.searchsorted(keys, key) : np.searchsorted(keys, key, side="right")]

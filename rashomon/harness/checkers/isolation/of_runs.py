@@ -133,7 +133,7 @@ def _finding(write: MissingWrite) -> Finding:
         f"and was acknowledged, but the repeated final reads found it on no replica: {reads}"
     )
     if write.older_writers:
-        sentence += f"; {' and '.join(map(introduce, write.older_writers))} wrote that before T1 was called"
+        sentence += f"; {' and '.join(map(introduce, write.older_writers))} had written that before"
     shown = [
         {**transaction.as_json(), "name": names[transaction], "before": [], "place": round_times(place(transaction))}
         for transaction in sorted(transactions, key=lambda transaction: transaction.began)

@@ -10,6 +10,7 @@ from dataclasses import replace
 from typing import Any, NamedTuple
 
 from rashomon.harness.checkers.checker import Limits
+from rashomon.harness.checkers.cut_files import NEEDS_WHOLE_HISTORY
 from rashomon.harness.checkers.isolation.demand import Demand
 from rashomon.harness.checkers.isolation.findings import NAME, OUTCOME_NAMES, finding_from_proof
 from rashomon.harness.checkers.isolation.judge import Judge, judge_all
@@ -129,7 +130,9 @@ class _Check:
     def _lost_write(self) -> Finding | None:
         search = LostWrites(self._history, self._budget)
         # The history of a run may still be growing, or end early. Only its final reads show that a write stays missing.
-        lost = search.skipped_append() or (None if self._is_run else search.missing_own_write())
+        lost = search.skipped_append()
+        if lost is None and not self._is_run and (lost := search.missing_own_write()) is not None:
+            self._statistics[NEEDS_WHOLE_HISTORY] = self._known(self._demand.model)
         return None if lost is None else finding_from_lost_write(self._judge, lost)
 
     def _allowed(self, broken: Iterable[Model], has_lost_write: bool) -> Iterator[Finding]:
