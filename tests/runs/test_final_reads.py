@@ -10,11 +10,13 @@ from rashomon.harness.checkers.checker import Limits
 from rashomon.harness.checkers.final_reads import LAST_ROUND, REPEATING, final_reads_begin, harness_events
 from rashomon.harness.checkers.invariants import SIMULATION_CHECKERS
 from rashomon.harness.checkers.isolation.durability import find_missing_writes
+from rashomon.harness.checkers.liveness import SILENT, observation
 from rashomon.harness.explore.shrink.shrink import shrink
 from rashomon.harness.explore.simulate_and_check import FindingKind
 from rashomon.harness.history.events import FINAL_READS, HARNESS
 from rashomon.harness.runs.campaign import load_campaign
 from rashomon.harness.runs.checks import check_options, make_checkers, run_checkers
+from rashomon.harness.runs.results import notes_in
 from rashomon.harness.runs.simulated.run import simulate, write_result
 from rashomon.node.protocol import Outcome, ProtocolOptions
 from tests.support.broken_stores import Correct, ForgetsOnRestart
@@ -93,6 +95,8 @@ class Standbys(Proxies):
     """n2 is a standby from the start, and n3 becomes one when it restarts. Neither names a leader."""
 
     error = "{} is a standby"
+    roles = ("replica",)
+    leader_role = "replica"
 
     def on_request(self, request):
         if self.io.id == "n2" or self.records:
@@ -109,6 +113,22 @@ class ClientCrashesOnMissingKeys(Restarting):
     def on_request(self, request):
         if request.operation["f"] == "read" and self.machine.execute(request.operation).result is None:
             self.io.reply(request, Outcome.info("KeyError (mistake in client.py:9)"))
+        else:
+            super().on_request(request)
+
+
+class ThirdIsAlwaysStarting(Proxies):
+    def on_request(self, request):
+        if self.io.id == "n3":
+            self.while_starting(request)
+        else:
+            super().on_request(request)
+
+
+class RejectsReadsAfterRestart(Restarting):
+    def on_request(self, request):
+        if self.is_starting and self.machine.is_query(request.operation):
+            self.io.reply(request, Outcome.fail("cannot read"))
         else:
             super().on_request(request)
 
@@ -266,6 +286,62 @@ def test_a_write_is_missing_if_the_register_holds_the_value_that_it_replaced():
     history.append({"process": HARNESS, "type": "info", "f": "note", "value": FINAL_READS})
     assert [write.value for write in find_missing_writes(history + transaction(2, "ok", ["r", "x", 1]))] == [2]
     assert find_missing_writes(history + transaction(2, "ok", ["r", "x", 2])) == []
+
+
+def test_without_a_leader_no_error_makes_a_replica_a_standby(tmp_path):
+    run = Run(spec_for(tmp_path, ThirdIsAlwaysStarting, replicas=3, victim="n2"))
+    assert run.silent == ["n3"]
+    assert run.keys_read_on("n2")
+
+
+def test_waiting_for_one_replica_is_no_outage(tmp_path):
+    run = Run(spec_for(tmp_path, HangingProxies, replicas=3, victim="n3", options="{seconds: 1000}"))
+    _, end = run.results["availability"].statistics["longest_unavailable_window"]
+    assert end <= round(run.events[run.begin]["time"] / 1e9, 3)
+
+
+@pytest.mark.parametrize("workload", ["register", "list-append"])
+def test_a_run_in_which_no_final_read_succeeds_is_unknown(tmp_path, workload):
+    result = Run(spec_for(tmp_path, RejectsReadsAfterRestart, workload, options="{seconds: 1000}")).results["liveness"]
+    assert result.verdict == "unknown"
+    assert "no final read succeeded within 30 s" in result.sentence
+    assert "cannot read" in result.sentence
+
+
+def test_a_write_that_only_a_replica_had_which_then_stopped_answering_may_be_lost(tmp_path):
+    spec = spec_for(tmp_path, LoadsItsDataLate, "list-append", options="{seconds: 1000}")
+    whole = Run(spec)
+    lists = {}
+    for event in whole.events[: whole.begin]:
+        for f, key, value in event["value"] if event["type"] == "ok" and event["f"] == "transaction" else ():
+            lists.setdefault(key, []).extend([value] if f == "append" else [])
+    call = {**whole.final[0], "process": 10_000, "replica": "n2", "value": [["r", key, None] for key in lists]}
+    early_read = [call, {**call, "type": "ok", "result": [["r", key, found] for key, found in lists.items()]}]
+    events = [*whole.events[: whole.begin + 1], *early_read, *whole.events[whole.begin + 1 :]]
+    result = Run(spec, [{**event, "index": index} for index, event in enumerate(events)]).results["isolation"]
+    assert result.verdict == "unknown"
+    assert "n2 had it before it stopped answering" in result.sentence
+
+
+def test_the_finding_names_the_replicas_that_could_not_be_read(tmp_path):
+    spec = spec_for(tmp_path, LoadsItsDataLate, "list-append", options="{seconds: 1000}")
+    events = Run(spec).events
+    events.append({**observation(SILENT, "", ["n2"]), "index": len(events), "time": events[-1]["time"]})
+    assert "that answered (n2 did not)" in Run(spec, events).results["isolation"].findings[0].sentence
+
+
+def test_all_keys_of_transactions_are_read_or_a_note_says_how_many_are_not(tmp_path):
+    def notes(final_keys):
+        spec = spec_for(tmp_path, Correct, f"{{rw-register: {{final_keys: {final_keys}, writes_per_key: 1}}}}")
+        return [note for note in notes_in(simulate(spec).events) if "leave out" in note]
+
+    assert notes(10) == []
+    assert len(notes(1)) == 1
+
+
+def test_allowed_anomalies_have_readable_times(tmp_path):
+    (finding, *_) = Run(spec_for(tmp_path, LoadsItsDataLate, "list-append")).results["isolation"].allowed
+    assert all(operation["place"].isprintable() for operation in finding.operations)
 
 
 def test_keys_that_are_not_read_prove_nothing(tmp_path):

@@ -142,3 +142,12 @@ def test_proxies_answer_for_replicas_that_hang() -> None:
             assert cluster.ping_without_replica(link, 0.2).seconds > 0.4, "it shows how slow the proxies are"
         finally:
             network.detach()
+
+
+def test_a_follower_that_does_not_respond_is_named_though_clients_use_only_the_leader(tmp_path, monkeypatch) -> None:
+    monkeypatch.setattr("rashomon.harness.runs.run._must_follow_leader", lambda spec, cluster: True)
+    cluster = FakeClusterWithService(3)
+    cluster.silent.add("n3")
+    spec = spec_of(patient_final_reads=True, minimum_operations=1)
+    results = run(spec, tmp_path, NoProgress(), threading.Event(), lambda kind, replicas, system: cluster)
+    assert (results["verdict"], results["silent_replicas"]) == ("valid", ["n3"])

@@ -12,7 +12,7 @@ Times are seconds since the run began. `recoveries` has the time from each heali
 none; `progress` the operations that succeeded while a fault was in effect, and for how long clients asked for some then.
 
 The service is unavailable from one success to the next while operations are open. A pause of a second or more without an
-open operation doesn't count::
+open operation doesn't count, and neither do the final reads, which may wait for a single replica::
 
     operations    |===ok  |====info  |====ok
     unavailable   |----|-------------------|
@@ -26,7 +26,7 @@ from typing import Any, NamedTuple
 
 from rashomon.harness.checkers.checker import Checker, CheckOptions
 from rashomon.harness.checkers.result import CheckResult
-from rashomon.harness.history.events import HARNESS, NEMESIS, Event
+from rashomon.harness.history.events import FINAL_READS, HARNESS, NEMESIS, Event
 from rashomon.harness.history.faults import RecordedInjection, find_injections
 
 _PAUSE_NS = 1_000_000_000
@@ -68,9 +68,11 @@ def _read(history: Iterable[Event]) -> tuple[int, list[int], list[_Window]]:
     """
     operations, successes, windows = 0, list[int](), list[_Window]()
     waiting, begin, time = set[Any](), 0, 0
+    is_final = False
     for event in history:
         process = event.get("process")
         if process in (NEMESIS, HARNESS):
+            is_final = is_final or (event.get("value") == FINAL_READS and bool(windows))
             continue
         time = int(event["time"])
         if event["type"] == "invoke":
@@ -82,9 +84,9 @@ def _read(history: Iterable[Event]) -> tuple[int, list[int], list[_Window]]:
         if event["type"] == "ok":
             successes.append(time)
         waiting.discard(process)
-        if not waiting:
+        if not waiting and not is_final:
             _add_window(windows, begin, time)
-    if waiting:
+    if waiting and not is_final:
         _add_window(windows, begin, time)
     return operations, successes, windows
 

@@ -52,10 +52,15 @@ def client_bugs_by_key(history: Sequence[Event], begin: int) -> dict[str, str]:
     return {key: error for (key, _), error in last_errors.items() if error and is_client_bug(error)}
 
 
-def describe_doubt(key: str, client_bug: str | None) -> str:
-    """Return why a write that the final reads miss on every replica that answered is not known to be lost."""
+def describe_doubt(key: str, client_bug: str | None, holders: Sequence[str] = ()) -> str:
+    """Return why a write that the final reads miss on every replica that answered is not known to be lost.
+
+    `holders` are the replicas that had the write, and then stopped answering.
+    """
     if client_bug:
         reason = f"one of them ended with an error in the client's own code ({client_bug}): fix the client"
+    elif holders:
+        reason = f"{', '.join(holders)} had it before it stopped answering, so it may be lost: raise `recovery_seconds`"
     else:
         reason = "they were not repeated until `recovery_seconds` were over, so it may be lost or late: run the campaign again"
     return f"the final reads miss an acknowledged write to {key}, but {reason}"

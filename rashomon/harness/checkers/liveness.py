@@ -13,7 +13,7 @@ such as `SIGKILL came from outside`, or that the harness's own pings took longer
 `unknown`.
 
 An event `silent` names replicas that served no operation after healing. It changes no verdict: the statistics list them as
-`silent_replicas`.
+`silent_replicas`. An event `unread` says that no final read succeeded, which makes the verdict `unknown`.
 
 What the logs say of a standstill comes later, as `stall in logs`, and may have a `doubt` too.
 
@@ -35,8 +35,10 @@ STALLED = "stalled"
 STALL_IN_LOGS = "stall in logs"
 PROGRESS = "progress"
 SILENT = "silent"
+UNREAD = "unread"
 CRASHED = "replica crashed"
 NO_PROGRESS = "no progress"
+_LAST_EVENTS = 1000
 _AFTER_WIPE = "a replica had lost its data before, which few systems promise to survive"
 
 
@@ -59,6 +61,8 @@ class Liveness(Checker):
                     doubts.append(f"{event['value']}, which proves nothing: {doubt}")
             elif f == PROGRESS:
                 progress.append(str(event["value"]))
+            elif f == UNREAD:
+                doubts.append(str(event["value"]))
             elif f == SILENT:
                 statistics["silent_replicas"] = list(event["replicas"])
         if findings:
@@ -70,6 +74,14 @@ class Liveness(Checker):
         if statistics:
             sentence += f", but {', '.join(statistics['silent_replicas'])} served no operation after healing"
         return CheckResult(self.name, "valid", sentence, statistics=statistics)
+
+
+def silent_replicas(history: Sequence[Event]) -> list[str]:
+    """Return the replicas that served no operation after healing. That is among the last events of a run."""
+    events = history[-_LAST_EVENTS:]
+    return next(
+        (list(event["replicas"]) for event in events if (event.get("process"), event.get("f")) == (HARNESS, SILENT)), []
+    )
 
 
 def _with_logs(history: Sequence[Event]) -> list[Event]:

@@ -12,6 +12,7 @@ from rashomon.harness.spec import ClientsSpec, ScenarioSpec
 from rashomon.harness.workloads.client_process import ClientContext, ClientProcess, OutcomeCounts, WorkloadClient
 from rashomon.harness.workloads.final_readers import FinalReads, ReplicaReader, used_keys
 from rashomon.harness.workloads.pacing import Pace
+from rashomon.harness.workloads.replica_activity import ReplicaActivity
 from rashomon.harness.workloads.workload import FinalOperation, Workload
 
 
@@ -34,11 +35,12 @@ class Clients:
         resend_unknown: bool = True,
         leaders: Callable[[], Collection[str]] | None = None,
         members: Callable[[], Sequence[str]] | None = None,
+        has_standbys: bool = False,
     ) -> None:
         """The clients send the operations of `scenario`, or those of the workload if it is None.
 
         With `leaders` they send each to a replica that leads now (`rashomon.harness.workloads.client_process.LeaderSelector`).
-        With `members`, only to those that are members now.
+        With `members`, only to those that are members now. For `has_standbys` see `ReplicaActivity`.
         """
         self.outcomes = OutcomeCounts()
         self._spec = spec
@@ -57,6 +59,7 @@ class Clients:
             resend_unknown,
             leaders,
             members if used == tuple(replicas) else None,
+            ReplicaActivity(has_standbys),
         )
         self.activity = self._context.activity
         self._clients: list[ClientProcess] = []

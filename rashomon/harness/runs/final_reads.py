@@ -14,7 +14,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Hashable, Sequence
 
 from rashomon.harness.checkers.final_reads import FOUND_AGAIN, LAST_ROUND, REPEATING
-from rashomon.harness.checkers.liveness import observation
+from rashomon.harness.checkers.liveness import UNREAD, observation
 from rashomon.harness.history.events import HARNESS, NEMESIS, BadHistory, Event
 from rashomon.harness.history.values import canonical
 from rashomon.harness.runs.clients import Clients
@@ -26,6 +26,7 @@ from rashomon.node.machine import Operation
 
 _FIRST_PAUSE_SECONDS = 0.25
 _MAX_PAUSE_SECONDS = 4.0
+_RETRY_PAUSE_SECONDS = 1.0
 
 
 class PatientFinalReads:
@@ -57,6 +58,7 @@ class PatientFinalReads:
         keys, replicas = self._clients.used_keys(), self._clients.present_replicas
         operations = self._workload.final_operations(keys, replicas)
         operations = [*operations, *self._workload.further_final_operations(keys, replicas, self._history.recorded)]
+        self._note_keys_left_out(keys, operations)
         reads = self._clients.send_final_operations(operations, self._seconds_left)
         unanswered = {id(final) for final in reads.unanswered_operations}
         awaited = {replica for replica in {final.replica for final in reads.diverted} if self._may_respond(replica)}
@@ -64,13 +66,47 @@ class PatientFinalReads:
             pending = [final for final in reads.diverted if final.replica in awaited]
             succeeded = self._clients.wait_for_replicas(pending, reads.responsive, self._seconds_left)
             unanswered -= set(map(id, succeeded))
+        if operations and len(unanswered) == len(operations):
+            return self._retry_until_one_succeeds(operations)
         if operations:
             self._repeat_while_writes_are_missing([final.operation for final in operations])
         return len(unanswered)
 
+    def _retry_until_one_succeeds(self, operations: Sequence[FinalOperation]) -> int:
+        """Send all final operations again, after none has succeeded. Returns how many did not succeed in the end."""
+        while self._pause(_RETRY_PAUSE_SECONDS) and self._seconds_left:
+            unanswered = self._clients.send_final_operations(operations, self._seconds_left).unanswered
+            if unanswered < len(operations):
+                self._repeat_while_writes_are_missing([final.operation for final in operations])
+                return unanswered
+        if self._tick(0.0):
+            error = self._clients.outcomes.commonest_error()
+            self._record(
+                UNREAD,
+                f"no final read succeeded within {self._spec.recovery_seconds:g} s, so nothing shows that the cluster has kept "
+                f"its data{f' (after healing, {error})' if error else ''}: fix the client, or raise `recovery_seconds`",
+            )
+        return len(operations)
+
+    def _pause(self, seconds: float) -> bool:
+        """Let time pass, but not beyond the deadline. Returns False if the run has to end early."""
+        self._runtime.wait(min(seconds, self._seconds_left), None, lambda _: self._tick(self._seconds_left))
+        return self._tick(self._seconds_left)
+
     @property
     def _seconds_left(self) -> float:
         return max(0.0, self._deadline - self._runtime.now())
+
+    def _note_keys_left_out(self, keys: Sequence[str], operations: Sequence[FinalOperation]) -> None:
+        """Say so if some keys of transactions are not read: no other check shows that their writes were kept."""
+        if not self._workload.has_transactions():
+            return
+        read = {key for final in operations for key in keys_of(final.operation)}
+        if left_out := sum(key not in read for key in keys):
+            advice = "raise the workload's option `final_keys`"
+            self._history.note(
+                f"the final reads leave out {left_out:,} of {len(keys):,} keys, which may hide lost writes: {advice}"
+            )
 
     def _may_respond(self, replica: str) -> bool:
         is_member = replica in self._clients.present_replicas
@@ -86,8 +122,7 @@ class PatientFinalReads:
         self._show_phase("repeating final reads")
         pause_seconds, previous_state = _FIRST_PAUSE_SECONDS, self._settled_state()
         while keys:
-            self._runtime.wait(min(pause_seconds, self._seconds_left), None, lambda _: self._tick(self._seconds_left))
-            if not self._tick(self._seconds_left):
+            if not self._pause(pause_seconds):
                 return
             state = self._settled_state()
             has_settled = state is not None and state == previous_state

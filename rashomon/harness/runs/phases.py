@@ -24,7 +24,7 @@ from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.history.events import FINAL_READS, WORK_OVER
 from rashomon.harness.runs.clients import Clients
 from rashomon.harness.runs.final_reads import PatientFinalReads
-from rashomon.harness.runs.monitor import Leaders, LinkPings, RunCluster
+from rashomon.harness.runs.monitor import Leaders, LinkPings, RunCluster, role_of
 from rashomon.harness.runs.nemesis import Nemesis
 from rashomon.harness.runs.ordering import StepOrder
 from rashomon.harness.runs.runtime import History, Runtime
@@ -107,6 +107,7 @@ class Phases:
             cluster.recognizes_repetitions,
             leaders,
             (lambda: cluster.known_members) if cluster.changes_members else None,
+            has_standbys=cluster.leader_role is not None,
         )
         context = RunContext(
             spec.cluster,
@@ -276,10 +277,16 @@ class Phases:
             self._history.note(f"{unanswered} of the last operations did not succeed")
 
     def _record_silent_replicas(self) -> None:
-        has_standbys = self._cluster.leader_role is not None
-        silent = self.clients.activity.silent_replicas(self.clients.present_replicas, has_standbys)
+        silent = [replica for replica in self.clients.present_replicas if self._is_silent(replica)]
         if silent and not self._must_end():
             self._history.append(observation(SILENT, f"{', '.join(silent)} served no operation after healing", silent))
+
+    def _is_silent(self, replica: str) -> bool:
+        activity = self.clients.activity
+        if activity.was_asked_after_healing(replica):
+            return not activity.has_worked_after_healing(replica)
+        # Clients that follow the leader send nothing to the others, so only the harness notices that one does not respond.
+        return self._leaders is not None and role_of(self._cluster, replica) is None
 
     def _stop_monitoring(self) -> None:
         self._monitoring_tasks.stop()

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 import threading
-from collections.abc import Iterable
 
 from rashomon.node.protocol import Outcome
 
@@ -28,7 +27,9 @@ class ReplicaActivity:
     connecting, as when a PostgreSQL client asks for a writable session.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, has_standbys: bool = False) -> None:
+        """`has_standbys` says whether the system has a leader. If not, no error is the response of a healthy replica."""
+        self._has_standbys = has_standbys
         self._lock = threading.Lock()
         self._served: set[str] = set()
         self._early_errors: dict[str, dict[str, int]] = {}
@@ -38,23 +39,20 @@ class ReplicaActivity:
         self._healed_at: int | None = None
         self._asked_after_healing: set[str] = set()
         self._working_after_healing: set[str] = set()
-        self._standbys_after_healing: set[str] = set()
 
     def record(self, replica: str, outcome: Outcome, called: int) -> None:
         """Record one attempt of an operation that was called at this time of the history."""
         with self._lock:
             if outcome.type == "ok":
                 self._served.add(replica)
-            elif self._standby_errors is None and outcome.type == "fail":
+            elif self._has_standbys and self._standby_errors is None and outcome.type == "fail":
                 errors = self._early_errors.setdefault(replica, {})
                 if len(errors) < _MAX_ERRORS_PER_REPLICA:
                     errors.setdefault(_kind_of_error(outcome), called)
             if self._healed_at is not None and called >= self._healed_at:
                 self._asked_after_healing.add(replica)
-                if outcome.type == "ok" or outcome.leader is not None:
+                if self.is_healthy_response(outcome):
                     self._working_after_healing.add(replica)
-                elif self._is_standby_error(outcome):
-                    self._standbys_after_healing.add(replica)
 
     def faults_began(self, time: int) -> None:
         """Note that a fault is active at this time of the history. Only the first call counts."""
@@ -80,16 +78,12 @@ class ReplicaActivity:
         """Return whether a replica that is in order may respond like this for good."""
         return outcome.type == "ok" or outcome.leader is not None or self._is_standby_error(outcome)
 
-    def silent_replicas(self, replicas: Iterable[str], has_standbys: bool) -> list[str]:
-        """Return the replicas that were sent operations after healing, and neither served one nor named the leader.
+    def was_asked_after_healing(self, replica: str) -> bool:
+        return replica in self._asked_after_healing
 
-        With `has_standbys`, the system is known to have a leader, and replicas that respond like a standby are left out.
-        """
-        with self._lock:
-            silent = self._asked_after_healing - self._working_after_healing
-            if has_standbys:
-                silent -= self._standbys_after_healing
-        return [replica for replica in replicas if replica in silent]
+    def has_worked_after_healing(self, replica: str) -> bool:
+        """Return whether the replica gave a healthy response to an operation that was called after healing."""
+        return replica in self._working_after_healing
 
     def _is_standby_error(self, outcome: Outcome) -> bool:
         return outcome.type == "fail" and _kind_of_error(outcome) in (self._standby_errors or ())

@@ -46,6 +46,7 @@ _SEEN = "number"
 """In the memory of a process: the highest number of a transaction whose value it has read."""
 _MOST_READ = 20
 """How many keys a transaction chooses that only reads. It reads each once."""
+_EARLIER_KEYS_FACTOR = 100
 _KEYS_AT_ONCE = 5
 """How many keys a transaction reads when all faults are healed."""
 
@@ -73,7 +74,7 @@ class TransactionOptions(WorkloadOptions):
         default=200,
         ge=0,
         le=10_000,
-        description="so many of the latest keys are read after healing, and up to as many earlier ones",
+        description="so many of the latest keys are read first after healing, then up to 100 times as many earlier ones",
     )
 
 
@@ -137,9 +138,9 @@ class TransactionWorkload(Workload):
     def further_final_operations(
         self, keys: Sequence[str], replicas: Sequence[str], history: Callable[[], Sequence[Event]]
     ) -> list[FinalOperation]:
-        """Read earlier keys too: first those with an append that reads have lacked, then a sample from the whole run."""
-        count = self.options.final_keys
-        earlier = keys[: max(0, len(keys) - count)] if count else []
+        """Read the earlier keys too. Of too many, read those with an append that reads have lacked, and an even sample."""
+        count = self.options.final_keys * _EARLIER_KEYS_FACTOR
+        earlier = keys[: max(0, len(keys) - self.options.final_keys)] if count else []
         if len(earlier) > count:
             suspects = set(keys_with_unseen_appends(history()))
             chosen = [key for key in earlier if key in suspects][:count]

@@ -38,7 +38,8 @@ class MissingWrite(NamedTuple):
     older_writers: Sequence[Operation]
     """For a register, the transactions whose values those reads returned."""
     missed_by: Sequence[Read]
-    was_read_in_last_round: bool
+    last_round: Sequence[Read]
+    """Those of the reads that were sent in the last round."""
     client_bug: str | None
     """The error in the client's own code that kept a replica's answer from being read."""
 
@@ -48,7 +49,14 @@ class MissingWrite(NamedTuple):
 
     @property
     def is_lost(self) -> bool:
-        return self.is_missing_everywhere and self.was_read_in_last_round and not self.client_bug
+        return self.is_missing_everywhere and bool(self.last_round) and not self.client_bug
+
+    @property
+    def may_be_lost(self) -> bool:
+        """Whether no replica has the write, or only one that has stopped answering since it was read."""
+        return self.is_missing_everywhere or (
+            bool(self.last_round) and all(read in self.missed_by for read in self.last_round)
+        )
 
 
 def find_missing_writes(history: Sequence[Event]) -> list[MissingWrite]:
@@ -83,7 +91,7 @@ def find_missing_writes(history: Sequence[Event]) -> list[MissingWrite]:
         for f, key, value in _effective_writes(transaction.value):
             state = states.get(key)
             if state is not None and (misses := state.misses(transaction, f, key, value)):
-                is_confirmed = any(read.transaction.began > last_round for read in state.reads)
+                last_reads = [read for read in state.reads if read.transaction.began > last_round]
                 missing.append(
                     MissingWrite(
                         transaction,
@@ -93,7 +101,7 @@ def find_missing_writes(history: Sequence[Event]) -> list[MissingWrite]:
                         state.reads,
                         state.writers,
                         misses,
-                        is_confirmed,
+                        last_reads,
                         client_bugs.get(key),
                     )
                 )

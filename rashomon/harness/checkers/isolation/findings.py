@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from rashomon.harness.checkers.describe import round_times
 from rashomon.harness.checkers.isolation.judge import Judge
 from rashomon.harness.checkers.isolation.proofs import Proof
 from rashomon.harness.checkers.isolation.sentences import (
@@ -58,7 +59,7 @@ def transaction_as_json(history: Transactions, transaction: int) -> dict[str, An
         "call": int(history.call_ns[transaction]),
         "return": None if returned < 0 else returned,
         "index": int(history.line[transaction]),
-        "place": history.place(transaction),
+        "place": round_times(history.place(transaction)),
     }
 
 

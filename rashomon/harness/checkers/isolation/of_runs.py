@@ -19,6 +19,7 @@ from rashomon.harness.checkers.isolation.demand import Demand
 from rashomon.harness.checkers.isolation.durability import MissingWrite, find_missing_writes
 from rashomon.harness.checkers.isolation.models import MODEL_OF
 from rashomon.harness.checkers.linearizable.explain.gone import Gone, describe_gone, gone_statistics
+from rashomon.harness.checkers.liveness import silent_replicas
 from rashomon.harness.checkers.options import CheckerOptions
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.errors import BadInput
@@ -70,7 +71,7 @@ class Isolation(Checker):
         for finding in (*result.findings, *result.allowed):
             for operation in finding.operations:
                 operation.update(_as_recorded(history, operation["index"] - 1))
-        result = _with_missing_writes(result, [write for write in missing if write.is_missing_everywhere])
+        result = _with_missing_writes(result, missing, silent_replicas(history))
         reason = (self.options.reason or "the campaign names that level") if level else _NO_LEVEL_NAMED
         demand = Demand.of(level).describe(reason, is_run=True)
         return replace(
@@ -81,22 +82,25 @@ class Isolation(Checker):
 def with_lost_writes_of_run(result: CheckResult, path: Path) -> CheckResult:
     """Return the result of checking a run's history as a file, with what its final reads show: that holds at every level."""
     try:
-        missing = [write for write in find_missing_writes(read_history(path)) if write.is_missing_everywhere]
+        history = read_history(path)
+        missing = find_missing_writes(history)
     except (BadHistory, KeyError, TypeError, ValueError):
         return result  # the file was edited, and no longer has the events of a run
-    if not missing:
+    if not any(write.may_be_lost for write in missing):
         return result
     violations = [finding for finding in result.findings if finding not in result.allowed]
-    return _with_missing_writes(replace(result, findings=violations), missing)
+    return _with_missing_writes(replace(result, findings=violations), missing, silent_replicas(history))
 
 
-def _with_missing_writes(result: CheckResult, missing: Sequence[MissingWrite]) -> CheckResult:
+def _with_missing_writes(result: CheckResult, missing: Sequence[MissingWrite], silent: Sequence[str]) -> CheckResult:
     """Return the result, with the writes that the final reads found on no replica. It is never `valid` if there are any."""
     lost = [write for write in missing if write.is_lost]
     if not lost:
-        if not missing or result.verdict != "valid":
+        doubtful = next((write for write in missing if write.may_be_lost), None)
+        if doubtful is None or result.verdict != "valid":
             return result
-        sentence = describe_doubt(missing[0].key, missing[0].client_bug)
+        holders = [str(read.transaction.replica) for read in doubtful.reads if read not in doubtful.missed_by]
+        sentence = describe_doubt(doubtful.key, doubtful.client_bug, holders)
         return replace(result, verdict="unknown", sentence=f"{sentence}; {result.sentence}")
 
     by_key: dict[str, list[Operation]] = {}
@@ -108,14 +112,14 @@ def _with_missing_writes(result: CheckResult, missing: Sequence[MissingWrite]) -
         result,
         verdict="violation",
         sentence=f"the final reads show that acknowledged writes were lost; {result.sentence}",
-        findings=[_finding(lost[0]), *result.findings],
+        findings=[_finding(lost[0], silent), *result.findings],
         allowed=[other for other in result.allowed if writers.isdisjoint(shown["index"] for shown in other.operations)],
         statistics={**result.statistics, "gone": gone_statistics(gone)},
         gone=describe_gone(gone),
     )
 
 
-def _finding(write: MissingWrite) -> Finding:
+def _finding(write: MissingWrite, silent: Sequence[str]) -> Finding:
     """Return the finding of a lost write: its transaction, and the last read of its key on each replica."""
     transactions = [write.transaction, *(read.transaction for read in write.reads), *write.older_writers]
     names = {transaction: f"T{number}" for number, transaction in enumerate(transactions, 1)}
@@ -128,9 +132,10 @@ def _finding(write: MissingWrite) -> Finding:
         return f"{names[transaction]} ({place(transaction)}{replica})"
 
     reads = " and ".join(f"{introduce(read.transaction)} read {seen(read.result)}" for read in write.reads)
+    where = f"none of the replicas that answered ({', '.join(silent)} did not)" if silent else "no replica"
     sentence = (
         f"{introduce(write.transaction)} {'appended' if write.f == 'append' else 'wrote'} {seen(write.value)} to {write.key} "
-        f"and was acknowledged, but the repeated final reads found it on no replica: {reads}"
+        f"and was acknowledged, but the repeated final reads found it on {where}: {reads}"
     )
     if write.older_writers:
         sentence += f"; {' and '.join(map(introduce, write.older_writers))} had written that before"

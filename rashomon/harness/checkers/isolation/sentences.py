@@ -119,7 +119,12 @@ def _explain_order(history: Transactions, names: Names, lemma: Lemma) -> str:
     wrong, rest = lemma.cycle[place], [*lemma.cycle[place + 1 :], *lemma.cycle[:place]]
     key = show_key(history.as_written(lemma.order.step)[1])
     order = f"{names(lemma.order.target)} wrote {key} before {names(lemma.order.source)} did"
-    reasons = [_reason(history, link, names(link.source), names(link.target)) for link in rest]
+    reasons = [
+        f"{_process(history, link.source)} ran {names(link.source)} before {names(link.target)}"
+        if link.kind == SESSION
+        else _reason(history, link, names(link.source), names(link.target))
+        for link in rest
+    ]
     if wrong.kind == RW:
         reasons.append(f"{names(wrong.source)} still read {_read(history, wrong)} in {key}")
     return f"{order}, because {' and '.join(reasons)}"
