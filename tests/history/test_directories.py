@@ -50,6 +50,13 @@ def test_an_older_run_can_be_named(store: Path) -> None:
     assert check(store / "lin-kv" / OLD).verdict == "valid"
 
 
+@pytest.mark.parametrize("later", ["20260101T050000.000-0500", "20260101T020000.000Z", "20260101T020000"])
+def test_the_latest_run_is_found_across_time_zones(tmp_path: Path, later: str) -> None:
+    write_run(tmp_path / "test" / "20260101T100000.000+0900", STALE[:2])
+    write_run(tmp_path / "test" / later, STALE)
+    assert check(tmp_path).verdict == "violation"
+
+
 def test_a_copied_store_needs_no_links(store: Path) -> None:
     for link in (store / "current", store / "lin-kv" / "latest", store / "latest"):
         link.unlink()

@@ -16,10 +16,9 @@ from rashomon.harness.checkers.checker import Limits
 from rashomon.harness.checkers.isolation import check_list
 from rashomon.harness.checkers.isolation.reading import read_file
 from rashomon.harness.checkers.result import CheckResult
-from rashomon.harness.history.events import BadHistory
 from rashomon.harness.history.formats import open_history
 from rashomon.harness.history.formats.python import record_from
-from rashomon.harness.history.formats.steps import parse_steps
+from rashomon.harness.history.formats.steps import StepParser
 from tests.support.mutate import mutate_value
 from tests.support.typed_transactions import events, rashomon, write
 
@@ -58,13 +57,15 @@ def anomalies(result: CheckResult) -> list[str]:
         ("R x None; W o'neil True", [["r", "x", None], ["w", "o'neil", True]]),
         ("w id=7 -1; w none YQ==", [["w", "id=7", -1], ["w", "none", "YQ=="]]),
         ('w "" "\\""', [["w", "", '"']]),
+        ("w YQ== Yg==; w user: 1; r x", [["w", "YQ==", "Yg=="], ["w", "user:", 1], ["r", "x", None]]),
+        ("w a[0] 1,5; r a,b c[1]; r x[1]", [["w", "a[0]", "1,5"], ["r", "a,b", "c[1]"], ["r", "x", [1]]]),
         ("r 7 [0 10, 007]; r nil [3,4 5]", [["r", 7, [0, 10, "007"]], ["r", "nil", [3, 4, 5]]]),
         ('[["r", "x", 1]]', [["r", "x", 1]]),
         pytest.param(f"w x{' ' * 100_000}1{' ' * 100_000}", [["w", "x", 1]], id="many blanks"),
     ],
 )
 def test_steps_are_parsed(text: str, steps: list[Any]) -> None:
-    assert json.dumps(parse_steps(text, needs_results=True)) == json.dumps(steps)
+    assert json.dumps(StepParser().parse(text, True, 1)) == json.dumps(steps)
 
 
 @pytest.mark.parametrize(
@@ -83,16 +84,30 @@ def test_steps_are_parsed(text: str, steps: list[Any]) -> None:
             "r x=[1]",
             "w x=1",
         ),
-        *("r x", "r(x) 1", "r x, 1", "w x 1, w y 2", "r x [1", "r x 1]", 'r x "a', "r x {1, 2}", "r x (1, 2)"),
+        *(
+            "w x",
+            "r x,1",
+            "append x 1,2",
+            "r x:[1]",
+            "r x := 1",
+            "r(x) 1",
+            "r x, 1",
+            "w x 1, w y 2",
+            "r x [1",
+            "r x 1]",
+            'r x "a',
+            "r x {1, 2}",
+            "r x (1, 2)",
+        ),
         pytest.param(f"r x {'[' * 10_000}", id="deep"),
     ],
 )
 def test_steps_that_could_be_misread_are_rejected(text: str) -> None:
-    with pytest.raises(BadHistory):
-        parse_steps(text, needs_results=True)
+    with pytest.raises(BadInput, match="operation 1 of the history"):
+        check([{"transaction": "w x 1"}, {"transaction": text}])
 
 
-def test_a_read_needs_a_result_only_if_it_committed(tmp_path: Path) -> None:
+def test_a_read_that_did_not_commit_has_no_result(tmp_path: Path) -> None:
     assert check_text(tmp_path, "transaction,type\nr x; w x 1,fail\nr x; w x 2,info\nr x 2,ok\n").verdict == "valid"
     with pytest.raises(BadInput, match=r"history:3: the step 'r x=1' has a sign"):
         check_text(tmp_path, "client,transaction\nann,w x 1\nbob,r x=1\n")
@@ -175,14 +190,16 @@ def test_null_is_still_an_empty_list_with_an_initial_value() -> None:
         [["append", "x", 1]],
         [["append", "x", 1], ["append", "y", 3]],
         [["append", "x", 1], ["r", "y", None]],
-        [["append", "x", 1], ["append", "y", 2], ["append", "z", 2]],
+        [["append", "x", 1], ["append", "z", 2]],
+        [["append", "x", 1], ["w", "y", 2]],
+        [["append", "x", 1], ["append", "y", None]],
     ],
 )
-def test_a_completion_has_the_steps_of_its_invocation(tmp_path: Path, kind: str, completed: list[Any]) -> None:
+def test_a_completion_has_the_writes_of_its_invocation(tmp_path: Path, kind: str, completed: list[Any]) -> None:
     invocation, completion = serial([["append", "x", 1], ["append", "y", 2]])
     history = [invocation, {**completion, "value": completed}]
     for source in (history, write(tmp_path, kind, history)):
-        with pytest.raises(BadInput, match="a completion must repeat every step of its invocation"):
+        with pytest.raises(BadInput, match="a completion must repeat every write of its invocation"):
             check(source)
 
 
@@ -262,7 +279,74 @@ def test_only_the_longest_list_of_a_key_is_kept(tmp_path: Path) -> None:
         tracemalloc.stop()
 
 
+@pytest.mark.parametrize("kind", ["jsonl", "edn"])
+@pytest.mark.parametrize(
+    "invoked",
+    [
+        [["r", "x", None], ["w", "x", None], ["w", "y", 2]],
+        [["r", "x"], ["w", "x"], ["w", "y", 2]],
+        [["r", "x", None]],
+        [["w", "y", 2], ["w", "x", 1]],
+        [["r", "z", None], ["increment", "x", None]],
+    ],
+)
+def test_a_completion_may_add_to_its_invocation(tmp_path: Path, kind: str, invoked: list[Any]) -> None:
+    for seen, verdict in ((1, "valid"), (None, "violation")):
+        history = serial([["r", "x", None], ["w", "x", 1], ["w", "y", 2]], [["r", "x", seen]])
+        history[0] = {**history[0], "f": "update", "value": invoked}
+        assert check(history, STRICT).verdict == check(write(tmp_path, kind, history), STRICT).verdict == verdict
+
+
+@pytest.mark.parametrize("invoked", [[["w", "x", None]], [["r", "x"]]])
+def test_an_unknown_outcome_may_hide_a_computed_write(invoked: list[Any]) -> None:
+    def history(outcome: str, seen: int) -> list[dict[str, Any]]:
+        first, *rest = serial([["w", "x", 1]], invoked, invoked, [["r", "x", seen]])
+        rest = [{**event, "type": outcome} if at in (2, 4) else event for at, event in enumerate(rest)]
+        return [{**first, "value": invoked}, *rest]
+
+    assert check(history("info", 1), STRICT)
+    assert anomalies(check(history("fail", 2), STRICT)) == ["value from nowhere"]
+    with pytest.raises(BadInput, match="may come from a transaction with an unknown outcome"):
+        check(history("info", 2), STRICT)
+
+
+def test_indexes_may_have_gaps_after_an_event_of_jepsens_nemesis(tmp_path: Path) -> None:
+    history = [{"process": "nemesis", "type": "info", "f": "start"}, *serial([["w", "x", 1]])]
+    assert check(write(tmp_path, "jsonl", [{**event, "index": 2 * at} for at, event in enumerate(history)]), STRICT)
+
+
 # ---- rows
+
+
+@pytest.mark.parametrize("header", ["txn,steps", "transaction,steps", "txn,transaction"])
+def test_a_column_next_to_the_steps_may_be_an_identifier(tmp_path: Path, header: str) -> None:
+    result = check_text(tmp_path, f"client,{header}\nann,1,w x 1\nbob,2,r x 7\n")
+    assert anomalies(result) == ["value from nowhere"]
+    assert f"ignored: {header.partition(',')[0]}" in result.statistics["read_as"]
+
+
+@pytest.mark.parametrize("key", ["YQ==", "user:", "user:1", "seats[3]"])
+def test_keys_may_contain_signs(tmp_path: Path, key: str) -> None:
+    for seen, verdict in (("1", "valid"), ("null", "violation")):
+        table = f"transaction,call,return\nw {key} 1,0,1\nr {key} {seen},2,3\n"
+        assert check_text(tmp_path, table, STRICT).verdict == verdict
+
+
+def test_a_sign_in_a_write_is_a_typing_error_if_reads_lack_it(tmp_path: Path) -> None:
+    with pytest.raises(BadInput, match="history:2: the step 'w x= 1' has a sign"):
+        check_text(tmp_path, "transaction\nw x= 1\nr x 1\n")
+
+
+@pytest.mark.parametrize("key", ["x", "user:1"])
+def test_a_read_without_a_value_read_null(tmp_path: Path, key: str) -> None:
+    result = check_text(tmp_path, f"transaction\nr {key}; w {key} 1\nr {key}; w {key} 2\n")
+    assert anomalies(result) == ["lost update"]
+    assert "without a value = read of null" in result.statistics["read_as"]
+
+
+def test_a_missing_column_is_named_without_a_model(tmp_path: Path) -> None:
+    with pytest.raises(BadInput, match="history:1: no column return"):
+        check_text(tmp_path, "client,transaction,call\nann,w x 1,0\n", "auto")
 
 
 @pytest.mark.parametrize("word", ["aborted", "ROLLBACK", "rolled back", "fail"])
@@ -346,6 +430,22 @@ def test_the_operations_of_the_caller_keep_their_steps() -> None:
 
 
 # ---- converting
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "client,transaction\nann,w x 12\nbob,r x 1",
+        "f,value,call,return,result\nwrite,12,0,1,\nread,,2,3,1",
+        '{"f": "read", "call": 0, "return": 1}\n{"f": "read", "call": 2, "return": 3}',
+    ],
+)
+@pytest.mark.parametrize("end", ["", "\n"])
+def test_converting_warns_if_the_file_may_have_been_cut(tmp_path: Path, text: str, end: str) -> None:
+    (tmp_path / "history").write_text(text + end if end else text.removesuffix("}"))
+    converted = rashomon("convert", tmp_path / "history", tmp_path / "out", "--to", "edn")
+    assert converted.exit_code == 0
+    assert ("may have been cut" in converted.stderr) == (not end)
 
 
 @pytest.mark.parametrize("format", ["csv", "jsonl", "edn", "jepsen-log"])

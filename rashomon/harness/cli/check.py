@@ -187,6 +187,12 @@ def convert_command(history: Path, out: Path, to: str, format: str) -> None:
     reader = open_history(_history_file(history), format)
     write_history(reader.events_to_convert(), out, to)
     click.echo(str(out))
+    if reader.may_be_cut and not reader.is_complete:
+        warning = (
+            f"the last line of {reader.path} has no line break, so it may have been cut. {out} no longer shows that, and "
+            "checking it may report a false violation: check the original, or add a line break if it is complete"
+        )
+        click.echo(f"rashomon: warning: {visible(warning)}", err=True)
     if reader.initial_value is not None and to != reader.format:
         initial = json.dumps(reader.initial_value)
         click.echo(f"Its keys hold {initial} at first: check it with --initial '{initial}'.", err=True)

@@ -114,7 +114,7 @@ def pair_events(
 
     `wanted` is called with each operation when it is invoked; only those for which it returns something true are kept.
     `finished` is called with each operation and the index of its last event, once no later event can change the operation.
-    Without `needs_invocations`, the history may also consist of completions only.
+    Without `needs_invocations`, the history may also consist of completions only, whose times need not be sorted.
 
     Raises `BadHistory`, with the index of the event, if a process completes an operation that it didn't invoke, or invokes one
     while another is open, if an event lacks a field, or if time runs back.
@@ -131,7 +131,7 @@ def pair_events(
         if process in (NEMESIS, HARNESS):
             continue
         time = event.get("time", position)
-        if not isinstance(time, int) or time < last_time:
+        if not isinstance(time, int) or (time < last_time and has_invocations):
             raise BadHistory(f"{_event_name(event, position)}: {describe_decreasing_time(time, last_time)}")
         last_time = time
         kind = event.get("type")
@@ -169,9 +169,9 @@ def pair_events(
     return record
 
 
-def describe_decreasing_time(time: object, previous: int) -> str:
+def describe_decreasing_time(time: object, previous: object) -> str:
     """Return the error message for a time that is earlier than a previous one."""
-    return f"time {time!r} after {previous}: time must not run back (if logs were joined, sort their events by time)"
+    return f"time {time!r} after {previous!r}: time must not run back (if logs were joined, sort their events by time)"
 
 
 def _describe_uninvoked(event: Event, position: int) -> str:

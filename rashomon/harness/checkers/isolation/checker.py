@@ -56,7 +56,7 @@ def check_file(
     with _needs_packages():
         from rashomon.harness.checkers.isolation.reading import read_file
 
-        return _check(read_file(reader, report, whole), str(reader.path), model, limits, initial)
+        return _check(read_file(reader, report, whole, initial), str(reader.path), model, limits, initial)
 
 
 def check_list(
@@ -74,7 +74,9 @@ def check_list(
         from rashomon.harness.checkers.isolation.reading import read_list, transactions_from
 
         transactions = (
-            transactions_from(history) if isinstance(history, PairedOperations) else read_list(history, is_run)
+            transactions_from(history, initial)
+            if isinstance(history, PairedOperations)
+            else read_list(history, is_run, initial)
         )
         return _check(transactions, "the history", model, limits, initial, is_run)
 

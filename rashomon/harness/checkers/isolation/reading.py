@@ -21,16 +21,20 @@ from rashomon.harness.history.garbage import garbage_collection_paused
 from rashomon.harness.history.operations import Operation, PairedOperations
 
 
-def read_file(reader: HistoryReader, report: Callable[[int], None], whole: bool = True) -> Transactions:
-    """Return the transactions in a file. The arguments and errors are those of `HistoryReader.read`."""
+def read_file(
+    reader: HistoryReader, report: Callable[[int], None], whole: bool = True, initial: Any = None
+) -> Transactions:
+    """Return the transactions in a file. `initial` is what registers hold at first. For the rest, see `HistoryReader.read`."""
     recorder = Recorder()
     with garbage_collection_paused():
         record = reader.read(report, whole, recorder)
-        _require_steps(recorder, str(reader.path))
+        _require_steps(recorder, str(reader.path), initial)
         return recorder.finish(record, "line" if record.lines else "operation" if reader.has_intervals else "event")
 
 
-def read_list(items: Iterable[Mapping[str, Any] | Operation], is_run: bool = False) -> Transactions:
+def read_list(
+    items: Iterable[Mapping[str, Any] | Operation], is_run: bool = False, initial: Any = None
+) -> Transactions:
     """Return the transactions in a list of operations or events. Raises `BadInput` as `record_from` does.
 
     The history of a run is never rejected for its times, and its transactions are named by process and time.
@@ -42,12 +46,12 @@ def read_list(items: Iterable[Mapping[str, Any] | Operation], is_run: bool = Fal
         record = record_from(chain(first, rest), recorder, "any" if is_run else "sorted")
     if is_run:
         return recorder.finish(record, "")
-    _require_steps(recorder, "the history")
+    _require_steps(recorder, "the history", initial)
     has_events = any(isinstance(item, Mapping) and not is_operation(item) for item in first)
     return recorder.finish(record, "event" if has_events else "operation")
 
 
-def transactions_from(record: PairedOperations) -> Transactions:
+def transactions_from(record: PairedOperations, initial: Any = None) -> Transactions:
     """Return the transactions among operations that are already paired, numbered in the order of their invocations."""
     recorder = Recorder()
     for number, operation in enumerate(sorted([*record.operations, *record.failed], key=attrgetter("began"))):
@@ -55,10 +59,15 @@ def transactions_from(record: PairedOperations) -> Transactions:
             recorder.add(structs.replace(operation), number)
         except BadHistory as error:
             raise BadInput(f"operation {number} of the history: {error}") from error
-    _require_steps(recorder, "the history")
+    _require_steps(recorder, "the history", initial)
     return recorder.finish(replace(record, lines=()), "operation")
 
 
-def _require_steps(recorder: Recorder, name: str) -> None:
+def _require_steps(recorder: Recorder, name: str, initial: Any) -> None:
+    """Raise `BadInput` if the history lacks steps on which the verdict depends."""
     if recorder.are_all_committed_empty:
         raise BadInput(f"{name}: no committed transaction has a step, so there is nothing to check: record their steps")
+    try:
+        recorder.resolve_unrecorded_writes(initial)
+    except BadHistory as error:
+        raise BadInput(f"{name}: {error}") from error

@@ -7,6 +7,7 @@ and the lengths of the others. A million transactions would otherwise take gigab
 from __future__ import annotations
 
 from array import array
+from collections import Counter
 from collections.abc import Hashable, Sequence
 from contextlib import suppress
 from typing import Any
@@ -47,6 +48,7 @@ _KINDS = {
     ":r": READ_VALUE,
 }
 _OUTCOMES = {"ok": OK, "info": INFO, "fail": FAIL}
+_NULL = canonical(None)
 _MOST_OTHER_LISTS = 1000
 """How many lists are kept that contradict others. In a broken history there may be thousands."""
 
@@ -75,6 +77,10 @@ class Recorder:
         self._versions: dict[int, int] = {}
         self._codes: dict[Hashable, int] = {}
         self._coded: list[Any] = []
+        self._has_computed_writes = False
+        """Whether a write was invoked with null and completed with its value."""
+        self._has_added_writes = False
+        """Whether a completion has a write that its invocation lacks."""
 
     @property
     def are_all_committed_empty(self) -> bool:
@@ -92,7 +98,7 @@ class Recorder:
         try:
             self._add_steps(steps, operation.type == "ok")
             if requested:
-                _require_same_steps(requested, steps)
+                self._compare_with_invocation(requested, steps)
         except RecursionError as error:
             raise BadHistory("a value in the transaction is nested too deeply") from error
         except BadHistory:
@@ -103,6 +109,59 @@ class Recorder:
         self._operations.append(operation)
         self._numbers.append(number)
 
+    def _compare_with_invocation(self, requested: Any, completed: Sequence[Any]) -> None:
+        """Raise `BadHistory` if a completion lacks a write of its invocation, or changes its value unless that was null."""
+        if not isinstance(requested, list | tuple) or _differ_only_in_results(requested, completed):
+            return  # if it is no list, the value is an argument of the client's own
+        invoked, done = _count_writes(requested), _count_writes(completed)
+        missing = invoked - done
+        added = Counter((kind, key, _NULL) for kind, key, _ in (done - invoked).elements())
+        if missing - added:
+            raise BadHistory(
+                f"the transaction was invoked with the steps `{show_steps(requested)[:200]}`, but completes with "
+                f"`{show_steps(completed)[:200]}`: a completion must repeat every write of its invocation"
+            )
+        self._has_computed_writes |= bool(missing)
+        self._has_added_writes |= bool(added - missing)
+
+    def resolve_unrecorded_writes(self, initial: Any) -> None:
+        """Account for writes that only a completion would have shown, in transactions that are not known to have committed.
+
+        Their null is a placeholder, so it gets a code that no read has. Raises `BadHistory` if a value that nobody wrote may
+        come from such a transaction.
+        """
+        if not self._has_computed_writes and not self._has_added_writes:
+            return
+        null = self._code(None)
+        uncertain_keys: set[int] = set()
+        for number, operation in enumerate(self._operations):
+            steps = range(self._first_step[number], self._first_step[number + 1])
+            for step in steps if operation.type != "ok" and self._has_computed_writes else ():
+                if self._kind[step] in (APPEND, WRITE) and self._value[step] == null:
+                    self._value[step] = FIRST_CODE + len(self._coded)
+                    self._coded.append(None)
+                    if operation.type == "info":
+                        uncertain_keys.add(self._key[step])
+        if self._has_added_writes and any(operation.type == "info" for operation in self._operations):
+            uncertain_keys.update(range(len(self._key_names)))
+        if uncertain_keys:
+            self._require_recorded_writers(uncertain_keys, self._code(initial))
+
+    def _require_recorded_writers(self, keys: set[int], initial_code: int) -> None:
+        read = {(key, self._code(element)) for key in keys for element in self._longest[key]}
+        written = set()
+        for kind, key, code in zip(self._kind, self._key, self._value, strict=True):
+            if kind in (APPEND, WRITE):
+                written.add((key, code))
+            elif kind == READ_VALUE and key in keys:
+                read.add((key, code))
+        if unexplained := read - written - {(key, initial_code) for key in keys}:
+            raise BadHistory(
+                f"a value that was read in {show(self._key_names[min(unexplained)[0]])} may come from a transaction with an "
+                "unknown outcome, because some writes are recorded only on completion: record the writes of such "
+                "transactions in their invocations"
+            )
+
     def _add_steps(self, steps: Sequence[Any], is_committed: bool) -> None:
         kinds, keys, values, key_numbers = self._kind, self._key, self._value, self._keys
         for step in steps:
@@ -110,7 +169,7 @@ class Recorder:
                 f, name, value = step
                 kind = _KINDS[f]
             except (ValueError, TypeError, KeyError):
-                kind, name, value, version = _parse_step(step)
+                kind, name, value, version = _parse_step(step, is_committed)
                 if version is not None:
                     self._versions[len(kinds)] = version
             key = key_numbers.get(name) if type(name) is int or type(name) is str else None
@@ -257,34 +316,33 @@ def _are_equal_in_json(read: list[Any], known: list[Any], are_equal_in_python: b
     return canonical(json_value(read)) == canonical(known)
 
 
-def _require_same_steps(requested: Any, completed: Sequence[Any]) -> None:
-    """Raise `BadHistory` unless a completion has the steps of its invocation. Only read results and versions may differ."""
-    if not isinstance(requested, list | tuple):
-        return  # the value is an argument of the client's own, and only the result has steps
-    if len(requested) == len(completed):
-        for position, step in enumerate(requested):
-            outcome = completed[position]
-            if step == outcome:
-                continue
-            if type(step) is list and len(step) == 3 and step[0] == "r" == outcome[0] and step[1] == outcome[1]:
-                continue
-            if _step_identity(step) != _step_identity(outcome):
-                break
-        else:
-            return
-    raise BadHistory(
-        f"the transaction was invoked with the steps `{show_steps(requested)[:200]}`, but completes with "
-        f"`{show_steps(completed)[:200]}`: a completion must repeat every step of its invocation"
-    )
+def _differ_only_in_results(requested: Sequence[Any], completed: Sequence[Any]) -> bool:
+    """Quickly recognize the usual completion, which repeats the steps of its invocation with the results of the reads."""
+    if len(requested) != len(completed):
+        return False
+    for position, step in enumerate(requested):
+        outcome = completed[position]
+        if step != outcome and not (type(step) is list and step and step[0] == "r" == outcome[0]):
+            return False
+    return True
 
 
-def _step_identity(step: Any) -> Hashable:
-    kind, name, value, _ = _parse_step(step)
-    return kind, canonical(_plain(name)), None if kind == READ_VALUE else canonical(_plain(value))
+def _count_writes(steps: Sequence[Any]) -> Counter[tuple[int, Hashable, Hashable]]:
+    """Count the writes among steps by kind, key and value. A write without a value counts as a write of null."""
+    writes: Counter[tuple[int, Hashable, Hashable]] = Counter()
+    for step in steps:
+        if isinstance(step, list | tuple) and len(step) > 1 and isinstance(step[0], str):
+            kind = _KINDS.get(step[0].lower(), READ_VALUE)
+            if kind != READ_VALUE:
+                writes[kind, canonical(_plain(step[1])), canonical(_plain(step[2])) if len(step) > 2 else _NULL] += 1
+    return writes
 
 
-def _parse_step(step: Any) -> tuple[int, Any, Any, int | None]:
+def _parse_step(step: Any, is_committed: bool) -> tuple[int, Any, Any, int | None]:
     """Return the kind, key, value and version of a step. Raises `BadHistory` if it is no step."""
+    is_pair = isinstance(step, list | tuple) and len(step) == 2
+    if is_pair and not is_committed and _KINDS.get(str(step[0]).lower()) == READ_VALUE:
+        return READ_VALUE, step[1], None, None
     if not isinstance(step, list | tuple) or len(step) not in (3, 4):
         raise BadHistory(f'{show(step)} is no step such as ["append", "x", 1], ["w", "x", 1] or ["r", "x", null]')
     f, name, value, *rest = step

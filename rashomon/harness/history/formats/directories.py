@@ -10,6 +10,8 @@ Jepsen and Maelstrom write this tree, in which `latest` and `current` are symbol
 from __future__ import annotations
 
 import re
+from contextlib import suppress
+from datetime import UTC, datetime
 from pathlib import Path
 
 from rashomon.harness.errors import BadInput
@@ -19,7 +21,7 @@ RUN_HISTORY = "history.jsonl"
 _JEPSEN_HISTORIES = ("history.edn", "history.txt")
 """In order of preference: only the first has times."""
 _LINKS = ("latest", "current")
-_START_TIME = re.compile(r"\d{8}T\d{6}")
+_START_TIME = re.compile(r"\d{8}T\d{6}(?:\.\d+)?(?:Z|[+-]\d\d(?::?\d\d)?)?")
 """The beginning of the directory name of one Jepsen run."""
 
 
@@ -72,4 +74,13 @@ def _latest_run(directory: Path) -> Path:
         if jepsen_history_in(link) or (link / "jepsen.log").is_file():
             return link
     runs = [run for pattern in ("*/", "*/*/") for run in directory.glob(pattern) if _START_TIME.match(run.name)]
-    return max(runs, key=lambda run: run.name, default=directory)
+    return max(runs, key=lambda run: (_start_time(run), run.name), default=directory)
+
+
+def _start_time(run: Path) -> datetime:
+    """Return when a Jepsen run started, according to its name. A name without a time zone is taken as UTC."""
+    if name := _START_TIME.match(run.name):
+        with suppress(ValueError):
+            start = datetime.fromisoformat(name[0])
+            return start if start.tzinfo else start.replace(tzinfo=UTC)
+    return datetime.min.replace(tzinfo=UTC)

@@ -40,11 +40,13 @@ from rashomon.harness.history.formats.text import (
     open_text,
 )
 from rashomon.harness.history.formats.transactions import StepCollector
-from rashomon.harness.history.operations import TXN, Operation, PairedOperations, complete, without_failed
+from rashomon.harness.history.operations import TRANSACTION, TXN, Operation, PairedOperations, complete, without_failed
 from rashomon.harness.history.values import MAX_DEPTH, canonical, parse_json, show
 
 _BLOCK_BYTES = 1 << 16
 _BYTE_ORDER_MARK = b"\xef\xbb\xbf"
+_FUNCTIONS_OF_RUNS = (TRANSACTION, "note", "inject", "heal")
+"""The functions with which the history of a run of transactions can begin."""
 _DECODER = json.JSONDecoder()
 _parse_plain = Decoder().decode
 
@@ -59,7 +61,7 @@ def read_jsonl(path: Path, rows: Rows) -> Iterator[tuple[int, Event | Operation]
         if not count:
             has_intervals = is_operation(event)
             # Elle's histories keep their indexes when they are filtered, and some count from 1.
-            may_have_gaps = rows.are_transactions and event.get("f", TXN) == TXN
+            may_have_gaps = rows.are_transactions and event.get("f") not in _FUNCTIONS_OF_RUNS
             if not has_intervals and not rows.are_transactions:
                 keyed = has_keys(json_objects(path)) is True
                 results = ResultTracker() if keyed or _has_results_as_values(path) else None

@@ -21,7 +21,7 @@ from rashomon.harness.history.formats.rows import (
     with_plain_values,
 )
 from rashomon.harness.history.formats.text import BadLine
-from rashomon.harness.history.formats.timestamps import TimeOrder, Timestamps
+from rashomon.harness.history.formats.timestamps import TimeOrder, with_timestamps
 from rashomon.harness.history.formats.transactions import StepCollector, collect_rows, with_defaults, with_results
 from rashomon.harness.history.operations import Operation, PairedOperations, pair_events
 from rashomon.harness.history.values import PLAIN_TYPES
@@ -63,12 +63,11 @@ def record_from(
             rows = Rows(are_transactions=collector is not None)
             record = record_from_intervals(_operations(all_items, rows, collector), lambda number: number)
             return record if isinstance(first, Operation) else rows.finish(record)
-        timestamps = Timestamps(time_order)
-        if collector is None:
-            record = pair_events(_events(all_items, timestamps))
-        else:
-            record = _pair_transactions(all_items, timestamps, collector)
-        record.has_times = timestamps.has_times
+        if collector is not None:
+            return _pair_transactions(all_items, time_order, collector)
+        events, has_times = with_timestamps(_events(all_items), time_order)
+        record = pair_events(events)
+        record.has_times = has_times
         return record
     except BadLine as error:
         raise BadInput(f"operation {error.line} of the history: {error}") from error
@@ -97,7 +96,7 @@ def _operations(
 
 
 def _pair_transactions(
-    items: Iterable[Mapping[str, Any] | Operation], timestamps: Timestamps, collector: StepCollector
+    items: Iterable[Mapping[str, Any] | Operation], time_order: TimeOrder, collector: StepCollector
 ) -> PairedOperations:
     """Pair the events of transactions as a stream. The collector converts their steps to plain values."""
 
@@ -112,8 +111,10 @@ def _pair_transactions(
         except BadHistory as error:
             raise BadHistory(f"event {number}: {error}") from error
 
-    timed = map(timestamps.complete, with_defaults(map(copy, items, count())), count())
-    return pair_events(with_results(timed), finished=collect, needs_invocations=False)
+    events, has_times = with_timestamps(with_defaults(map(copy, items, count())), time_order, are_transactions=True)
+    record = pair_events(with_results(events), finished=collect, needs_invocations=False)
+    record.has_times = has_times
+    return record
 
 
 def _mapping(item: object, number: int) -> Mapping[str, Any]:
@@ -124,7 +125,7 @@ def _mapping(item: object, number: int) -> Mapping[str, Any]:
     return item
 
 
-def _events(items: Iterable[Mapping[str, Any] | Operation], timestamps: Timestamps) -> Iterator[Event]:
+def _events(items: Iterable[Mapping[str, Any] | Operation]) -> Iterator[Event]:
     events = [dict(with_plain_values(_mapping(item, number), _EVENT_KEYS, number)) for number, item in enumerate(items)]
     keyed = has_keys(enumerate(events)) is True
     results = ResultTracker() if keyed or has_results_as_values(events) else None
@@ -134,4 +135,4 @@ def _events(items: Iterable[Mapping[str, Any] | Operation], timestamps: Timestam
             take_key(number, event)
         if results is None:
             refuse_changed_value(number, event, open_values)
-        yield timestamps.complete(event if results is None else add_result(event, results), number)
+        yield event if results is None else add_result(event, results)

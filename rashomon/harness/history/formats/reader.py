@@ -42,7 +42,7 @@ from rashomon.harness.history.formats.text import (
     numbered_lines,
     open_text,
 )
-from rashomon.harness.history.formats.timestamps import Timestamps
+from rashomon.harness.history.formats.timestamps import TimeOrder, Timestamps, first_events
 from rashomon.harness.history.formats.transactions import (
     ITEMS_TO_RECOGNIZE,
     StepCollector,
@@ -229,6 +229,8 @@ class HistoryReader:
     def _read_rows(self, rows: Iterable[Operation], whole: bool = True) -> PairedOperations:
         operations = self._operations = list(rows)
         self.has_all_rows = whole or self._rows.ends_with_time
+        if not whole:
+            self._rows.steps.forget_doubts_from(self.line)
         if not whole and self.has_all_rows:
             _return_late(operations[-1], operations)
         return self._rows.finish(record_from_intervals(operations, self._lines.__getitem__))
@@ -326,8 +328,17 @@ class HistoryReader:
                 last_row = item
 
     def _with_times(self, events: Iterable[Event]) -> Iterator[Event]:
-        self._timestamps = Timestamps("jepsen" if self.format in JEPSEN_FORMATS else "sorted")
-        return map(self._timestamps.complete, events, count())
+        rest = iter(events)
+        sample = [(self.line, event) for event in first_events(rest)]
+        order: TimeOrder = "jepsen" if self.format in JEPSEN_FORMATS else "sorted"
+        self._timestamps = Timestamps(order, [event for _, event in sample], self._rows.are_transactions)
+        return map(self._timestamps.complete, chain(self._replay(sample), rest), count())
+
+    def _replay(self, sample: list[tuple[int, Event]]) -> Iterator[Event]:
+        """Yield events that were read ahead, and set `line` for each, so that an error names the right one."""
+        for line, event in sample:
+            self.line = line
+            yield event
 
 
 def _return_late(operation: Operation, operations: list[Operation]) -> None:

@@ -12,13 +12,14 @@ import math
 import re
 from calendar import timegm
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
-from datetime import datetime
+from datetime import datetime, timedelta
+from decimal import Decimal
 from functools import lru_cache
 from typing import Any, Literal, NamedTuple
 
 from rashomon.harness.history.events import HARNESS, NEMESIS, BadHistory, Event
 from rashomon.harness.history.formats.jepsen import ResultTracker
-from rashomon.harness.history.formats.steps import parse_steps
+from rashomon.harness.history.formats.steps import StepParser
 from rashomon.harness.history.formats.text import MAX_TIME_NS, NOTHING, SECOND, BadLine, in_seconds
 from rashomon.harness.history.operations import TXN, Operation, PairedOperations
 from rashomon.harness.history.values import PLAIN_TYPES, canonical, json_value, show
@@ -177,6 +178,7 @@ class Rows:
         self.are_transactions = are_transactions
         """Whether the history is read as transactions: see `rashomon.harness.history.formats.transactions`."""
         self.has_steps_column = False
+        self.steps = StepParser()
         self._untimed_count = 0
         """The number of rows without times so far. Only transactions may lack them."""
         self._columns: dict[tuple[str, ...], Columns] = {}
@@ -204,8 +206,11 @@ class Rows:
         if self.are_transactions and has_steps_column(fields):
             self.has_steps_column = True
             allowed = ["process", STEPS, "type", "replica", "error", "call", "return"]
+        steps_position = _position_of_steps(names)
         for number, name in enumerate(names):
             field, unit = find_field(name)
+            if field == STEPS and STEPS in allowed and number != steps_position:
+                field = ""
             if field is None or (field and field not in allowed):
                 known = ", ".join(allowed)
                 raise BadLine(
@@ -233,6 +238,7 @@ class Rows:
     def notes(self) -> str:
         """Return what was taken for what, such as `start = call; ignored: node`. Empty if all names are the documented ones."""
         parts = [", ".join(f"{name} = {field}" for name, field in self._taken.items())]
+        parts += ["`r KEY` without a value = read of null"] if self.steps.has_implicit_null else []
         parts += [f"ignored: {', '.join(self._ignored)}"] if self._ignored else []
         return "; ".join(filter(None, parts))
 
@@ -256,9 +262,9 @@ class Rows:
             error = None
         outcome = self.outcome(row.get("type"), returned is not None or not is_timed, error is not None, number)
         if is_timed:
-            call = self._nanoseconds(row["call"], columns.units["call"], "call", number)
+            call = self.nanoseconds(row["call"], columns.units["call"], "call", number)
             if returned is not None:
-                returned = self._nanoseconds(returned, columns.units["return"], "return", number)
+                returned = self.nanoseconds(returned, columns.units["return"], "return", number)
         else:
             call = returned = self.time_of_untimed_row(number)
         has_steps = STEPS in columns.positions
@@ -267,7 +273,7 @@ class Rows:
             process=f"operation {number}" if process is None else process,
             f=self.function(row.get("f")),
             key=key if isinstance(key, str) else show(key, limit=1 << 20),
-            value=steps_in_cell(row.get(STEPS), outcome, number) if has_steps else row.get("value"),
+            value=self.steps_in_cell(row.get(STEPS), outcome, number) if has_steps else row.get("value"),
             result=row.get("result"),
             type=outcome,
             call=call,
@@ -317,11 +323,12 @@ class Rows:
                     del plain[name]
         return plain
 
-    def _nanoseconds(self, time: Any, unit: int, name: str, number: int) -> int:
+    def nanoseconds(self, time: Any, unit: int, name: str, number: int) -> int:
+        """Return a number of `unit` nanoseconds, or a date, in nanoseconds. Raises `BadLine` if the time is neither."""
         if type(time) is not int and (type(time) is not float or not math.isfinite(time * unit)):
             if isinstance(time, str) and _DATE.fullmatch(time):
                 return self.nanoseconds_of_date(time, name, number)
-            raise BadLine(number, f"its {name} is {time!r}, not a number of seconds such as time.monotonic() gives")
+            raise BadLine(number, f"its {name} is {time!r:.60}, not a number of seconds such as time.monotonic() gives")
         if self.form != NUMBER:
             self.expect_form(NUMBER, number, time)
         nanoseconds: int = round(time * unit)
@@ -356,18 +363,16 @@ class Rows:
         """
         if self._written_nan is not None and self._has_read_nan:
             raise BadLine(self._written_nan, "it wrote NaN, which may be a number or nothing: use None for nothing")
+        self.steps.reject_doubtful_keys()
         record.is_of_rows = True
         record.has_times = record.has_invocations = self.has_times
         operations = [*record.operations, *record.failed]
         calls = {operation.call_ns for operation in operations}
         start, notes = min(calls), self.notes()
-        first, last = start // SECOND, max(calls) // SECOND
-        divisor = 1
-        if self.form == NUMBER and not self._has_units and max(last / _LATEST, (last - first) / _LONGEST) >= 1:
-            is_since_1970 = first in _MILLISECONDS_SINCE_1970 and last - first < _LONGEST_MILLISECONDS
-            divisor = 1000 if is_since_1970 else SECOND
-            notes += f"{'; ' if notes else ''}times are {'milliseconds' if is_since_1970 else 'nanoseconds'}"
-        if divisor > 1 or first >= _EARLIEST_OF_CLOCK:
+        divisor = unit_divisor(start, max(calls)) if self.form == NUMBER and not self._has_units else 1
+        if divisor > 1:
+            notes += f"{'; ' if notes else ''}times are {'nanoseconds' if divisor == SECOND else 'milliseconds'}"
+        if divisor > 1 or origin_of_times(start, divisor):
             for operation in operations:
                 operation.call_ns = (operation.call_ns - start) // divisor
                 if operation.return_ns is not None:
@@ -379,18 +384,36 @@ class Rows:
                 record.warning = _SHARED_TIMES
         return record
 
+    def steps_in_cell(self, cell: Any, outcome: str, line: int) -> Any:
+        """Return the steps in the column `transaction`, which has them as text or as a list. Raises `BadLine`."""
+        try:
+            steps = self.steps.parse(cell, outcome == "ok", line) if isinstance(cell, str) else cell
+        except BadHistory as error:
+            raise BadLine(line, str(error)) from error
+        if steps or outcome == "fail":
+            return steps or []
+        raise BadLine(
+            line, "the transaction has no steps: add them, or remove the row if it is none, such as a row of totals"
+        )
 
-def steps_in_cell(cell: Any, outcome: str, line: int) -> Any:
-    """Return the steps in the column `transaction`, which has them as text or as a list. Raises `BadLine`."""
-    try:
-        steps = parse_steps(cell, needs_results=outcome == "ok") if isinstance(cell, str) else cell
-    except BadHistory as error:
-        raise BadLine(line, str(error)) from error
-    if steps or outcome == "fail":
-        return steps or []
-    raise BadLine(
-        line, "the transaction has no steps: add them, or remove the row if it is none, such as a row of totals"
-    )
+
+def _position_of_steps(names: Sequence[str]) -> int:
+    """Return the column with the steps. Of several candidates it is `steps`, or else the last; the others are identifiers."""
+    candidates = [number for number, name in enumerate(names) if find_field(name)[0] == STEPS]
+    return max(candidates, key=lambda number: ("steps" in names[number].lower(), number), default=-1)
+
+
+def unit_divisor(earliest_ns: int, latest_ns: int) -> int:
+    """Return the divisor for times that were read as seconds: more than 1 if they must be milliseconds or nanoseconds."""
+    first, last = earliest_ns // SECOND, latest_ns // SECOND
+    if last < _LATEST and last - first < _LONGEST:
+        return 1
+    return 1000 if first in _MILLISECONDS_SINCE_1970 and last - first < _LONGEST_MILLISECONDS else SECOND
+
+
+def origin_of_times(earliest_ns: int, divisor: int) -> int:
+    """Return the time from which the others are counted: the earliest one if they are those of a clock, else 0."""
+    return earliest_ns if divisor > 1 or earliest_ns >= _EARLIEST_OF_CLOCK * SECOND else 0
 
 
 def _remedy(text: str) -> str:
@@ -437,13 +460,20 @@ def with_plain_values(item: Mapping[str, Any], names: Iterable[str], number: int
     plain = dict(item)
     for name in others:
         try:
-            is_date = name in _TIMES and isinstance(item[name], datetime)
-            plain[name] = item[name].isoformat() if is_date else json_value(item[name])
+            plain[name] = _plain_time(item[name]) if name in _TIMES else json_value(item[name])
         except TypeError as error:
             raise BadLine(number, f"{error}: use None, bool, int, float, str, list and dict") from error
         except RecursionError as error:
             raise BadLine(number, f"its {name} is nested too deeply") from error
     return plain
+
+
+def _plain_time(time: Any) -> Any:
+    if isinstance(time, datetime):
+        return time.isoformat()
+    if isinstance(time, timedelta):
+        return time.total_seconds()
+    return float(time) if isinstance(time, Decimal) else json_value(time)
 
 
 def make_operation(

@@ -2,6 +2,7 @@
 
 A step is a function, a key and a value. Keys and values are JSON, bare words, or strings in single quotes. The elements of a
 list are separated by blanks or commas. Text that could mean something else, such as `r x=1`, is rejected.
+A read without a value is a read of null.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ from functools import lru_cache
 from typing import Any, NamedTuple
 
 from rashomon.harness.history.events import BadHistory
-from rashomon.harness.history.formats.text import NOTHING
+from rashomon.harness.history.formats.text import NOTHING, BadLine
 from rashomon.harness.history.values import MAX_DEPTH, parse_json
 
 READ_FUNCTIONS = frozenset(("r", "read", ":r"))
@@ -32,6 +33,11 @@ _PLAIN_STEP = re.compile(
     r" *+(r|w|append) (\w++) (?:(\w++)|\[((?:(?:0|[1-9]\d{0,17})\b,? ?)*+)\]) *+(?:;|\Z)", re.ASCII
 )
 """A step of plain words, or with a list of whole numbers. Nearly all steps are such, and need not be read token by token."""
+_COMPOUND_WORD = re.compile(r"\w(?:[^\s,;\[\]\"\u201c]|,(?=\w)|\[\w*+\])*+(?=[\s;]|\Z)")
+"""A key or a value that may have commas or brackets inside: `1,5` or `seats[3]`."""
+_NEXT_TERM = re.compile(r"\s++[^;]")
+_PAIR = re.compile(r"(?:=|->|<-|\u2192|\u2190)[^=]")
+"""A sign within a word, as in `x=1`. The padding of Base64 is none."""
 _OPERATOR = re.compile(r"=|->|<-|\u2192|\u2190")
 _JSON_LIST_OF_LISTS = re.compile(r"\s*\[\s*[\[\]]")
 _BOOLEANS = {"true": True, "false": False}
@@ -44,29 +50,63 @@ class _Term(NamedTuple):
     value: Any
     word: str = ""
     """The text of the term if it is a bare word."""
+    is_attached: bool = False
+    """Whether the next term follows without a blank."""
 
 
-def parse_steps(text: str, needs_results: bool) -> list[Any]:
-    """Return the steps in `text`, which are separated by semicolons or form a JSON list. Raises `BadHistory`.
+class StepParser:
+    """Parses the steps of one history. Some keys can only be told from typing errors by the other steps of the history."""
 
-    `needs_results` says whether every read must have a result, which is the case in a committed transaction.
-    """
-    if _JSON_LIST_OF_LISTS.match(text):
-        return list(_parse_json(text))
-    steps = []
-    position = 0
-    while position < len(text):
-        if plain := _PLAIN_STEP.match(text, position):
-            function, key, word, numbers = plain.groups()
-            value = _parse_word(word) if word else list(map(int, numbers.replace(",", " ").split()))
-            steps.append([function, _key_of(_Term(_parse_word(key), key)), value])
-            position = plain.end()
-            continue
-        terms, end = _read_terms(text, position)
-        if terms:
-            steps.append(_make_step(terms, text[position:end].strip()[:60], needs_results))
-        position = end + 1
-    return steps
+    def __init__(self) -> None:
+        self.has_implicit_null = False
+        """Whether a committed read has no value."""
+        self._read_keys: set[str] = set()
+        self._written_keys: set[str] = set()
+        self._doubtful_keys: dict[str, tuple[int, str]] = {}
+        """Keys as in `r x: 1` or `r x:1`, each with the line and the text of its first such step."""
+
+    def parse(self, text: str, is_committed: bool, line: int) -> list[Any]:
+        """Return the steps in `text`, which are separated by semicolons or form a JSON list. Raises `BadHistory`."""
+        if _JSON_LIST_OF_LISTS.match(text):
+            return list(_parse_json(text))
+        steps = []
+        position = 0
+        while position < len(text):
+            if plain := _PLAIN_STEP.match(text, position):
+                function, key, word, numbers = plain.groups()
+                value = _parse_word(word) if word else list(map(int, numbers.replace(",", " ").split()))
+                steps.append([function, _key_of(_Term(_parse_word(key), key)), value])
+                (self._read_keys if function == "r" else self._written_keys).add(key)
+                position = plain.end()
+                continue
+            terms, end = _read_terms(text, position)
+            if terms:
+                typed = text[position:end].strip()[:60]
+                steps.append(_make_step(terms, typed))
+                self._note_key(terms, is_committed, line, typed)
+            position = end + 1
+        return steps
+
+    def _note_key(self, terms: list[_Term], is_committed: bool, line: int, typed: str) -> None:
+        function, key, *values = terms
+        is_read = function.word.lower() in READ_FUNCTIONS
+        (self._read_keys if is_read else self._written_keys).add(key.word or str(key.value))
+        is_implicit_null = is_committed and not values
+        self.has_implicit_null |= is_implicit_null
+        if key.word.endswith(("=", ":")) or (is_implicit_null and ":" in key.word[1:]):
+            self._doubtful_keys.setdefault(key.word, (line, typed))
+
+    def forget_doubts_from(self, line: int) -> None:
+        """Accept the keys that first occur in this line or later, because the line may have been cut."""
+        self._doubtful_keys = {key: place for key, place in self._doubtful_keys.items() if place[0] < line}
+
+    def reject_doubtful_keys(self) -> None:
+        """Raise `BadLine` if the sign in a key more likely separates it from its value, as in `w x 1; r x: 1`."""
+        for key, (line, typed) in self._doubtful_keys.items():
+            stem = key.rstrip("=:")
+            needs_writer = stem == key or stem in self._written_keys
+            if key not in self._written_keys if needs_writer else stem in self._read_keys:
+                raise BadLine(line, _describe_sign(typed))
 
 
 def _read_terms(text: str, start: int) -> tuple[list[_Term], int]:
@@ -79,9 +119,11 @@ def _read_terms(text: str, start: int) -> tuple[list[_Term], int]:
         if token is None:
             raise BadHistory(f"the quotes in the step {text[start:].strip()[:60]!r} are never closed")
         kind, word = token.lastgroup, token[0]
+        if kind == "word" and terms and not open_lists:
+            word = _compound_word(text, position, terms) or word
         if word == ";":
             break
-        position = token.end()
+        position += len(word)
         if kind == "blank":
             if "," in word and not open_lists:
                 raise BadHistory(
@@ -105,23 +147,36 @@ def _read_terms(text: str, start: int) -> tuple[list[_Term], int]:
         if open_lists:
             open_lists[-1].append(value)
         else:
-            terms.append(_Term(value, word if kind == "word" else ""))
+            terms.append(_Term(value, word if kind == "word" else "", text[position : position + 1].strip() != ""))
     if open_lists:
         raise BadHistory(f"the list in the step {text[start:position].strip()[:60]!r} lacks its closing bracket")
     return terms, position
 
 
-def _make_step(terms: list[_Term], text: str, needs_results: bool) -> list[Any]:
+def _compound_word(text: str, position: int, terms: list[_Term]) -> str | None:
+    """Return the key or value at `position` with the commas and brackets in it, unless they may separate terms or elements."""
+    word = _COMPOUND_WORD.match(text, position)
+    if word is None:
+        return None
+    is_certain = _NEXT_TERM.match(text, word.end()) if len(terms) == 1 else terms[0].word.lower() != "append"
+    return word[0] if is_certain else None
+
+
+def _describe_sign(step: str) -> str:
+    return (
+        f"the step {step!r} has a sign between its key and its value: separate them by a blank, as in `r x 1`, or put the "
+        "key and the value in quotes if the sign is part of them"
+    )
+
+
+def _make_step(terms: list[_Term], text: str) -> list[Any]:
     """Return `[function, key, value]`. `text` is the step as it was typed."""
     if len(terms) < 2 or not terms[0].word:
         raise BadHistory(f"{text!r} is no step: {_EXAMPLES}")
     function, key, *values = terms
     name = function.word.lower()
-    if _has_operator(key.word, [value.word for value in values]):
-        raise BadHistory(
-            f"the step {text!r} has a sign between its key and its value: separate them by a blank, as in `{name} x 1`, "
-            "or put the key and the value in quotes if the sign is part of them"
-        )
+    if _has_operator(key, values):
+        raise BadHistory(_describe_sign(text))
     if len(values) > 1:
         raise BadHistory(
             f"the step {text!r} has several values: a list needs brackets, as in `r x [1 2]`, and a string with blanks "
@@ -129,8 +184,6 @@ def _make_step(terms: list[_Term], text: str, needs_results: bool) -> list[Any]:
         )
     if not values and name not in READ_FUNCTIONS:
         raise BadHistory(f"the step {text!r} lacks the value that it writes")
-    if not values and needs_results:
-        raise BadHistory(f"the step {text!r} lacks the value that it read: write `r x 1`, or `r x null` for nothing")
     return [name, _key_of(key), values[0].value if values else None]
 
 
@@ -139,14 +192,16 @@ def _key_of(term: _Term) -> Any:
     return term.word if term.value is None and term.word != "null" else term.value
 
 
-def _has_operator(key: str, values: list[str]) -> bool:
-    """Whether the bare words of a step look like `x=1`, `x -> 1` or `x: 1`. In `id=7 1` the sign is part of the key."""
-    if key.endswith(("=", ":", "->", "=>", "<-", "\u2192", "\u2190")):
+def _has_operator(key: _Term, values: list[_Term]) -> bool:
+    """Whether the bare words of a step look like `x=1` or `x -> 1`. In `id=7 1` and `YQ== 1` the sign is part of the key."""
+    if key.word.endswith((":=", "->", "=>", "<-", "\u2192", "\u2190")):
         return True
     if not values:
-        return _OPERATOR.search(key) is not None
-    value = values[0]
-    is_second_pair = _OPERATOR.search(key) is not None and _OPERATOR.search(value) is not None
+        return _OPERATOR.search(key.word) is not None or key.word.endswith(":")
+    if key.is_attached and key.word.endswith(("=", ":")):
+        return True
+    value = values[0].word
+    is_second_pair = _PAIR.search(key.word) is not None and _PAIR.search(value) is not None
     return is_second_pair or _OPERATOR.match(value.removeprefix(":")) is not None
 
 

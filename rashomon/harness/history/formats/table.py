@@ -47,7 +47,6 @@ from rashomon.harness.history.formats.rows import (
     has_steps_column,
     is_no_error,
     make_operation,
-    steps_in_cell,
 )
 from rashomon.harness.history.formats.text import MAX_TIME_NS, NOTHING, BadLine, numbered_lines
 from rashomon.harness.history.operations import Operation
@@ -142,6 +141,7 @@ def _columns(names: list[str], rows: Rows, line: int) -> Columns:
             raise BadLine(
                 line, "this is a table of transactions: leave out --model, or name an isolation level with it"
             )
+        rows.has_steps_column = True
         wanted = ("call", "return") if "call" in fields or "return" in fields else ()
     missing = [name for name in wanted if name not in fields]
     if missing:
@@ -191,7 +191,7 @@ class _Cells:
         if self._steps_position is None:
             value = self._value(f, value, line)
         else:
-            value = steps_in_cell(row[self._steps_position], outcome, line)
+            value = self._rows.steps_in_cell(row[self._steps_position], outcome, line)
         if self._is_timed:
             call = self._nanoseconds(call, "call", line)
             returned = self._nanoseconds(returned, "return", line) if returned else None

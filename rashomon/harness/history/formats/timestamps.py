@@ -2,37 +2,94 @@
 
 from __future__ import annotations
 
-from typing import Literal
+import re
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
+from itertools import chain, count
+from typing import Any, Literal
 
 from rashomon.harness.history.events import HARNESS, NEMESIS, BadHistory, Event
-from rashomon.harness.history.formats.text import MAX_TIME_NS, SECOND, in_seconds
+from rashomon.harness.history.formats.rows import NUMBER, Rows, origin_of_times, unit_divisor
+from rashomon.harness.history.formats.text import MAX_TIME_NS, SECOND, BadLine, in_seconds
 from rashomon.harness.history.operations import describe_decreasing_time
 from rashomon.harness.history.values import show
 
 TimeOrder = Literal["sorted", "jepsen", "any"]
 """How the times of events must be ordered.
 
-sorted    They never decrease. `pair_events` enforces that.
+sorted    They never decrease.
 jepsen    Jepsen reads the clock before it records an event, so events of different processes may be slightly swapped.
 any       The order of the events is known to be right, as in a run. Times are only displayed.
 """
 
 _MAX_SWAP_NS = SECOND
 _NO_TIME = object()
+_SAMPLE_SIZE = 100
+"""How many events of clients are looked at to find out how the times are written."""
+_QUOTED_NUMBER = re.compile(r"-?\d{1,30}(\.\d{1,30})?", re.ASCII)
+
+
+def first_events(events: Iterator[Event]) -> Iterator[Event]:
+    """Yield the first events, as many as `Timestamps` needs as its sample. The others stay in the iterator."""
+    client_events = 0
+    for event in events:
+        yield event
+        client_events += event.get("process") not in (NEMESIS, HARNESS)
+        if client_events == _SAMPLE_SIZE:
+            return
+
+
+def with_timestamps(
+    events: Iterable[Event], order: TimeOrder, are_transactions: bool = False
+) -> tuple[Iterator[Event], bool]:
+    """Return the events with their indexes and times, and whether they have times of their own."""
+    rest = iter(events)
+    sample = list(first_events(rest))
+    timestamps = Timestamps(order, sample, are_transactions)
+    return map(timestamps.complete, chain(sample, rest), count()), timestamps.has_times
 
 
 class Timestamps:
-    """Gives events their index, and a time if the history has none: one second for each event."""
+    """Gives events their index, and their time in nanoseconds. If the history has no times, each event takes one second.
 
-    def __init__(self, order: TimeOrder) -> None:
-        self._order = order
-        self.has_times = True
+    Whole numbers are nanoseconds. If a time in the `sample` is a float or a date, all times are read like those in a table.
+    """
+
+    def __init__(self, order: TimeOrder, sample: Sequence[Event] = (), are_transactions: bool = False) -> None:
+        clients = [event for event in sample if event.get("process") not in (NEMESIS, HARNESS)] or sample
+        times = [_unquoted(event["time"]) for event in clients if "time" in event]
+        self._order = "jepsen" if are_transactions and order == "sorted" else order
+        self.has_times = not clients or ("time" in clients[0] if self._order == "sorted" else bool(times))
         """Whether the events have times of their own."""
-        self._latest = 0
-        self._latest_finished_call = 0
+        self._has_only_completions = are_transactions and all(event.get("type") != "invoke" for event in clients)
+        self._rows = Rows()
+        """Parses floats and dates."""
+        self._are_nanoseconds = order == "any" or all(type(time) is int for time in times)
+        self._divisor = 1
+        self._origin = 0
+        """The time that becomes 0. The times below are not counted from it yet."""
+        if order != "any":
+            self._choose_scale(times, may_be_negative=are_transactions)
+        self._latest = self._origin
+        self._latest_as_written: Any = 0
+        self._latest_finished_call = self._origin - _MAX_SWAP_NS
         """The latest time of an invocation whose operation has completed."""
         self._open_by_process: dict[int | str, tuple[int, int]] = {}
         """The time of each open invocation, and `_latest_finished_call` when it was recorded."""
+        self._last_by_process: dict[int | str, tuple[int, Any]] = {}
+        """In a history of completions only: the last time of each process, in nanoseconds and as it is written."""
+
+    def _choose_scale(self, times: list[Any], may_be_negative: bool) -> None:
+        parsed = []
+        for time in times:
+            with suppress(BadHistory):  # raised again when it is the event's turn
+                parsed.append(self._nanoseconds(time, 0))
+        start = min(parsed, default=0)
+        if parsed and not self._are_nanoseconds:
+            self._divisor = unit_divisor(start, max(parsed)) if self._rows.form == NUMBER else 1
+            self._origin = origin_of_times(start, self._divisor) // self._divisor
+        if start < 0 and may_be_negative:  # Java's `System.nanoTime()` may be
+            self._origin = start // self._divisor
 
     def complete(self, event: Event, position: int) -> Event:
         """Return the event with `index` and `time`. Raises `BadHistory` if its process or time can't be right.
@@ -43,37 +100,78 @@ class Timestamps:
         if type(process) is not int and type(process) is not str:
             raise BadHistory(f"process {show(process)} is neither a number nor a name")
         event["index"] = position
-        time = event.get("time", _NO_TIME)
-        if position == 0:
-            self.has_times = time is not _NO_TIME
-        if self.has_times is (time is _NO_TIME) and self._order == "sorted":
+        written = event.get("time", _NO_TIME)
+        is_client = process not in (NEMESIS, HARNESS)
+        if self.has_times is (written is _NO_TIME) and self._order == "sorted" and is_client:
             raise BadHistory(f"event {position} has {'no' if self.has_times else 'a'} time, unlike those before it")
         if not self.has_times:
             event["time"] = position * SECOND
-        elif time is _NO_TIME or self._order == "any":
-            event["time"] = self._latest = max(self._latest, time if type(time) is int else 0)
-        elif type(time) is not int or time < 0:
-            raise BadHistory(f"event {position}: time {show(time)} is not a whole number of nanoseconds, 0 or more")
-        elif time > MAX_TIME_NS:
-            raise BadHistory(f"event {position}: the time {in_seconds(time)} is too late to be one")
-        elif self._order == "jepsen":
-            if process not in (NEMESIS, HARNESS):
-                self._require_mere_swap(process, event.get("type") == "invoke", time, position)
-            event["time"] = self._latest = max(self._latest, time)
+            return event
+        if written is _NO_TIME or self._order == "any":
+            time = self._latest = max(self._latest, written) if type(written) is int else self._latest
+        elif is_client:
+            time = self._time_of_client(process, event.get("type") == "invoke", written, position)
+        else:
+            time = self._time_of_nemesis(written, position)
+        event["time"] = time - self._origin if time > self._origin else 0
         return event
 
-    def _require_mere_swap(self, process: int | str, is_invocation: bool, time: int, position: int) -> None:
-        """Raise `BadHistory` if a time decreases by more than a delay in recording the event can explain.
+    def _time_of_client(self, process: int | str, is_invocation: bool, written: Any, position: int) -> int:
+        time = written if type(written) is int and self._are_nanoseconds else self._nanoseconds(written, position)
+        if time < 0 and self._origin >= 0:
+            raise BadHistory(f"event {position}: time {show(written)} is negative")
+        if time > MAX_TIME_NS:
+            raise BadHistory(f"event {position}: the time {in_seconds(time)} is too late to be one")
+        if self._has_only_completions:
+            previous, previous_as_written = self._last_by_process.get(process, (time, written))
+            if time < previous:
+                raise BadHistory(f"event {position}: {describe_decreasing_time(written, previous_as_written)}")
+            self._last_by_process[process] = time, written
+            self._latest = time
+            return time
+        earliest = self._latest if self._order == "sorted" else self._earliest_after_swap(process, is_invocation, time)
+        if time < earliest:
+            raise BadHistory(f"event {position}: {describe_decreasing_time(written, self._latest_as_written)}")
+        if time >= self._latest:
+            self._latest, self._latest_as_written = time, written
+        return self._latest
 
-        That is the case after more than a second. Whatever the unit of the times, it is also the case if an operation completes
-        before another one was invoked, although it was recorded after that one had completed.
+    def _time_of_nemesis(self, written: Any, position: int) -> int:
+        """Return the time of an event of the nemesis or the harness. No verdict depends on it, so it is never rejected."""
+        with suppress(BadHistory):
+            time = self._nanoseconds(written, position)
+            if self._latest < time <= MAX_TIME_NS:
+                return time
+        return self._latest
+
+    def _nanoseconds(self, written: Any, position: int) -> int:
+        try:
+            time = _unquoted(written)
+            if self._are_nanoseconds:
+                self._rows.expect_form(NUMBER, position, time)
+            return (
+                self._rows.nanoseconds(time, 1 if self._are_nanoseconds else SECOND, "time", position) // self._divisor
+            )
+        except BadLine as error:
+            raise BadHistory(f"event {position}: {error}") from error
+
+    def _earliest_after_swap(self, process: int | str, is_invocation: bool, time: int) -> int:
+        """Note an event, and return the earliest time for it that a delay in recording it can explain.
+
+        The delay is a second at most. Whatever the unit of the times, an operation also can't complete before another one was
+        invoked if it was recorded after that one had completed.
         """
         earliest = self._latest - _MAX_SWAP_NS
         if is_invocation:
             self._open_by_process[process] = time, self._latest_finished_call
-        else:
-            call, preceding_call = self._open_by_process.pop(process, (0, 0))
-            earliest = max(earliest, preceding_call)
-            self._latest_finished_call = max(self._latest_finished_call, call)
-        if time < earliest:
-            raise BadHistory(f"event {position}: {describe_decreasing_time(time, self._latest)}")
+            return earliest
+        call, preceding_call = self._open_by_process.pop(process, (earliest, earliest))
+        self._latest_finished_call = max(self._latest_finished_call, call)
+        return max(earliest, preceding_call)
+
+
+def _unquoted(time: Any) -> Any:
+    """Return a time as a number if it is one in quotes, as some encoders write 64-bit numbers."""
+    if type(time) is str and (number := _QUOTED_NUMBER.fullmatch(time)):
+        return float(time) if number[1] else int(time)
+    return time

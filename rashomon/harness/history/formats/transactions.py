@@ -3,6 +3,7 @@
 They go through the same parsers, and the same rules for rows, times, outcomes and overlapping calls. The differences are:
 
 - `f` and `process` may be missing, as in Elle's examples.
+- Events may lack their time, or be slightly swapped as in Jepsen's formats.
 - The steps of an `ok` event are its `result`, or else its `value`.
 - A history may consist of completions only, and a table may have no times. Then nothing tells which transactions overlapped.
 - A `StepCollector` takes the steps while the history is read, because the lists that transactions read can fill gigabytes.
@@ -108,6 +109,7 @@ def with_results(events: Iterable[Event]) -> Iterator[Event]:
     """Yield the events of transactions with the steps of each `ok` as its `result`. Raises `BadHistory` if it has no steps."""
     for event in events:
         kind = event.get("type")
+        event["f"] = TXN  # only the steps matter, and a completion may name another function than its invocation
         if kind in ("invoke", "ok") and event["process"] not in (NEMESIS, HARNESS):
             steps = event.get("value")
             if kind == "ok":
