@@ -197,3 +197,10 @@ def test_transactions_keep_their_replicas(tmp_path: Path) -> None:
     histories: list[Any] = [tmp_path / "history.csv", write(tmp_path, "jsonl", listed), listed]
     for history in histories:
         assert [operation["replica"] for operation in check(history).findings[0].operations] == ["n1", "n2"]
+
+
+def test_joined_logs_of_transactions_that_overlap_are_rejected() -> None:
+    """In the order of the lines, the read would begin after the append had returned."""
+    history = [{**event, "time": time} for event, time in zip(events("+x1 | x=", False), (10, 35, 20, 40), strict=True)]
+    with pytest.raises(BadInput, match="time must not run back"):
+        check(history, "strict-serializable")

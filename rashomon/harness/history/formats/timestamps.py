@@ -58,6 +58,9 @@ class Timestamps:
     def __init__(self, order: TimeOrder, sample: Sequence[Event] = (), are_transactions: bool = False) -> None:
         clients = [event for event in sample if event.get("process") not in (NEMESIS, HARNESS)] or sample
         times = [_unquoted(event["time"]) for event in clients if "time" in event]
+        self._must_be_sorted = order == "sorted"
+        """Whether the format promises sorted times. Transactions that were exported from Jepsen get some tolerance even so."""
+        self._latest_completion = 0
         self._order = "jepsen" if are_transactions and order == "sorted" else order
         self.has_times = not clients or ("time" in clients[0] if self._order == "sorted" else bool(times))
         """Whether the events have times of their own."""
@@ -164,7 +167,11 @@ class Timestamps:
         earliest = self._latest - _MAX_SWAP_NS
         if is_invocation:
             self._open_by_process[process] = time, self._latest_finished_call
+            if self._must_be_sorted and self._latest_completion:
+                # The operation would count as later than one that it overlaps, so the delay must be small in any unit.
+                return max(earliest, self._latest_completion - (self._latest_completion - self._origin) // 10)
             return earliest
+        self._latest_completion = max(self._latest_completion, time)
         call, preceding_call = self._open_by_process.pop(process, (earliest, earliest))
         self._latest_finished_call = max(self._latest_finished_call, call)
         return max(earliest, preceding_call)
