@@ -161,7 +161,9 @@ class _Reader:
         around: list[list[Any]] = []
         """The values before each open bracket."""
         for word in words:
-            if word == "[":
+            if word.isdecimal():  # most elements of lists, and too many different ones for the cache of atoms
+                values.append(int(word))
+            elif word == "[":
                 around.append(values)
                 values = []
             elif word == "]":
