@@ -63,6 +63,11 @@ def test_new_warnings_come_commonest_first_with_the_faults_before_them(tmp_path:
     ]
 
 
+def test_the_traceback_of_another_thread_is_no_part_of_a_warning(tmp_path: Path) -> None:
+    write_logs(tmp_path, n1=[(0, "up"), (1, "ERROR tornTraceback (most recent call last):"), (2, "ERROR torn")])
+    assert [(kind["text"], kind["count"]) for kind in new_warnings(tmp_path, [])] == [("ERROR torn", 2)]
+
+
 def test_a_log_that_is_too_long_is_counted_in_part(tmp_path: Path) -> None:
     write_logs(tmp_path, n1=[(0, "up"), (1, "\n".join(["WARN " + "x" * 994] * 5000))])
     (sentence,) = warning_sentences({"log_warnings": new_warnings(tmp_path, [])})

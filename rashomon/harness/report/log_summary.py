@@ -8,6 +8,7 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Collection, Iterator, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -20,6 +21,8 @@ from rashomon.harness.report.text import as_integer, as_number, plain_text
 _MOST_KINDS = 10
 _MOST_CHARACTERS = 200
 _LEVEL_CHARACTERS = 120
+_TRACEBACK = "Traceback (most recent call last):"
+"""In the middle of a line, another thread has started to write. Quoting it would also suggest that Rashomon had crashed."""
 _BEFORE_STALL_NS = 500_000_000
 """The cause of a standstill may be logged a little before the last answer arrives."""
 
@@ -56,8 +59,9 @@ def new_warnings(run: Path, faults: Sequence[RecordedInjection], first_success: 
     kinds: dict[str, list[LogLine]] = {}
     for file, samples in logs:
         for line in timed_lines(file, samples, is_warning):
-            if (kind := kind_of(line.text)) not in usual:
-                kinds.setdefault(kind, []).append(line)
+            text = line.text.partition(_TRACEBACK)[0]
+            if (kind := kind_of(text)) not in usual:
+                kinds.setdefault(kind, []).append(replace(line, text=text))
     cut = {file.stem for file, samples in logs if samples[-1][0] - samples[0][0] > MOST_BYTES}
 
     def rank(lines: list[LogLine]) -> tuple[bool, int]:

@@ -7,8 +7,8 @@
 third, and so on (Zipf's law, with the exponent `skew`). So some transactions wait for one another, and others overlap without
 noticing. When a key has got `writes_per_key` writes a new one takes its place, `x0_4` that of `x0_3`: lists stay short.
 
-**Resting keys.** The next write to a register hides that the previous one was lost. So some transactions of `rw-register` also
-write a new key, such as `x10_30000171`, which only the final reads look at.
+**Resting keys.** The next write to a register hides that the previous one was lost. So half of the writing transactions of
+`rw-register` also write a new key, such as `x10_30000171`, which only the final reads look at.
 
 **Who is how far.** Which key is in use follows from the number of the transaction. Clients that were held up would soon be
 alone with old keys, so they learn from the values that they read how far the others are.
@@ -232,7 +232,7 @@ class RwRegister(TransactionWorkload):
         values_in_older_runs: ClassVar[Mapping[str, Any]] = {"resting_writes": 0.0}
 
         resting_writes: float = Field(
-            default=0.2,
+            default=0.5,
             ge=0,
             le=1,
             description="the share of the writing transactions that also write a new key, which no later write replaces",
