@@ -248,7 +248,7 @@ def _fault_label(fault: RecordedInjection) -> str:
 
 def _fault_bar(band: Band) -> Bar:
     label = band.title if len(band.title) <= _MOST_FAULT_LETTERS else f"{band.title[: _MOST_FAULT_LETTERS - 1]}…"
-    return Bar(band.left, band.width, "fault", False, band.title, label, _from_right(band.left, label))
+    return Bar(band.left, band.width, "fault", False, band.title, label, _from_right(band.left, band.width, label))
 
 
 class _TimeAxis:
@@ -366,7 +366,7 @@ def _bar(axis: _TimeAxis, operation: Operation, label: str = "") -> Bar:
         f"{format_time(operation.call)} to {format_time(operation.returned)} ({duration})"
     )
     is_open, name = _certain_end(operation) is None, operation.name if label else ""
-    return Bar(left, width, operation.outcome, is_open, title, label, _from_right(left, label), name)
+    return Bar(left, width, operation.outcome, is_open, title, label, _from_right(left, width, label), name)
 
 
 def _label_width(label: str) -> float:
@@ -374,9 +374,12 @@ def _label_width(label: str) -> float:
     return len(label) * _LETTER_PX / _LEAST_WIDTH_PX * 100
 
 
-def _from_right(left: float, label: str) -> bool:
-    """Whether to align the label with the right end of its bar, since it would leave the picture otherwise."""
-    return left + _label_width(label) > 100
+def _from_right(left: float, width: float, label: str) -> bool:
+    """Whether to align the label with the right end of its bar, since it would leave the picture otherwise.
+
+    A label that fits on neither side takes the side with more room.
+    """
+    return left + _label_width(label) > 100 and left + width > 100 - left
 
 
 def _rows(bars: Iterable[Bar]) -> list[list[Bar]]:
