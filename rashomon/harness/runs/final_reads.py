@@ -84,7 +84,8 @@ class PatientFinalReads:
             self._record(
                 UNREAD,
                 f"no final read succeeded within {self._spec.recovery_seconds:g} s, so nothing shows that the cluster has kept "
-                f"its data{f' (after healing, {error})' if error else ''}: fix the client, or raise `recovery_seconds`",
+                f"its data{f' (after healing, {error})' if error else ''}: "
+                "fix the client, or raise `clients.timeout_seconds` or `recovery_seconds`",
             )
         return len(operations)
 
