@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
 from typing import Any, Final
 
 from rashomon.harness.checkers.describe import round_times
+from rashomon.harness.checkers.isolation.cycles import Link
 from rashomon.harness.checkers.isolation.judge import Judge
 from rashomon.harness.checkers.isolation.proofs import Proof
 from rashomon.harness.checkers.isolation.sentences import (
@@ -32,17 +35,34 @@ def finding_from_proof(judge: Judge, proof: Proof) -> Finding:
         name, sentence = proof_name(history, proof), explain_proof(history, proof, names)
     sentence += explain_witnesses(history, proof, names)
     transactions = [*proof.transactions(history), *proof.other_writers]
+    finding = make_finding(history, name, sentence, names, transactions, proof.cycle)
+    return replace(finding, minimal=proof.is_minimal)
+
+
+def make_finding(
+    history: Transactions,
+    anomaly: str,
+    sentence: str,
+    names: Names,
+    transactions: Sequence[int],
+    cycle: Iterable[Link] = (),
+) -> Finding:
+    """Return a finding that lists the transactions in the order of their calls, with the names that the sentence uses."""
     for transaction in transactions:
         names(transaction)  # numbers those that the sentence does not mention
     before: dict[int, list[str]] = {}
-    for link in proof.cycle:
+    for link in cycle:
         before.setdefault(link.source, []).append(f"T{names.numbers[link.target]}")
     shown = [
-        {**transaction_as_json(history, one), "name": f"T{names.numbers[one]}", "before": before.get(one, [])}
-        for one in sorted(transactions, key=lambda one: int(history.called[one]))
+        {
+            **transaction_as_json(history, transaction),
+            "name": f"T{names.numbers[transaction]}",
+            "before": before.get(transaction, []),
+        }
+        for transaction in sorted(transactions, key=lambda transaction: int(history.called[transaction]))
     ]
-    end = max((one["return"] for one in shown if one["return"] is not None), default=None)
-    return Finding(NAME, name, sentence, None, shown, end, proof.is_minimal)
+    end = max((operation["return"] for operation in shown if operation["return"] is not None), default=None)
+    return Finding(NAME, anomaly, sentence, None, shown, end)
 
 
 def transaction_as_json(history: Transactions, transaction: int) -> dict[str, Any]:

@@ -13,7 +13,16 @@ from rashomon.harness.checkers.isolation.contradictions import Found, find_in_li
 from rashomon.harness.checkers.isolation.dependencies import FIRST_WITH_CHOICES, Dependencies
 from rashomon.harness.checkers.isolation.excerpts import Excerpt, make_excerpt
 from rashomon.harness.checkers.isolation.lists import Lists
-from rashomon.harness.checkers.isolation.models import CAUSAL, LEVELS, MODELS, ORDER_KINDS, READ_ATOMIC, TIME, Model
+from rashomon.harness.checkers.isolation.models import (
+    CAUSAL,
+    LEVELS,
+    MODELS,
+    ORDER_KINDS,
+    READ_ATOMIC,
+    TIME,
+    Model,
+    implied_verdict,
+)
 from rashomon.harness.checkers.isolation.proofs import Proof
 from rashomon.harness.checkers.isolation.registers import Registers
 from rashomon.harness.checkers.isolation.search import Conflict, find_conflicts
@@ -224,22 +233,16 @@ def judge_all(judge: Judge, models: Iterable[Model] = MODELS) -> dict[Model, boo
     strongest_first = sorted(models, reverse=True)
     order = strongest_first[:1] + sorted(strongest_first[1:], key=lambda model: model.level >= FIRST_WITH_CHOICES)
     verdicts: dict[Model, bool | None] = {}
-
-    def implied(model: Model) -> bool | None:
-        if any(fits and other.implies(model) for other, fits in verdicts.items()):
-            return True
-        return False if any(fits is False and model.implies(other) for other, fits in verdicts.items()) else None
-
     reasons: dict[Model, Stopped] = {}
     for model in order:
-        verdicts[model] = implied(model)
+        verdicts[model] = implied_verdict(verdicts, model)
         if verdicts[model] is None:
             try:
                 with judge.budget.share(0.8):
                     verdicts[model] = judge.fits(model)
             except Stopped as stopped:
                 reasons[model] = stopped
-    verdicts = {model: implied(model) for model in strongest_first}
+    verdicts = {model: implied_verdict(verdicts, model) for model in strongest_first}
     if undecided := [model for model, fits in verdicts.items() if fits is None]:
         judge.stopped = reasons[min(undecided)]
     return verdicts

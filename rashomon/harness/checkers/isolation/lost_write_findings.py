@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from rashomon.harness.checkers.describe import seen
-from rashomon.harness.checkers.isolation.findings import NAME, transaction_as_json
+from rashomon.harness.checkers.isolation.findings import make_finding
 from rashomon.harness.checkers.isolation.judge import Judge
 from rashomon.harness.checkers.isolation.lost_writes import LostWrite
 from rashomon.harness.checkers.isolation.sentences import Names, show_key
@@ -30,7 +30,8 @@ def finding_from_lost_write(judge: Judge, lost: LostWrite) -> Finding:
             f" and was acknowledged before {names(other)} was called, but {names(reader)} read a list that contains the "
             f"{other_value} of {names(other)} and lacks the {seen(value)}"
         )
-        elements = history.element_value[slice(*history.first_element[history.step_key[lost.write] :][:2])]
+        key_number = history.step_key[lost.write]
+        elements = history.element_value[history.first_element[key_number] : history.first_element[key_number + 1]]
         if history.step_value[lost.write] in elements:
             sentence += ", which other reads found only behind it"
     else:
@@ -43,11 +44,5 @@ def finding_from_lost_write(judge: Judge, lost: LostWrite) -> Finding:
             witness = None if lost.earlier_read == NOWHERE else int(history.step_transaction[lost.earlier_read])
             sentence += " earlier" if witness is None else f" and {names(witness)} had read before that write"
         sentence += f", and no read from then on found the {seen(value)}"
-    for transaction in judge.other_writers(list(names.numbers)):
-        names(transaction)  # numbers those that the sentence does not mention
-    shown = [
-        {**transaction_as_json(history, transaction), "name": f"T{number}", "before": []}
-        for transaction, number in sorted(names.numbers.items(), key=lambda item: int(history.called[item[0]]))
-    ]
-    end = max((operation["return"] for operation in shown if operation["return"] is not None), default=None)
-    return Finding(NAME, LOST_WRITE, sentence, None, shown, end)
+    mentioned = list(names.numbers)
+    return make_finding(history, LOST_WRITE, sentence, names, [*mentioned, *judge.other_writers(mentioned)])

@@ -24,8 +24,6 @@ from rashomon.harness.checkers.isolation.transactions import (
     FAIL,
     NOWHERE,
     OK,
-    OTHER_LIST,
-    READ_LIST,
     READ_NULL,
     READ_VALUE,
     WRITE,
@@ -164,9 +162,8 @@ class LostWrites:
     def _missing_own_append(self) -> LostWrite | None:
         history, lists = self._history, self._lists
         # If the lists of a key contradict each other, which is a violation anyway, their lengths do not tell what they contain.
-        is_contradicted = np.zeros(len(history.key_names), np.bool_)
-        is_contradicted[history.step_key[(history.step_kind == READ_LIST) & (history.step_value == OTHER_LIST)]] = True
-        reads = np.flatnonzero(lists.is_read & self._is_acknowledged & ~is_contradicted[history.step_key])
+        is_contradicted = np.isin(history.step_key, lists.contradictory_keys)
+        reads = np.flatnonzero(lists.is_read & self._is_acknowledged & ~is_contradicted)
         appends, last_reads = self._with_last_own_read(APPEND, reads)
         element = np.where(lists.element_of[appends] == NOWHERE, _NEVER, lists.element_of[appends])
         missed = np.flatnonzero(element >= lists.end_of_reads(last_reads))

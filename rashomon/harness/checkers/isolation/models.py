@@ -17,7 +17,7 @@ isolation", 2018). Reads by a condition are not judged, so that repeatable read 
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Final, Literal, NamedTuple
 
 WW: Final = 0
@@ -145,6 +145,14 @@ SUFFICIENT_MODEL_OF: Final = {
     "cursor-stability": MODEL_OF["parallel-snapshot-isolation"],
 }
 """Levels of Elle that are not checked directly. Each lies between read committed and this model."""
+
+
+def implied_verdict(verdicts: Mapping[Model, bool | None], model: Model) -> bool | None:
+    """Return whether a history fits the model, if that follows from its verdicts for other models; else None."""
+    for other, fits in verdicts.items():
+        if fits is not None and (other.implies(model) if fits else model.implies(other)):
+            return fits
+    return None
 
 
 def strongest(models: Iterable[Model]) -> list[Model]:

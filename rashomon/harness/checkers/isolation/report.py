@@ -16,7 +16,7 @@ from rashomon.harness.checkers.isolation.findings import NAME, OUTCOME_NAMES, fi
 from rashomon.harness.checkers.isolation.judge import Judge, judge_all
 from rashomon.harness.checkers.isolation.lost_write_findings import LOST_WRITE, finding_from_lost_write
 from rashomon.harness.checkers.isolation.lost_writes import LostWrites
-from rashomon.harness.checkers.isolation.models import MODELS, RW, Model
+from rashomon.harness.checkers.isolation.models import MODELS, RW, Model, implied_verdict
 from rashomon.harness.checkers.isolation.summary import Levels, describe_count
 from rashomon.harness.checkers.isolation.transactions import Transactions
 from rashomon.harness.checkers.limits import Budget, Stopped
@@ -45,7 +45,7 @@ def check_transactions(
     }
     if demand.model.order == 2 and not history.has_times:
         raise BadInput(
-            f"{demand.model.name} can't be judged, since nothing tells which transactions overlapped: add the times of calls "
+            f"{demand.model.name} can't be checked, since nothing tells which transactions overlapped: add the times of calls "
             "and returns, or demand a model without `strict` or `strong`"
         )
     budget = Budget(limits)
@@ -166,8 +166,4 @@ class _Check:
         return fits
 
     def _known(self, model: Model) -> bool | None:
-        """Return whether the history fits the model, if that follows from the models that are decided."""
-        for other, fits in self._verdicts.items():
-            if fits is not None and (other.implies(model) if fits else model.implies(other)):
-                return fits
-        return None
+        return implied_verdict(self._verdicts, model)
