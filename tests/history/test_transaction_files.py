@@ -20,7 +20,7 @@ from tests.support.typed_transactions import SKEW, events, rashomon, write
 @pytest.mark.parametrize("kind", ["edn", "jsonl", "json"])
 @pytest.mark.parametrize("has_f", [True, False])
 def test_histories_of_elle_are_recognized(tmp_path: Path, kind: str, has_f: bool) -> None:
-    history = [{name: value for name, value in one.items() if has_f or name != "f"} for one in events(SKEW)]
+    history = [{name: value for name, value in event.items() if has_f or name != "f"} for event in events(SKEW)]
     file = write(tmp_path, kind, history)
     told = rashomon("check", file)
     assert told.exit_code == 0, told.output
@@ -142,7 +142,7 @@ def test_a_process_has_one_transaction_at_a_time(tmp_path: Path) -> None:
 
 
 def test_a_transaction_without_an_end_may_have_happened(tmp_path: Path) -> None:
-    file = write(tmp_path, "jsonl", [one for one in events("? +x1 | x=1") if one["type"] != "info"])
+    file = write(tmp_path, "jsonl", [event for event in events("? +x1 | x=1") if event["type"] != "info"])
     assert check(file, "strict-serializable").verdict == "valid"
 
 
@@ -162,7 +162,7 @@ def test_transactions_are_converted(tmp_path: Path, kind: str) -> None:
         assert told.exit_code == 0, told.output
         first, again = check(source), check(tmp_path / f"out.{kind}")
         assert again.statistics["strongest"] == first.statistics["strongest"]
-        assert [one.anomaly for one in again.findings] == [one.anomaly for one in first.findings]
+        assert [finding.anomaly for finding in again.findings] == [finding.anomaly for finding in first.findings]
 
 
 def test_elle_gets_keywords_and_numbers(tmp_path: Path) -> None:

@@ -17,7 +17,7 @@ def transactions(text: str) -> list[list[list[Any]]]:
 
     Registers: `x:1 x~1 y~` writes 1 to x and reads it, and finds nothing in y.
     """
-    return [[step(word) for word in one.split()] for one in text.split("|")]
+    return [[step(word) for word in transaction.split()] for transaction in text.split("|")]
 
 
 def step(word: str) -> list[Any]:
@@ -27,7 +27,7 @@ def step(word: str) -> list[Any]:
         return ["w", word[0], int(word[2:])]
     if word[1] == "~":
         return ["r", word[0], int(word[2:]) if word[2:] else None]
-    return ["r", word[0], [int(one) for one in word[2:].split(",") if one]]
+    return ["r", word[0], [int(element) for element in word[2:].split(",") if element]]
 
 
 def events(text: str, overlapping: bool = True) -> list[dict[str, Any]]:
@@ -63,7 +63,7 @@ def write(folder: Path, kind: str, history: list[dict[str, Any]]) -> Path:
     if kind == "edn":
         file.write_text("\n".join(map(as_map, history)))
     elif kind == "jsonl":
-        file.write_text("".join(f"{json.dumps(one)}\n" for one in history))
+        file.write_text("".join(f"{json.dumps(event)}\n" for event in history))
     else:
         file.write_text(json.dumps(history, indent=1))
     return file

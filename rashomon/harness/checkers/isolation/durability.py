@@ -137,9 +137,8 @@ class _FinalState:
             element = canonical(value)
             return [read for read, elements in zip(self.reads, self._elements, strict=True) if element not in elements]
         before_write = takewhile(lambda step: (step[0], step[1]) != ("w", key), transaction.result)
-        replaced = {canonical(step[2]) for step in before_write if (step[0], step[1]) == ("r", key)} - {
-            canonical(value)
-        }
+        replaced = {canonical(step[2]) for step in before_write if (step[0], step[1]) == ("r", key)}
+        replaced.discard(canonical(value))
         return [
             read
             for read, writer in zip(self.reads, self._writers, strict=True)

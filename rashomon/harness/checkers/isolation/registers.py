@@ -57,12 +57,16 @@ class Registers:
         """Return the ww arrows between writes whose versions are known."""
         history = self.history
         writes = [
-            one for one in self.version_by_write if self.is_last_write[one] and happened[history.step_transaction[one]]
+            write
+            for write in self.version_by_write
+            if self.is_last_write[write] and happened[history.step_transaction[write]]
         ]
-        writes.sort(key=lambda one: (history.step_key[one], self.version_by_write[one]))
-        pairs = [(one, other) for one, other in pairwise(writes) if history.step_key[one] == history.step_key[other]]
-        one, other = np.array(pairs, np.int64).reshape(-1, 2).T
-        return make_arrows(history.step_transaction[one], history.step_transaction[other], WW, other)
+        writes.sort(key=lambda write: (history.step_key[write], self.version_by_write[write]))
+        pairs = [
+            (first, second) for first, second in pairwise(writes) if history.step_key[first] == history.step_key[second]
+        ]
+        earlier, later = np.array(pairs, np.int64).reshape(-1, 2).T
+        return make_arrows(history.step_transaction[earlier], history.step_transaction[later], WW, later)
 
     def _last_writes(self) -> Flags:
         """Return by step whether it is the last write of its transaction to its key."""
