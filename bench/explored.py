@@ -74,11 +74,11 @@ def serve() -> None:
 
 
 class Checkout:
-    """A process that does runs with the code of one checkout."""
+    """A process that executes runs with one checkout's code and its copy of this script, which knows its module paths."""
 
     def __init__(self, folder: Path) -> None:
         self._process = subprocess.Popen(
-            [sys.executable, __file__, "--serve"],
+            [sys.executable, folder / "bench" / "explored.py", "--serve"],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             text=True,
