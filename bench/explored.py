@@ -27,7 +27,7 @@ from rashomon.harness.explore.coverage import Coverage, count_circumstances, cou
 from rashomon.harness.explore.draw_run import draw_run
 from rashomon.harness.explore.selftest.cases import cases, focus_faults
 from rashomon.harness.explore.simulate_and_check import check_run
-from rashomon.harness.runs.simulated.run import simulate
+from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec import RunSpec
 
 ROOT = Path(__file__).parent.parent

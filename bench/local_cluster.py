@@ -21,11 +21,11 @@ from functools import partial
 from pathlib import Path
 
 from rashomon.harness.clusters.kinds import make_cluster
-from rashomon.harness.clusters.systems.by_name import make_system
+from rashomon.harness.engine.clients import Clients
+from rashomon.harness.engine.runtime import ThreadRuntime
 from rashomon.harness.history.events import HistoryWriter
-from rashomon.harness.runs.clients import Clients
-from rashomon.harness.runs.runtime import ThreadRuntime
 from rashomon.harness.spec import ClientsSpec
+from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.workloads.register import Register, RegisterOptions
 
 HERE = Path(__file__).resolve().parents[1]

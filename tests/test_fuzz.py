@@ -22,6 +22,7 @@ import yaml
 from click.testing import CliRunner, Result
 
 from rashomon import check
+from rashomon.harness.campaign.load import SHIPPED, load_campaign
 from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.cli.main import COMMANDS, main
 from rashomon.harness.errors import BadInput
@@ -29,10 +30,9 @@ from rashomon.harness.history.formats import events_of, write_history
 from rashomon.harness.history.operations import Operation, PairedOperations
 from rashomon.harness.report import write_index, write_junit
 from rashomon.harness.report.server import make_app
-from rashomon.harness.runs.campaign import SHIPPED, load_campaign
 from rashomon.harness.runs.replay import read_spec
 from rashomon.harness.runs.run import NoProgress, run
-from rashomon.harness.runs.simulated.run import simulate, write_trace
+from rashomon.harness.simulator.run import simulate, write_trace
 from tests.support.brute import linearizable
 from tests.support.histories import MAKERS, linearizable_history
 from tests.support.mutate import ODD_VALUES, mutate_bytes, mutate_value

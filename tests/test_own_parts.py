@@ -15,8 +15,8 @@ from rashomon.harness.clusters.cluster import Cluster, names
 from rashomon.harness.clusters.hosts.host import Host
 from rashomon.harness.clusters.networks.network import Network
 from rashomon.harness.clusters.process_ids import is_stopped
-from rashomon.harness.clusters.systems.system import Place
 from rashomon.harness.fault_catalogue import make_fault
+from rashomon.harness.systems.system import Place
 from tests.support.dictionary import Dictionary
 from tests.support.proxy import free_port
 from tests.support.waiting import wait_for

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from rashomon.harness.runs.campaign import load_campaign
+from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.runs.run import NoProgress, run
 from tests.support import ROOT
 
@@ -31,7 +31,7 @@ from pathlib import Path
 import rashomon
 from rashomon.harness.explore.exploration import Exploration
 from rashomon.harness.explore.simulate_and_check import explore_run
-from rashomon.harness.runs.campaign import Overrides, load_campaign
+from rashomon.harness.campaign.load import Overrides, load_campaign
 
 case = load_campaign(Path("campaigns/explore-bugs.yaml"), Overrides(cluster="simulated"))[0]
 history = [{"f": "write", "value": 1, "call": 0, "return": 1}, {"f": "read", "result": 2, "call": 2, "return": 3}]

@@ -21,7 +21,7 @@ from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.selftest.cases import cases
 from rashomon.harness.explore.selftest.table import FOUND, Row, Summary, as_json_text, markdown_table, read, summarize
 from rashomon.harness.files import write_atomically
-from rashomon.harness.runs.cost import FUNCTIONS, Variant, formula, measure_cost, variants_of
+from rashomon.harness.studies.cost import FUNCTIONS, Variant, formula, measure_cost, variants_of
 from rashomon.node.protocols import PROTOCOLS
 
 DOCS = Path(__file__).resolve().parents[1]

@@ -457,7 +457,7 @@ class ScenarioFault(Spec):
 
 
 class ScenarioStep(Spec):
-    """One event in the order that real replicas have to keep: see `rashomon.harness.runs.ordering`."""
+    """One event in the order that real replicas have to keep: see `rashomon.harness.engine.ordering`."""
 
     event: Literal["invoke", "complete", "inject", "heal", "lead"] = Field(
         description="an operation begins (`invoke`) or ends, a fault is injected or healed, a replica becomes leader"

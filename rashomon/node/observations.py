@@ -7,7 +7,7 @@ a promise that was forgotten, a leader that lacks an acknowledged write::
     n3 reports  Agreed("a slot holds one decree", "slot 7", "write x 2")     the invariant is violated
 
 `Protocol.observe` returns what has become true of a replica since the last call, and judges nothing itself.
-`rashomon.harness.clusters.simulated.invariants` remembers the observations of all replicas, and compares them.
+`rashomon.harness.invariants.observations` remembers the observations of all replicas, and compares them.
 
 When `observe` is called
     After the records of a handler are durable, and before its output leaves the replica. So no kill can undo an

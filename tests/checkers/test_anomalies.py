@@ -12,11 +12,11 @@ from typing import get_args
 import pytest
 
 from rashomon.harness import checkers
+from rashomon.harness.campaign.expectation import KNOWN_ANOMALIES
 from rashomon.harness.checkers.anomalies import ANOMALIES
 from rashomon.harness.checkers.isolation.models import Contradiction
 from rashomon.harness.checkers.isolation.sentences import proof_name
 from rashomon.harness.checkers.liveness import CRASHED, NO_PROGRESS
-from rashomon.harness.runs.expectation import KNOWN_ANOMALIES
 from tests.support import ROOT
 
 CHECKERS = Path(checkers.__file__).parent

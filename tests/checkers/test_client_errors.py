@@ -16,6 +16,8 @@ from typing import Any
 import pytest
 from rich.console import Console
 
+from rashomon.harness.campaign.checks import run_checkers
+from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.checkers.anomalies import ANOMALIES, IGNORED_ON_MISSING_KEY
 from rashomon.harness.checkers.checker import Checker, CheckOptions
 from rashomon.harness.checkers.client_errors import (
@@ -35,17 +37,15 @@ from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.cli import check_client, run
 from rashomon.harness.cli.terminal import console
-from rashomon.harness.clusters.programs import clients
-from rashomon.harness.clusters.programs.clients import Session, arguments, load_class
-from rashomon.harness.clusters.systems.by_name import make_system
-from rashomon.harness.clusters.systems.client import Client, Connections, RequestId
-from rashomon.harness.clusters.systems.described import SHIPPED_SYSTEMS
 from rashomon.harness.errors import RunFailed
 from rashomon.harness.history.events import Event
 from rashomon.harness.report import make_report
 from rashomon.harness.runs import checked_clients
-from rashomon.harness.runs.campaign import load_campaign
-from rashomon.harness.runs.checks import run_checkers
+from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.systems.client import Client, Connections, RequestId
+from rashomon.harness.systems.described import SHIPPED_SYSTEMS
+from rashomon.harness.systems.programs import clients
+from rashomon.harness.systems.programs.clients import Session, arguments, load_class
 from rashomon.node.machine import Operation
 from tests.support.waiting import wait_for
 

@@ -8,7 +8,7 @@ import pytest
 
 from rashomon.harness.checkers.checker import CheckOptions
 from rashomon.harness.checkers.liveness import DIED, PROGRESS, STALLED, Liveness, observation
-from rashomon.harness.clusters.death import describe_death
+from rashomon.harness.systems.death import describe_death
 
 TRACEBACK = "Traceback (most recent call last):\n\x1b[31mAssertionError: index out of bounds\x1b[0m\n"
 

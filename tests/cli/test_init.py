@@ -13,13 +13,13 @@ from typing import Any
 import pytest
 from click.testing import CliRunner, Result
 
+from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.cli.init import known_system
 from rashomon.harness.cli.main import main
-from rashomon.harness.clusters.systems.by_name import make_system
-from rashomon.harness.clusters.systems.described import DescribedSystem
 from rashomon.harness.errors import EXIT_BAD_INPUT, EXIT_INTERRUPTED
-from rashomon.harness.runs.campaign import load_campaign
 from rashomon.harness.spec import RunSpec
+from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.systems.described import DescribedSystem
 
 COMPOSE = """
 x-etcd: &etcd

@@ -12,7 +12,7 @@ from rich.console import Console
 from rashomon.harness.cli.isolation import _print
 from rashomon.harness.cli.main import main
 from rashomon.harness.errors import EXIT_BAD_INPUT
-from rashomon.harness.runs.interleavings import ANOMALIES, Level
+from rashomon.harness.studies.interleavings import ANOMALIES, Level
 
 HTTP = 'http: {port: 80, operations: {read: {request: "GET /{key}", result: ""}}}'
 

@@ -17,7 +17,7 @@ from rashomon.harness.clusters.cleanup import ClusterRecord, clean_up, records
 from rashomon.harness.clusters.detached import DetachedReplica
 from rashomon.harness.clusters.hosts import containers
 from rashomon.harness.clusters.process_ids import is_alive
-from rashomon.harness.clusters.systems.system import Place
+from rashomon.harness.systems.system import Place
 
 Start = Callable[[str], ClusterRecord]
 

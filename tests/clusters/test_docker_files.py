@@ -15,7 +15,7 @@ import yaml
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters.hosts.docker import compose
 from rashomon.harness.clusters.kinds import containers
-from rashomon.harness.clusters.systems.shipped_replicas import ShippedReplicas
+from rashomon.harness.systems.shipped_replicas import ShippedReplicas
 from tests.support import ROOT
 
 docker_engine = pytest.importorskip("rashomon.harness.clusters.hosts.docker.engine")

@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from rashomon.harness.clusters import failed_starts
-from rashomon.harness.clusters.death import first_error_of
 from rashomon.harness.clusters.failed_starts import explain, forget, keep
+from rashomon.harness.systems.death import first_error_of
 
 ADVICE = "Please check all of the above before submitting a bug report\nat https://example.org\n"
 MARIADB = f"""[Note] using error log: stderr

@@ -8,8 +8,8 @@ import pytest
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters.kinds import processes_behind_proxies
-from rashomon.harness.clusters.systems.shipped_replicas import ShippedReplicas
-from rashomon.harness.clusters.systems.system import Place
+from rashomon.harness.systems.shipped_replicas import ShippedReplicas
+from rashomon.harness.systems.system import Place
 
 
 class Answers503(ShippedReplicas):

@@ -22,17 +22,17 @@ from urllib.request import urlopen
 
 import pytest
 
+from rashomon.harness.campaign.load import find_campaign, load_campaign
 from rashomon.harness.clusters.cluster import Cluster
 from rashomon.harness.clusters.kinds import running_behind_proxies
 from rashomon.harness.clusters.ports import PortLease
-from rashomon.harness.clusters.systems.described import SHIPPED_SYSTEMS
-from rashomon.harness.clusters.systems.system import System
 from rashomon.harness.report.log_lines import read_log_lines
 from rashomon.harness.report.page import notes_on_client
-from rashomon.harness.runs.campaign import find_campaign, load_campaign
 from rashomon.harness.runs.checked_clients import PASSED
 from rashomon.harness.runs.run import NoProgress, run
 from rashomon.harness.spec import find_code_or_files
+from rashomon.harness.systems.described import SHIPPED_SYSTEMS
+from rashomon.harness.systems.system import System
 from tests.support.dictionary import SERVER
 from tests.support.manual import code_blocks
 from tests.support.ordinary_user import NOBODY, as_ordinary_user

@@ -9,10 +9,10 @@ from typing import Any
 
 import pytest
 
-from rashomon.harness.clusters.redact import _secrets
+from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.errors import RashomonError
-from rashomon.harness.runs.campaign import load_campaign
 from rashomon.harness.runs.run import NoProgress, run
+from rashomon.harness.systems.redact import _secrets
 from tests.support.wired import require_networks
 
 pytestmark = pytest.mark.slow

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from rashomon.harness.runs.campaign import load_campaign
+from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.runs.run import NoProgress, run
 
 pytestmark = pytest.mark.slow

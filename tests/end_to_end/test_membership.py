@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
+from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.history.events import read_history
 from rashomon.harness.history.faults import find_injections
-from rashomon.harness.runs.campaign import load_campaign
 from rashomon.harness.runs.run import NoProgress, run
 
 pytestmark = pytest.mark.slow

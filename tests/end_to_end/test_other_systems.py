@@ -12,8 +12,8 @@ from typing import Any
 import pytest
 import yaml
 
+from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.errors import BadInput
-from rashomon.harness.runs.campaign import load_campaign
 from rashomon.harness.runs.run import NoProgress, run
 from rashomon.harness.spec import ClientsSpec, FaultChoice, FaultStream, Named, NemesisSpec, RunSpec, SystemSpec
 from tests.support.manual import code_blocks

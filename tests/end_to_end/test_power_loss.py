@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from rashomon.harness.runs.campaign import load_campaign
+from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.runs.run import NoProgress, run
 from rashomon.node.journal import Journal
 from rashomon.node.synced import lose_unsynced

@@ -14,8 +14,8 @@ import pytest
 
 from rashomon.harness.clusters.kinds import make_cluster
 from rashomon.harness.clusters.ports import PortLease
-from rashomon.harness.clusters.systems.by_name import make_system
-from rashomon.harness.clusters.systems.described import SHIPPED_SYSTEMS
+from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.systems.described import SHIPPED_SYSTEMS
 from rashomon.node.protocol import SERVER, SPARE
 from tests.support.waiting import wait_for
 from tests.support.wired import require_networks

@@ -19,7 +19,7 @@ import pytest
 from rashomon.harness.clusters.cluster import Cluster
 from rashomon.harness.clusters.kinds import processes_behind_proxies, processes_in_namespaces, running_behind_proxies
 from rashomon.harness.clusters.ports import PortLease
-from rashomon.harness.clusters.systems.by_name import make_system
+from rashomon.harness.systems.by_name import make_system
 from tests.support.dictionary import SERVER, Dictionary
 from tests.support.trial import Trial
 from tests.support.waiting import wait_for

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from rashomon.harness.clusters.redact import _secrets
 from rashomon.harness.runs.replay import compare_runs, read_spec
+from rashomon.harness.systems.redact import _secrets
 from tests.support.file_store_runs import STORE, completed, run_until
 
 pytestmark = pytest.mark.slow

@@ -10,11 +10,11 @@ import pytest
 
 from rashomon.faults.fault import RunContext
 from rashomon.faults.schedule import max_concurrent, plan_injections
+from rashomon.harness.campaign.load import load_campaign
+from rashomon.harness.engine.nemesis import MAX_ACTIVE_FAULTS
 from rashomon.harness.explore.draw_run import draw_run
 from rashomon.harness.explore.option_values import FAULT_OPTIONS, MORE_WORKLOAD_OPTIONS, WORKLOAD_OPTIONS
 from rashomon.harness.fault_catalogue import FAULTS, MEMBERSHIP_FAULTS, PACKET_FAULTS, fault_problem
-from rashomon.harness.runs.campaign import load_campaign
-from rashomon.harness.runs.nemesis import MAX_ACTIVE_FAULTS
 from rashomon.harness.spec import ExploreSpec, RunSpec, SimulationSpec
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.node.protocols import PROTOCOLS

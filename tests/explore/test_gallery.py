@@ -11,7 +11,7 @@ from docs.tools import gallery
 from rashomon.harness.explore.selftest.cases import cases
 from rashomon.harness.explore.selftest.selftest import selftest_run
 from rashomon.harness.explore.selftest.table import Row, Summary, read
-from rashomon.harness.runs.cost import Cost, formula, measure_cost, variants_of
+from rashomon.harness.studies.cost import Cost, formula, measure_cost, variants_of
 from rashomon.node.protocols import PROTOCOLS
 
 COSTS: list[tuple[str, dict[str, Any], str, str, int]] = [

@@ -9,9 +9,9 @@ from pathlib import Path, PurePath
 import pytest
 from click.testing import CliRunner
 
+from rashomon.harness.campaign.load import load_campaign, names_described_system
 from rashomon.harness.cli.explore import explore_command
 from rashomon.harness.cli.explore_real import _exit_code
-from rashomon.harness.clusters.redact import _secrets
 from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.real import subject as subject_module
 from rashomon.harness.explore.real.moments import file_pattern, line_pattern
@@ -20,8 +20,8 @@ from rashomon.harness.explore.real.reduce import smaller_versions
 from rashomon.harness.explore.real.saved import campaign_path, find_state, fingerprint, save_state
 from rashomon.harness.explore.real.search import REPETITIONS, Outcome, Search, SearchState
 from rashomon.harness.explore.real.subject import load_entry, subjects_of
-from rashomon.harness.runs.campaign import load_campaign, names_described_system
 from rashomon.harness.runs.triggers import contains
+from rashomon.harness.systems.redact import _secrets
 from tests.support.wired import require_networks
 
 pytestmark = pytest.mark.slow

@@ -24,14 +24,14 @@ from rashomon.harness.cli.shrink import story_of
 from rashomon.harness.errors import RunFailed
 from rashomon.harness.explore.shrink import shrink as shrink_module
 from rashomon.harness.explore.shrink.ddmin import minimize
-from rashomon.harness.explore.shrink.narrative import narrate
 from rashomon.harness.explore.shrink.passes import ShrinkBudget, Shrinker
 from rashomon.harness.explore.shrink.shrink import NotReproduced, RunSize, ShrinkResult, shrink
 from rashomon.harness.explore.shrink.to_scenario import as_scenario
 from rashomon.harness.explore.simulate_and_check import FindingKind, check_run
 from rashomon.harness.history.events import read_history
+from rashomon.harness.report.narrative import narrate
 from rashomon.harness.runs.replay import read_spec
-from rashomon.harness.runs.simulated.run import simulate
+from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec import (
     ClientsSpec,
     FaultChoice,
@@ -48,7 +48,7 @@ from rashomon.node.describe import describe_message
 from rashomon.node.protocol import Protocol
 from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.protocols.multi_paxos import MultiPaxos
-from tests.runs.test_simulation import Sulks, spec_of_alone
+from tests.simulator.test_simulation import Sulks, spec_of_alone
 
 MOST_ATTEMPTS = 400
 

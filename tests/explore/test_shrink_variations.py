@@ -26,7 +26,7 @@ from rashomon.harness.explore.shrink.to_scenario import as_scenario
 from rashomon.harness.explore.shrink.variations import draw_similar_run, perturb
 from rashomon.harness.explore.simulate_and_check import FindingKind, RunFinding, check_run, has_finding
 from rashomon.harness.history.events import FINAL_READS
-from rashomon.harness.runs.simulated.run import simulate
+from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec import (
     ClientsSpec,
     FaultChoice,

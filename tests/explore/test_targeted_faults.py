@@ -13,7 +13,7 @@ from rashomon.harness.explore.option_values import MESSAGE_TYPES, ONLY_EXPLICIT_
 from rashomon.harness.explore.selftest.cases import promised_cases
 from rashomon.harness.explore.targeted_faults import possible_triggers
 from rashomon.harness.fault_catalogue import TRIGGERABLE_FAULTS
-from rashomon.harness.runs.simulated.run import simulate
+from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec import ExploreSpec, FaultStream, RunSpec
 from tests.explore.test_draw_run import DEFAULT_FAULTS, case_with
 

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.errors import BadInput
-from rashomon.harness.runs.campaign import load_campaign
 from rashomon.node.bugs import BUGS, HOST_BUGS, Bug, all_bugs, bugs_of, with_bugs
 from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.protocols.multi_paxos import MultiPaxos

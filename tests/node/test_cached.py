@@ -9,11 +9,11 @@ from typing import Any
 import pytest
 from pydantic import ValidationError
 
+from rashomon.harness.campaign.checks import check_options
+from rashomon.harness.campaign.load import load_campaign, shipped_campaigns
 from rashomon.harness.checkers import CHECKERS
-from rashomon.harness.clusters.lemmas import cached as lemmas
-from rashomon.harness.runs.campaign import load_campaign, shipped_campaigns
-from rashomon.harness.runs.checks import check_options
-from rashomon.harness.runs.simulated.run import SimulationResult, simulate
+from rashomon.harness.invariants import cached as lemmas
+from rashomon.harness.simulator.run import SimulationResult, simulate
 from rashomon.harness.spec import RunSpec
 from rashomon.node.machines.transactions import Transactions
 from rashomon.node.protocol import Outcome

@@ -7,9 +7,9 @@ from collections import Counter
 
 import pytest
 
-from rashomon.harness.explore.shrink import narrative
-from rashomon.harness.runs.campaign import load_campaign, shipped_campaigns
-from rashomon.harness.runs.simulated.run import simulate
+from rashomon.harness.campaign.load import load_campaign, shipped_campaigns
+from rashomon.harness.report import narrative
+from rashomon.harness.simulator.run import simulate
 from rashomon.node.protocols import PROTOCOLS
 from tests.node.test_partitioned import X, Y, leader_of, network, transact
 from tests.support import ROOT

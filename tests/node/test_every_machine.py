@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 
+from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.checkers.invariants import SIMULATION_CHECKERS
 from rashomon.harness.explore.simulate_and_check import check_run
 from rashomon.harness.history.operations import count_operations
-from rashomon.harness.runs.campaign import load_campaign
-from rashomon.harness.runs.simulated.run import simulate
+from rashomon.harness.simulator.run import simulate
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.node.machine import Machine
 from rashomon.node.machines import MACHINES

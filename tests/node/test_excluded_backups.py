@@ -11,10 +11,10 @@ from typing import Any
 import pytest
 import yaml
 
+from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.explore.shrink.shrink import shrink
 from rashomon.harness.explore.simulate_and_check import check_run
-from rashomon.harness.runs.campaign import load_campaign
-from rashomon.harness.runs.simulated.run import simulate
+from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec import RunSpec
 from rashomon.node.protocols.primary_backup import PrimaryBackup
 

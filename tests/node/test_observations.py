@@ -7,10 +7,10 @@ from collections.abc import Iterable
 
 import pytest
 
-from rashomon.harness.clusters.simulated import world
-from rashomon.harness.clusters.simulated.invariants import InvariantChecker
 from rashomon.harness.explore.selftest.cases import promised_cases
-from rashomon.harness.runs.simulated.run import simulate
+from rashomon.harness.invariants.observations import InvariantChecker
+from rashomon.harness.simulator import world
+from rashomon.harness.simulator.run import simulate
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.node.describe import _FORMATS, describe_value
 from rashomon.node.observations import Excludes, IsMember, Observation, is_state_compared

@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
+from rashomon.harness.campaign.checks import check_options
+from rashomon.harness.campaign.load import load_campaign, shipped_campaigns
 from rashomon.harness.checkers import CHECKERS
-from rashomon.harness.runs.campaign import load_campaign, shipped_campaigns
-from rashomon.harness.runs.checks import check_options
-from rashomon.harness.runs.simulated.run import simulate
+from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec import RunSpec
 from rashomon.node.bugs import BUGS, with_bugs
 from rashomon.node.machines.transactions import Transactions

@@ -8,12 +8,12 @@ from typing import Any
 
 import pytest
 
+from rashomon.harness.campaign.checks import check_options
+from rashomon.harness.campaign.load import Overrides, load_campaign
 from rashomon.harness.checkers.checker import Limits, run_checker
 from rashomon.harness.checkers.single_pass.mailbox import MailboxChecker
 from rashomon.harness.explore.simulate_and_check import check_run
-from rashomon.harness.runs.campaign import Overrides, load_campaign
-from rashomon.harness.runs.checks import check_options
-from rashomon.harness.runs.simulated.run import simulate
+from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec import RunSpec
 from rashomon.node.machine import Machine
 from rashomon.node.machines.kv import KeyValue

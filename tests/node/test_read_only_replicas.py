@@ -6,11 +6,11 @@ from typing import Any
 
 import pytest
 
+from rashomon.harness.campaign.checks import check_options
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import Limits
 from rashomon.harness.checkers.result import CheckResult
-from rashomon.harness.runs.checks import check_options
-from rashomon.harness.runs.simulated.run import SimulationResult, simulate
+from rashomon.harness.simulator.run import SimulationResult, simulate
 from rashomon.harness.spec import RunSpec
 from rashomon.node.bugs import bugs_of, with_bugs
 from rashomon.node.protocol import Protocol

@@ -13,11 +13,11 @@ from typing import Any
 
 import pytest
 
+from rashomon.harness.campaign.checks import check_options
 from rashomon.harness.checkers.checker import Limits, run_checker
 from rashomon.harness.checkers.linearizable import Linearizable
 from rashomon.harness.history.events import Event
-from rashomon.harness.runs.checks import check_options
-from rashomon.harness.runs.simulated.run import simulate
+from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec import RunSpec
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.node.protocols import PROTOCOLS

@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
+from rashomon.harness.campaign.checks import check_options
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import Limits
-from rashomon.harness.runs.checks import check_options
-from rashomon.harness.runs.simulated.run import simulate
+from rashomon.harness.simulator.run import simulate
 from rashomon.node.bugs import bugs_of, with_bugs
 from rashomon.node.machines import MACHINES
 from rashomon.node.protocol import Outcome, Protocol

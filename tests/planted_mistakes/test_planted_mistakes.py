@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
+from rashomon.harness.campaign.checks import check_options
+from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import run_checker
-from rashomon.harness.runs.campaign import load_campaign
-from rashomon.harness.runs.checks import check_options
-from rashomon.harness.runs.simulated.run import simulate
+from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec import RunSpec
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.node.machines import MACHINES

@@ -9,10 +9,10 @@ from typing import Any
 import pytest
 
 from rashomon.harness.clusters.hosts.docker.engine import save_log
+from rashomon.harness.engine.monitor import Sample, append_samples, log_samples, time_logs
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.report import write_report
 from rashomon.harness.report.log_lines import Entry, chronicle, read_log_lines, readable
-from rashomon.harness.runs.monitor import Sample, append_samples, log_samples, time_logs
 from rashomon.harness.workloads.client_process import Wait
 
 SECOND = 1_000_000_000

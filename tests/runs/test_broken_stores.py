@@ -7,11 +7,11 @@ from __future__ import annotations
 
 import pytest
 
+from rashomon.harness.campaign.checks import check_options, make_checkers, run_checkers
+from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.checkers.invariants import SIMULATION_CHECKERS
 from rashomon.harness.checkers.result import worst
-from rashomon.harness.runs.campaign import load_campaign
-from rashomon.harness.runs.checks import check_options, make_checkers, run_checkers
-from rashomon.harness.runs.simulated.run import simulate
+from rashomon.harness.simulator.run import simulate
 from rashomon.harness.workloads import WORKLOADS
 from tests.support.broken_stores import (
     BROKEN_STORES,

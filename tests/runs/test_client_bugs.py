@@ -6,13 +6,13 @@ from collections.abc import Sequence
 
 import pytest
 
+from rashomon.harness.campaign.checks import check_options, make_checkers, run_checkers
 from rashomon.harness.checkers.checker import Checker, CheckOptions
 from rashomon.harness.checkers.client_errors import ENDED, ClientErrors
 from rashomon.harness.checkers.liveness import DIED, STALLED, observation
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.operations import pair_events
-from rashomon.harness.runs.checks import check_options, make_checkers, run_checkers
 from tests.support.specs import spec_of
 
 BUG = "IndexError (mistake in client.py:9): list index out of range"

@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 
+from rashomon.harness.campaign.load import parse_campaign
 from rashomon.harness.cli.replay import replay_run
-from rashomon.harness.runs.campaign import parse_campaign
 from rashomon.harness.runs.run import NoProgress, run
 
 Lines = list[dict[str, Any]]

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from rashomon.harness.runs.campaign import Overrides, find_campaign, load_campaign
-from rashomon.harness.runs.simulated.kept_write import find_kept_write, without_disks
-from rashomon.harness.runs.simulated.run import simulate
+from rashomon.harness.campaign.load import Overrides, find_campaign, load_campaign
+from rashomon.harness.runs.kept_write import find_kept_write, without_disks
+from rashomon.harness.simulator.run import simulate
 
 KEEP = [
     "leased-primary",

@@ -9,12 +9,12 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
+from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.cli.main import main
 from rashomon.harness.explore.simulate_and_check import check_run
 from rashomon.harness.history.operations import count_operations
-from rashomon.harness.runs.campaign import load_campaign
 from rashomon.harness.runs.run import NoProgress, run
-from rashomon.harness.runs.simulated.run import simulate
+from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec import RunSpec
 from rashomon.harness.workloads import WORKLOADS
 from tests.support import ROOT

@@ -15,7 +15,7 @@ from rashomon.harness.cli.main import main
 from rashomon.harness.explore.simulate_and_check import check_run
 from rashomon.harness.runs.ordering_from_simulation import adapt_to_cluster
 from rashomon.harness.runs.replay import compare_runs, read_spec
-from rashomon.harness.runs.simulated.run import simulate
+from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec import RunSpec
 
 SCRIPT: dict[str, Any] = {

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from rashomon.harness.runs.campaign import Overrides, load_campaign
+from rashomon.harness.campaign.load import Overrides, load_campaign
 from rashomon.harness.runs.run import NoProgress, run
 from rashomon.harness.spec import RunSpec
 from tests.support import ROOT

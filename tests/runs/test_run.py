@@ -18,14 +18,14 @@ import pytest
 from rashomon.harness.checkers.client_errors import ENDED, OVERRUN
 from rashomon.harness.cli.options import interruptible
 from rashomon.harness.cli.replay import replay_run
-from rashomon.harness.clusters.death import Death
+from rashomon.harness.engine.phases import Phases
 from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.history.events import FINAL_READS, WORK_OVER, read_history
-from rashomon.harness.runs.phases import Phases
 from rashomon.harness.runs.replay import compare_runs, read_spec
 from rashomon.harness.runs.results import SECONDS
 from rashomon.harness.runs.run import NoProgress, check_results_writable, make_run_folder, run
 from rashomon.harness.spec import RunSpec
+from rashomon.harness.systems.death import Death
 from rashomon.harness.workloads.client_process import OutcomeCounts
 from tests.support import made_up_checkers, specs
 from tests.support.fake_service import FakeClusterWithService

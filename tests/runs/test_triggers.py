@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
+from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.clusters.watches import FolderWatch, LogWatch
+from rashomon.harness.engine.scenario import planned_injections
 from rashomon.harness.errors import BadInput
-from rashomon.harness.runs.campaign import load_campaign
-from rashomon.harness.runs.scenario import planned_injections
 from rashomon.harness.runs.triggers import contains
 from rashomon.harness.spec import RunSpec, Trigger
 

@@ -11,10 +11,10 @@ import pytest
 
 from rashomon.harness.checkers.checker import CheckOptions
 from rashomon.harness.checkers.client_errors import ClientErrors
-from rashomon.harness.clusters.systems.client import Client, Connections, RequestId
 from rashomon.harness.report.page import ask_about_client
 from rashomon.harness.runs import try_clients as module
 from rashomon.harness.runs.try_clients import try_clients
+from rashomon.harness.systems.client import Client, Connections, RequestId
 from rashomon.node.machine import Operation
 from rashomon.node.machines import MACHINES
 from rashomon.node.protocol import Outcome

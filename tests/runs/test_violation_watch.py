@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
+from rashomon.harness.campaign.checks import check_options
 from rashomon.harness.history.events import HistoryWriter
-from rashomon.harness.runs.checks import check_options
 from rashomon.harness.runs.violation_watch import ViolationWatch
 from tests.support.specs import spec_of
 from tests.support.waiting import wait_for

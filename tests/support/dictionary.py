@@ -8,8 +8,8 @@ from collections.abc import Sequence
 from http.client import HTTPConnection
 from pathlib import Path
 
-from rashomon.harness.clusters.systems.client import Client, RequestId
-from rashomon.harness.clusters.systems.system import Place, System
+from rashomon.harness.systems.client import Client, RequestId
+from rashomon.harness.systems.system import Place, System
 from rashomon.node.machine import Operation
 from rashomon.node.protocol import Outcome
 

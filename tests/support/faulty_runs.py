@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from rashomon.harness.history.events import HARNESS, NEMESIS
-from rashomon.harness.runs.simulated.run import SimulationResult, simulate
+from rashomon.harness.simulator.run import SimulationResult, simulate
 from rashomon.harness.spec import RunSpec
 from tests.support import tiny_checker
 from tests.support.specs import spec_of

@@ -9,8 +9,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.history.events import Event
-from rashomon.harness.runs.campaign import load_campaign
 from rashomon.harness.runs.run import NoProgress, run
 from tests.support.wired import require_networks
 

@@ -27,10 +27,10 @@ from typing import Any, NamedTuple, Self
 
 from pydantic import Field
 
-from rashomon.harness.clusters.systems.client import Client, RequestId
-from rashomon.harness.clusters.systems.shipped_client import HttpClient
-from rashomon.harness.clusters.systems.system import Place, System, SystemOptions
 from rashomon.harness.history.events import Event
+from rashomon.harness.systems.client import Client, RequestId
+from rashomon.harness.systems.shipped_client import HttpClient
+from rashomon.harness.systems.system import Place, System, SystemOptions
 from rashomon.node.machine import Operation
 from rashomon.node.machines.kv import json_equal
 from rashomon.node.protocol import Outcome

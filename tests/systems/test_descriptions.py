@@ -13,9 +13,9 @@ from pathlib import Path
 import pytest
 import yaml
 
-from rashomon.harness.clusters.programs.http_operations import HttpOperations
-from rashomon.harness.clusters.systems.by_name import make_system
-from rashomon.harness.clusters.systems.described import SHIPPED_SYSTEMS, DescribedSystem
+from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.systems.described import SHIPPED_SYSTEMS, DescribedSystem
+from rashomon.harness.systems.programs.http_operations import HttpOperations
 
 
 def built_in(name: str) -> DescribedSystem:

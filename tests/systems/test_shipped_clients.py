@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from rashomon.harness.clusters.systems.described import SHIPPED_SYSTEMS
+from rashomon.harness.systems.described import SHIPPED_SYSTEMS
 
 
 class NotFoundError(Exception):

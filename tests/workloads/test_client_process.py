@@ -8,10 +8,10 @@ from collections import Counter
 from collections.abc import Callable, Collection
 from typing import Any
 
-from rashomon.harness.clusters.systems.client import Client, Connections, RequestId
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.validate import validate
 from rashomon.harness.spec import ClientsSpec
+from rashomon.harness.systems.client import Client, Connections, RequestId
 from rashomon.harness.workloads.client_process import (
     ClientContext,
     ClientProcess,

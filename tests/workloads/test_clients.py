@@ -12,13 +12,13 @@ from typing import Any
 
 import pytest
 
-from rashomon.harness.clusters.systems.client import Connections, RequestId
-from rashomon.harness.clusters.systems.shipped_client import HttpClient
+from rashomon.harness.engine.clients import Clients
+from rashomon.harness.engine.runtime import ThreadRuntime, drive
 from rashomon.harness.history.events import Event, HistoryWriter, read_history
 from rashomon.harness.history.validate import validate
-from rashomon.harness.runs.clients import Clients
-from rashomon.harness.runs.runtime import ThreadRuntime, drive
 from rashomon.harness.spec import ClientsSpec
+from rashomon.harness.systems.client import Connections, RequestId
+from rashomon.harness.systems.shipped_client import HttpClient
 from rashomon.harness.workloads.client_process import LeaderSelector, ReplicaSelector, Result, send_with_retries
 from rashomon.harness.workloads.pacing import next_process
 from rashomon.harness.workloads.register import Register, RegisterOptions

@@ -10,19 +10,19 @@ from typing import Any
 
 import pytest
 
+from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.checkers.models import MODELS
-from rashomon.harness.clusters.simulated.codec import copy
 from rashomon.harness.explore.simulate_and_check import check_run
 from rashomon.harness.history.events import HistoryWriter, read_history
 from rashomon.harness.history.values import canonical
-from rashomon.harness.runs.campaign import load_campaign
 from rashomon.harness.runs.replay import read_spec
-from rashomon.harness.runs.simulated.run import simulate
+from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec import ScenarioOperation, ScenarioSpec
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.harness.workloads.keyed import KeyedWorkload
 from rashomon.harness.workloads.odd_values import EMPTY_VALUES, odd_value
 from rashomon.harness.workloads.workload import Memory
+from rashomon.node.codec import copy
 from rashomon.node.machine import Machine
 from tests.support import careless_machines
 from tests.support.brute import operation as judged

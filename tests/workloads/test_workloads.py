@@ -13,12 +13,12 @@ import pytest
 from annotated_types import Le, Lt
 from pydantic import BaseModel
 
+from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.errors import BadInput
 from rashomon.harness.fault_catalogue import FAULTS
 from rashomon.harness.history.operations import Operation as Judged
-from rashomon.harness.runs.campaign import load_campaign
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.harness.workloads.workload import Memory, Workload
 from rashomon.node.machines import MACHINES

@@ -3,14 +3,14 @@
 An operation that ended with an error is an unknown outcome, or certainly did nothing: neither contradicts anything. So a client
 that raises an IndexError whenever a key is missing hides the loss of all keys. The verdict is `unknown`, with the line to mend,
 
-    if a mistake of the client (see `rashomon.harness.clusters.programs.clients`) comes while no fault is active;
+    if a mistake of the client (see `rashomon.harness.systems.programs.clients`) comes while no fault is active;
     if no read of a key succeeds to which nothing was written yet, whatever the error: a lost write looks the same;
     if an operation was called and succeeded while no replica could be reached: the client answers by itself.
 
 Mistakes accuse nobody, since they are unknown outcomes: a violation stands on other operations, and remains one. But a client
 that leaves an answer unread (`UNREAD`), or returns False from a write, calls operations done that may not be. Then nothing that
-it saw proves anything: `statistics["doubt"]` says so, and `rashomon.harness.runs.checks.run_checkers` turns a violation into
-`unknown`.
+it saw proves anything: `statistics["doubt"]` says so, and `rashomon.harness.campaign.checks.run_checkers` turns a violation
+into `unknown`.
 
 One violation rests on the absence of answers: `no progress`. An operation that ended with an error in the client's own code may
 have been answered correctly. If such an operation was sent while the run waited for recovery, `statistics["stall_doubt"]` says
@@ -21,7 +21,7 @@ Some facts are no doubts, but notes (`statistics["note"]`), perhaps with what to
     operations succeeded though their own replica could not be reached, or was sent fewer requests: another replica has
     answered, as it does to clients that follow the leader;
     operations went on long after `timeout`, until the harness gave them up;
-    the objects of the class share something that has remembered operations: see `clusters.programs.shared_state`;
+    the objects of the class share something that has remembered operations: see `systems.programs.shared_state`;
     operations are sent to other replicas besides, reads are repeated until they find something, or what is written through
     one replica is never read through another: see `rashomon.harness.runs.try_clients`.
 
@@ -80,7 +80,7 @@ OF_THE_NETWORK = re.compile(r"time(d )?out|connect|refused|reset|broken ?pipe|no
 UNREAD = frozenset({"CannotSendRequest", "CannotSendHeader", "ResponseNotReady"})
 """The errors of `http.client` that come if the answer to an earlier request was not read."""
 TOO_EARLY = "though `timeout` is"
-"""In the error of a client that takes seconds for milliseconds: see `rashomon.harness.clusters.programs.clients`."""
+"""In the error of a client that takes seconds for milliseconds: see `rashomon.harness.systems.programs.clients`."""
 OVERRUN = "the client went on long after its `timeout`"
 """What the error of an operation says if the harness gave it up, because the client's method didn't end."""
 ENDED = "the process of the clients has ended"

@@ -1,4 +1,4 @@
-"""Finds the final reads in the history of a run. `rashomon.harness.runs.final_reads` sends them, and records these events:
+"""Finds the final reads in the history of a run. `rashomon.harness.engine.final_reads` sends them, and records these events:
 
 note FINAL_READS    the clients have stopped, and new clients read what the cluster has kept
 REPEATING           an acknowledged write is missing, so the reads of its key are repeated

@@ -1,7 +1,7 @@
 """The checker `invariants` for simulated runs. It reports what the simulation itself has found out.
 
 After every step of a replica the simulation checks the invariants of the protocol (see
-`rashomon.harness.clusters.simulated.invariants`), and often finds a violation long before a client sees its consequences. It
+`rashomon.harness.invariants.observations`), and often finds a violation long before a client sees its consequences. It
 writes the results into the history::
 
     {"type": "info", "process": "harness", "f": "broken", "value": "slot 7: n1 holds ... and n3 holds ...",

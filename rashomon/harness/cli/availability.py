@@ -20,7 +20,9 @@ from rich.text import Text
 from rashomon.harness.cli.options import jobs_option, usable_cores
 from rashomon.harness.cli.terminal import LiveDisplay, console, counted, plain_table
 from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_RUN_FAILED, EXIT_UNKNOWN, BadInput, RunFailed
-from rashomon.harness.explore.availability.estimate import (
+from rashomon.harness.explore.executor import POLL_SECONDS, LocalExecutor, as_rashomon_error
+from rashomon.harness.files import LEAST_FREE_BYTES, write_atomically
+from rashomon.harness.studies.availability.estimate import (
     CHECKPOINT_EVERY,
     COLD_STANDBY,
     HOT_STANDBY,
@@ -31,11 +33,9 @@ from rashomon.harness.explore.availability.estimate import (
     estimate,
     variants_of,
 )
-from rashomon.harness.explore.availability.failures import Failures
-from rashomon.harness.explore.availability.outages import CAUSES, Variant
-from rashomon.harness.explore.availability.picture import draw, format_seconds
-from rashomon.harness.explore.executor import POLL_SECONDS, LocalExecutor, as_rashomon_error
-from rashomon.harness.files import LEAST_FREE_BYTES, write_atomically
+from rashomon.harness.studies.availability.failures import Failures
+from rashomon.harness.studies.availability.outages import CAUSES, Variant
+from rashomon.harness.studies.availability.picture import draw, format_seconds
 
 T = TypeVar("T")
 

@@ -14,15 +14,15 @@ from rich.padding import Padding
 from rich.table import Table
 from rich.text import Text
 
+from rashomon.harness.campaign.load import describe_campaign, shipped_campaigns
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.isolation.models import describe_models
 from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.cli.terminal import console
-from rashomon.harness.clusters.systems.described import SHIPPED_SYSTEMS, described_system
 from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.selftest.cases import tolerated_faults
 from rashomon.harness.fault_catalogue import FAULTS
-from rashomon.harness.runs.campaign import describe_campaign, shipped_campaigns
+from rashomon.harness.systems.described import SHIPPED_SYSTEMS, described_system
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.node.bugs import all_bugs
 from rashomon.node.machines import MACHINES

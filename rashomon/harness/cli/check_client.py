@@ -14,6 +14,7 @@ import click
 from rich.console import Console
 from rich.markup import escape
 
+from rashomon.harness.campaign.load import Overrides, load_campaign, locate_system
 from rashomon.harness.checkers.client_errors import (
     ENDED,
     OF_THE_NETWORK,
@@ -27,8 +28,6 @@ from rashomon.harness.checkers.liveness import CRASHED, NO_PROGRESS, Liveness
 from rashomon.harness.cli.options import interruptible, results_option
 from rashomon.harness.cli.run import print_verdict, run_case
 from rashomon.harness.cli.terminal import console, print_indented
-from rashomon.harness.clusters.programs.clients import NO_ROLLBACK
-from rashomon.harness.clusters.systems.by_name import make_system
 from rashomon.harness.errors import (
     EXIT_AS_EXPECTED,
     EXIT_BAD_INPUT,
@@ -41,10 +40,11 @@ from rashomon.harness.errors import (
 )
 from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.report.page import is_http
-from rashomon.harness.runs.campaign import Overrides, load_campaign, locate_system
 from rashomon.harness.runs.checked_clients import known_failure, mark_failed, mark_of, mark_passed
 from rashomon.harness.runs.results import MANY
 from rashomon.harness.spec import Named, RunSpec, is_described, short_name
+from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.systems.programs.clients import NO_ROLLBACK
 
 _CAMPAIGN = Path(__file__).with_name("check_client.yaml")
 _NEEDS_OTHERS = re.compile(r"status 5\d\d|unavailable|quorum|majority|leader|replica", re.IGNORECASE)

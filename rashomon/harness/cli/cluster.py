@@ -9,12 +9,12 @@ from pathlib import Path
 
 import click
 
+from rashomon.harness.campaign.load import locate_system
 from rashomon.harness.clusters import detached
-from rashomon.harness.clusters.systems.by_name import make_system
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.values import visible
-from rashomon.harness.runs.campaign import locate_system
 from rashomon.harness.spec import is_described
+from rashomon.harness.systems.by_name import make_system
 from rashomon.node.registry import UnknownName
 
 _cluster = click.option("--cluster", type=click.Choice(["local", "docker"]),

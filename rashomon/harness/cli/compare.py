@@ -10,6 +10,8 @@ from rich.console import Console
 from rich.markup import escape
 from rich.text import Text
 
+from rashomon.harness.campaign.expectation import Expectation
+from rashomon.harness.campaign.load import Overrides, find_campaign, load_campaign
 from rashomon.harness.cli.options import interruptible, results_option
 from rashomon.harness.cli.terminal import VERDICT_STYLE, console, plain_table
 from rashomon.harness.errors import BadInput
@@ -17,8 +19,6 @@ from rashomon.harness.files import write_atomically
 from rashomon.harness.report import write_index
 from rashomon.harness.report.compare import Lane, align, comparison_page, find_parting, read_lane
 from rashomon.harness.report.index import COMPARISON
-from rashomon.harness.runs.campaign import Overrides, find_campaign, load_campaign
-from rashomon.harness.runs.expectation import Expectation
 from rashomon.harness.runs.run import NoProgress, make_run_folder, run
 
 _NARROW = 80

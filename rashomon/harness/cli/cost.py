@@ -15,8 +15,8 @@ from rashomon.harness.cli.options import Duration, results_option
 from rashomon.harness.cli.terminal import LiveDisplay, console, plain_table, print_indented
 from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.files import write_atomically
-from rashomon.harness.runs.cost import FUNCTIONS, NEAR_MS, Variant, measure_cost, measure_milliseconds, variants_of
 from rashomon.harness.spec import OCEAN_MS
+from rashomon.harness.studies.cost import FUNCTIONS, NEAR_MS, Variant, measure_cost, measure_milliseconds, variants_of
 from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.registry import unknown_name
 

@@ -20,6 +20,7 @@ from rich.padding import Padding
 from rich.table import Table
 from rich.text import Text
 
+from rashomon.harness.campaign.load import Overrides, load_campaign, names_described_system
 from rashomon.harness.cli.options import (
     MINUTES_UP_TO_A_WEEK,
     campaign_or_system_argument,
@@ -41,7 +42,6 @@ from rashomon.harness.explore.option_values import describe_undrawn
 from rashomon.harness.explore.save import SAVE_SECONDS, at_most_every, replay_command, save_run, shrink_command
 from rashomon.harness.explore.selftest.cases import promised_keys
 from rashomon.harness.explore.summary import as_json, exit_code, write
-from rashomon.harness.runs.campaign import Overrides, load_campaign, names_described_system
 from rashomon.harness.runs.run import make_results_folder
 from rashomon.harness.spec import RunSpec
 

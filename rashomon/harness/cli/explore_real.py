@@ -13,6 +13,7 @@ import yaml
 from rich.console import Console
 from rich.markup import escape
 
+from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.cli.check_client import check_new_clients
 from rashomon.harness.cli.options import interruptible, select_cases
 from rashomon.harness.cli.run import RunProgress
@@ -31,7 +32,6 @@ from rashomon.harness.explore.real.moments import MomentCounter
 from rashomon.harness.explore.real.saved import STATE, campaign_path, find_state, fingerprint, save_state
 from rashomon.harness.explore.real.search import Finding, Outcome, Search, SearchState, Trial
 from rashomon.harness.explore.real.subject import Subject, load_entry, subjects_of
-from rashomon.harness.runs.expectation import Expectation
 from rashomon.harness.runs.run import NoProgress, make_results_folder, make_run_folder, run
 from rashomon.harness.spec import is_described
 

@@ -13,8 +13,8 @@ from typing import Any, NamedTuple
 import click
 import yaml
 
-from rashomon.harness.clusters.systems.described import SHIPPED_SYSTEMS, described_system
 from rashomon.harness.errors import BadInput
+from rashomon.harness.systems.described import SHIPPED_SYSTEMS, described_system
 from rashomon.harness.yaml_document import read_document
 
 _SHIPPED = tuple(sorted(path.name.removesuffix("_client.py") for path in SHIPPED_SYSTEMS.glob("*_client.py")))

@@ -13,14 +13,14 @@ from rich.markup import escape
 from rich.text import Text
 
 from rashomon.faults.cluster import ClusterError, NetworkError
+from rashomon.harness.campaign.load import locate_system
 from rashomon.harness.cli.terminal import LiveDisplay, console, plain_table, print_indented
-from rashomon.harness.clusters.systems.by_name import make_system
-from rashomon.harness.clusters.systems.described import DescribedSystem
 from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_UNKNOWN, BadInput, RunFailed
-from rashomon.harness.runs.campaign import locate_system
-from rashomon.harness.runs.interleavings import ANOMALIES, Interleavings, Level
 from rashomon.harness.runs.run import create_cluster
 from rashomon.harness.spec import is_described
+from rashomon.harness.studies.interleavings import ANOMALIES, Interleavings, Level
+from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.systems.described import DescribedSystem
 from rashomon.node.registry import UnknownName
 
 _MEANINGS = {

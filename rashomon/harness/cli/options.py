@@ -51,7 +51,7 @@ class _Campaign(click.Path):
         self._or_system = or_system
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Path:
-        from rashomon.harness.runs.campaign import find_campaign, locate_system
+        from rashomon.harness.campaign.load import find_campaign, locate_system
 
         path = Path(str(super().convert(value, param, ctx)))
         if self._or_system and not path.suffix and not path.exists():

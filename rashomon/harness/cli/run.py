@@ -18,6 +18,9 @@ from rich.progress_bar import ProgressBar
 from rich.table import Table
 from rich.text import Text
 
+from rashomon.harness.campaign.checks import checker_names
+from rashomon.harness.campaign.expectation import Expectation
+from rashomon.harness.campaign.load import Overrides, load_campaign
 from rashomon.harness.checkers.fault_evidence import FaultsChecker
 from rashomon.harness.checkers.isolation import checker as isolation
 from rashomon.harness.cli.options import (
@@ -33,8 +36,7 @@ from rashomon.harness.cli.options import (
 )
 from rashomon.harness.cli.terminal import VERDICT_STYLE, LiveDisplay, console, counted, plain_table, print_indented
 from rashomon.harness.clusters.abilities import check_packages
-from rashomon.harness.clusters.systems.by_name import make_system
-from rashomon.harness.clusters.systems.shipped_replicas import ShippedReplicas
+from rashomon.harness.engine.nemesis import TOOK_EFFECT
 from rashomon.harness.errors import (
     EXIT_AS_EXPECTED,
     EXIT_INTERRUPTED,
@@ -49,12 +51,10 @@ from rashomon.harness.report import write_index, write_junit
 from rashomon.harness.report.log_summary import warning_sentences
 from rashomon.harness.report.page import notes_on_client
 from rashomon.harness.report.summary import allowed_anomalies, silent_sentence, statistics
-from rashomon.harness.runs.campaign import Overrides, load_campaign
-from rashomon.harness.runs.checks import checker_names
-from rashomon.harness.runs.expectation import Expectation
-from rashomon.harness.runs.nemesis import TOOK_EFFECT
 from rashomon.harness.runs.run import Simulate, check_results_writable, make_run_folder, run, simulate_here
 from rashomon.harness.spec import RunSpec, is_described, short_name
+from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.systems.shipped_replicas import ShippedReplicas
 
 _WIDE = 90
 """From this width on the table keeps its figures on one line."""

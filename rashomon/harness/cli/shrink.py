@@ -14,6 +14,7 @@ from rich.console import Console
 from rich.markup import escape
 from rich.text import Text
 
+from rashomon.harness.campaign.expectation import anomaly_name
 from rashomon.harness.checkers.invariants import SIMULATION_CHECKERS
 from rashomon.harness.cli.options import (
     SECONDS_UP_TO_A_DAY,
@@ -27,15 +28,14 @@ from rashomon.harness.cli.options import (
 from rashomon.harness.cli.terminal import LiveDisplay, console, counted
 from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_INTERRUPTED, BadInput
 from rashomon.harness.explore.executor import RemoteExecutor
-from rashomon.harness.explore.shrink.narrative import Line, narrate
 from rashomon.harness.explore.shrink.passes import EXTRA_SECONDS, RunSize, ShrinkBudget
 from rashomon.harness.explore.shrink.shrink import ShrinkResult, shrink, shrink_in_parallel, time_is_up
 from rashomon.harness.explore.simulate_and_check import FindingKind, RunFinding, check_run
+from rashomon.harness.report.narrative import Line, narrate
 from rashomon.harness.report.run_folder import read_results
-from rashomon.harness.runs.expectation import anomaly_name
 from rashomon.harness.runs.replay import check_replayable, read_spec
 from rashomon.harness.runs.run import NoProgress, check_results_writable, make_run_folder, run
-from rashomon.harness.runs.simulated.run import simulate
+from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec import RunSpec
 from rashomon.node.protocols import PROTOCOLS
 

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from rashomon.harness.clusters.systems.described import DescribedSystem
-from rashomon.harness.clusters.systems.shipped_replicas import ShippedReplicas
-from rashomon.harness.clusters.systems.system import System
+from rashomon.harness.systems.described import DescribedSystem
+from rashomon.harness.systems.shipped_replicas import ShippedReplicas
+from rashomon.harness.systems.system import System
 
 
 def has_networks(kind: str, system: System) -> bool:

@@ -19,15 +19,15 @@ from typing import Any
 
 from rashomon.faults.cluster import ClusterError, ReplicaState
 from rashomon.harness.clusters.cleanup import ClusterRecord
-from rashomon.harness.clusters.death import last_line
 from rashomon.harness.clusters.guard import start_guard
 from rashomon.harness.clusters.ports import PortLease
 from rashomon.harness.clusters.process_ids import is_stopped
 from rashomon.harness.clusters.programs.inside import WEB_PROXY
-from rashomon.harness.clusters.redact import redact
-from rashomon.harness.clusters.systems.shipped_replicas import python_path
-from rashomon.harness.clusters.systems.system import ProgramEnded, System
 from rashomon.harness.clusters.waiting import wait_until
+from rashomon.harness.systems.death import last_line
+from rashomon.harness.systems.redact import redact
+from rashomon.harness.systems.shipped_replicas import python_path
+from rashomon.harness.systems.system import ProgramEnded, System
 
 HOST = "127.0.0.1"
 """Where processes listen that have no network of their own."""

@@ -10,7 +10,7 @@ can be started, emptied and stopped::
     cluster = make_cluster("local", 5, system)
     with cluster:                                    # up: replicas and their links, all answering
         cluster.begin_run("run-17", seed=1)          # empty, healthy, with a leader
-        clients = cluster.connect(timeout_seconds=2) # `rashomon.harness.clusters.systems.client`
+        clients = cluster.connect(timeout_seconds=2) # `rashomon.harness.systems.client`
         clients.send("n2", operation, request)       # over links, while faults do their worst
         cluster.save_logs(folder)
                                                      # down: everything that was started is stopped
@@ -54,14 +54,14 @@ from rashomon.faults.parallel import in_parallel
 from rashomon.faults.targets import reported_members
 from rashomon.harness.clusters import failed_starts
 from rashomon.harness.clusters.cleanup import find_detached, present_folder
-from rashomon.harness.clusters.death import Death, describe_death, last_lines
 from rashomon.harness.clusters.hosts.host import Host, LogTimes
-from rashomon.harness.clusters.member_changes import ASK_SECONDS, ask_until_confirmed
 from rashomon.harness.clusters.networks.network import Network
-from rashomon.harness.clusters.systems.client import Client, Connections
-from rashomon.harness.clusters.systems.system import Place, System
 from rashomon.harness.clusters.waiting import POLL_SECONDS, wait_until
 from rashomon.harness.files import LEAST_FREE_BYTES
+from rashomon.harness.systems.client import Client, Connections
+from rashomon.harness.systems.death import Death, describe_death, last_lines
+from rashomon.harness.systems.member_changes import ASK_SECONDS, ask_until_confirmed
+from rashomon.harness.systems.system import Place, System
 from rashomon.node.protocol import SERVER, SPARE
 
 _log = logging.getLogger(__name__)
@@ -258,7 +258,7 @@ class Cluster:
 
     @property
     def recognizes_repetitions(self) -> bool:
-        """See `rashomon.harness.clusters.systems.system.System`."""
+        """See `rashomon.harness.systems.system.System`."""
         return self.system.recognizes_repetitions
 
     # Clients

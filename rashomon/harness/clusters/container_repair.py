@@ -9,7 +9,7 @@ from rashomon.harness.clusters.cluster import Cluster
 from rashomon.harness.clusters.hosts.containers import TOXIPROXY, Containers, StartedParts
 from rashomon.harness.clusters.hosts.docker import compose
 from rashomon.harness.clusters.networks.proxies_in_container import ProxiesInContainer
-from rashomon.harness.clusters.systems.shipped_replicas import ShippedReplicas
+from rashomon.harness.systems.shipped_replicas import ShippedReplicas
 
 
 def clean_up_containers(facts: Mapping[str, Any]) -> str:

@@ -24,11 +24,11 @@ from rashomon.harness.clusters.cleanup import ClusterRecord, present_folder
 from rashomon.harness.clusters.failed_starts import FailedStart
 from rashomon.harness.clusters.kinds import make_cluster
 from rashomon.harness.clusters.process_ids import is_alive, is_stopped
-from rashomon.harness.clusters.redact import redact_as
-from rashomon.harness.clusters.systems.by_name import make_system
-from rashomon.harness.clusters.systems.described import DescribedSystem
-from rashomon.harness.clusters.systems.shipped_replicas import ShippedReplicas
-from rashomon.harness.clusters.systems.system import Place
+from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.systems.described import DescribedSystem
+from rashomon.harness.systems.redact import redact_as
+from rashomon.harness.systems.shipped_replicas import ShippedReplicas
+from rashomon.harness.systems.system import Place
 
 RUN = "by-hand"
 """The name of the cluster's run, which every request has to contain."""

@@ -18,8 +18,8 @@ from typing import Any, NamedTuple
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters.cleanup import present_folder, state_folder
-from rashomon.harness.clusters.death import first_error_of
-from rashomon.harness.clusters.redact import redact
+from rashomon.harness.systems.death import first_error_of
+from rashomon.harness.systems.redact import redact
 
 _MOST_STARTS = 10
 """Of all folders. Older ones are removed."""

@@ -25,9 +25,9 @@ from rashomon.harness.clusters.hosts.running import Running
 from rashomon.harness.clusters.networks import wire_process
 from rashomon.harness.clusters.networks.namespaces import Namespaces, NamespacesToRunning
 from rashomon.harness.clusters.networks.proxies import Proxies, ProxiesToRunning
-from rashomon.harness.clusters.systems.described import DescribedSystem
-from rashomon.harness.clusters.systems.shipped_replicas import ShippedReplicas
-from rashomon.harness.clusters.systems.system import System
+from rashomon.harness.systems.described import DescribedSystem
+from rashomon.harness.systems.shipped_replicas import ShippedReplicas
+from rashomon.harness.systems.system import System
 
 # Containers are imported when they are needed, since not everybody has the docker SDK.
 

@@ -29,13 +29,13 @@ from pathlib import Path
 from typing import NamedTuple
 
 from rashomon.faults.cluster import ClusterError
-from rashomon.harness.clusters.death import last_line
 from rashomon.harness.clusters.programs.inside import STRACE
 from rashomon.harness.clusters.tracing.disk import birth_time, copy_content, have_same_content
 from rashomon.harness.clusters.tracing.files import UNSEEN, Change, File, apply_changes
 from rashomon.harness.clusters.tracing.names import files_in
 from rashomon.harness.clusters.tracing.replay import NOT_CREATED, Replay
 from rashomon.harness.files import LEAST_FREE_BYTES
+from rashomon.harness.systems.death import last_line
 
 _MIN_STRACE_VERSION = (5, 15)
 """The first version that prints the working directory after `AT_FDCWD`."""

@@ -33,6 +33,8 @@ from pydantic import BaseModel, ValidationError
 from rashomon.faults.fault import RunContext
 from rashomon.faults.partitions import Partition
 from rashomon.faults.schedule import max_concurrent, plan_injections
+from rashomon.harness.campaign.checks import checker_names
+from rashomon.harness.engine.nemesis import MAX_ACTIVE_FAULTS
 from rashomon.harness.explore.option_values import (
     FAULT_OPTIONS,
     MORE_WORKLOAD_OPTIONS,
@@ -46,8 +48,6 @@ from rashomon.harness.explore.option_values import (
 )
 from rashomon.harness.explore.targeted_faults import add_targeted_faults, is_long_isolation
 from rashomon.harness.fault_catalogue import FAULTS, fault_problem
-from rashomon.harness.runs.checks import checker_names
-from rashomon.harness.runs.nemesis import MAX_ACTIVE_FAULTS
 from rashomon.harness.spec import (
     ClientsSpec,
     ExploreSpec,

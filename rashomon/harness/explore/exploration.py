@@ -14,6 +14,7 @@ from dataclasses import dataclass, field
 
 from pebble import ProcessExpired
 
+from rashomon.harness.campaign.expectation import Expectation, anomaly_name
 from rashomon.harness.checkers.result import Verdict
 from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.explore.coverage import Coverage
@@ -27,7 +28,6 @@ from rashomon.harness.explore.executor import (
     is_time_over,
 )
 from rashomon.harness.explore.simulate_and_check import FindingKind, RunFinding, RunResult, explore_run
-from rashomon.harness.runs.expectation import Expectation, anomaly_name
 from rashomon.harness.spec import RunSpec
 
 RUN_TIMEOUT_SECONDS = 120.0  # real time; an ordinary run takes a tenth of a second

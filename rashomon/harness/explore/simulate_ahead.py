@@ -7,9 +7,9 @@ from collections import deque
 from collections.abc import Sequence
 from concurrent.futures import Future, wait
 
+from rashomon.harness.engine.phases import Progress, show_phase
 from rashomon.harness.explore.executor import POLL_SECONDS, RemoteExecutor, as_rashomon_error
-from rashomon.harness.runs.phases import Progress, show_phase
-from rashomon.harness.runs.simulated.run import SimulationResult, simulate
+from rashomon.harness.simulator.run import SimulationResult, simulate
 from rashomon.harness.spec import RunSpec
 
 LIMIT_SECONDS = 86_400.0

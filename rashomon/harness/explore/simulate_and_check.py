@@ -7,6 +7,8 @@ import time
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
+from rashomon.harness.campaign.checks import check_options, make_checkers, run_checkers
+from rashomon.harness.campaign.expectation import anomalies_of
 from rashomon.harness.checkers.checker import Limits
 from rashomon.harness.checkers.liveness import NO_PROGRESS
 from rashomon.harness.checkers.result import CheckResult
@@ -14,9 +16,7 @@ from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.explore.coverage import Coverage, count_circumstances, count_events
 from rashomon.harness.explore.draw_run import draw_run
 from rashomon.harness.history.validate import validate
-from rashomon.harness.runs.checks import check_options, make_checkers, run_checkers
-from rashomon.harness.runs.expectation import anomalies_of
-from rashomon.harness.runs.simulated.run import SimulationResult, simulate
+from rashomon.harness.simulator.run import SimulationResult, simulate
 from rashomon.harness.spec import RunSpec
 
 _MEASUREMENTS = ("availability", "faults")

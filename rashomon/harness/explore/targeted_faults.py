@@ -9,7 +9,7 @@ At a random time most replicas are idle, and a fault changes little. There are t
     triggered fault     a replica is hit just after it sent or received a message, or wrote a record to its journal
 
 Only faults of the campaign are used, and only if it doesn't state their target (nor the shape of a partition).
-`rashomon.harness.runs.simulated.triggers` injects the triggered faults during the run.
+`rashomon.harness.simulator.triggers` injects the triggered faults during the run.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """What the replicas wrote into their logs, on the time axis of the run.
 
-`log-times.jsonl` (see `rashomon.harness.runs.monitor`) says how long each log was at which time, so a line was written at the
+`log-times.jsonl` (see `rashomon.harness.engine.monitor`) says how long each log was at which time, so a line was written at the
 first time at which the log contained it. Lines from before the run began are left out.
 
 A page shows at most `MOST_LINES`. Of more, those stay that say something new, or come soon after a fault or its healing:
@@ -17,10 +17,10 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from rashomon.harness.clusters.death import COLOUR
 from rashomon.harness.history.events import SavedHistory
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.report.text import as_integer, plain_text
+from rashomon.harness.systems.death import COLOUR
 
 MOST_LINES = 400
 _MOST_UNFOLDED = 60

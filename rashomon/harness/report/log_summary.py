@@ -12,11 +12,11 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from rashomon.harness.clusters.death import COLOUR
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.report.log_lines import MOST_BYTES, LogLine, kind_of, logs_with_times, readable, timed_lines
 from rashomon.harness.report.summary import as_dictionaries, as_sentences
 from rashomon.harness.report.text import as_integer, as_number, plain_text
+from rashomon.harness.systems.death import COLOUR
 
 _MOST_KINDS = 10
 _MOST_CHARACTERS = 200

@@ -10,7 +10,6 @@ from pathlib import Path
 from typing import Any
 
 from rashomon.harness.checkers.client_errors import ClientErrors, question_of_client
-from rashomon.harness.clusters.systems.described import SHIPPED_SYSTEMS, BadDescription, described_system
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.report.fault_timeline import read_notes, replica_order
 from rashomon.harness.report.finding_picture import FindingView, read_findings
@@ -41,6 +40,7 @@ from rashomon.harness.report.text import (
     plain_text,
 )
 from rashomon.harness.spec import is_described
+from rashomon.harness.systems.described import SHIPPED_SYSTEMS, BadDescription, described_system
 
 _MOST_FINDINGS_IN_LOG = 5
 _TIME_LETTERS = 8

@@ -1,6 +1,6 @@
 """Prepares a scenario that was simulated for real replicas: writes down the order in which its events happened.
 
-    adapt_to_cluster(spec, "local")    # the scenario, with the order that `rashomon.harness.runs.ordering` keeps
+    adapt_to_cluster(spec, "local")    # the scenario, with the order that `rashomon.harness.engine.ordering` keeps
 
 On real replicas a scenario may show its bug only in some runs: single messages can't be lost there, and which replica is
 elected can't be decided.
@@ -13,7 +13,7 @@ from typing import Any
 
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.faults import find_injections
-from rashomon.harness.runs.simulated.run import simulate
+from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec import RunSpec, ScenarioSpec, ScenarioStep
 from rashomon.node.protocols import PROTOCOLS
 

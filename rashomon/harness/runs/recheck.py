@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import Path
 
+from rashomon.harness.campaign.checks import check_options, make_checkers, run_checkers
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import Checker, Limits
 from rashomon.harness.checkers.client_errors import ClientErrors
@@ -14,7 +15,6 @@ from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.events import BadHistory, Event, read_history
 from rashomon.harness.history.validate import validate
-from rashomon.harness.runs.checks import check_options, make_checkers, run_checkers
 from rashomon.harness.runs.earlier_formats import translate_event
 from rashomon.harness.runs.replay import find_code_again, read_spec_of_any_format
 from rashomon.harness.spec import FORMAT, RunSpec

@@ -19,13 +19,13 @@ from pydantic import ValidationError
 
 from rashomon.faults.schedule import PlannedInjection
 from rashomon.faults.targets import names_role
+from rashomon.harness.campaign.validate import check_case
+from rashomon.harness.engine.scenario import planned_injections
 from rashomon.harness.errors import BadInput
 from rashomon.harness.files import refuse_links
 from rashomon.harness.history.events import FINAL_READS, HARNESS, NEMESIS, WORK_OVER, BadHistory, Event, read_history
 from rashomon.harness.runs.compare_simulated import Label, compare_simulated
 from rashomon.harness.runs.earlier_formats import ADDED_KEYS, translate_spec
-from rashomon.harness.runs.judge_case import check_case
-from rashomon.harness.runs.scenario import planned_injections
 from rashomon.harness.spec import FORMAT, CodeFile, RunSpec, find_code_or_files, is_described
 from rashomon.harness.workloads import make_workload
 from rashomon.harness.workloads.pacing import client_of

@@ -64,10 +64,10 @@ from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
 from typing import Any
 
+from rashomon.harness.campaign.expectation import Expectation, anomalies_of
 from rashomon.harness.checkers.client_errors import ErrorCount, count_errors
 from rashomon.harness.checkers.liveness import Liveness
 from rashomon.harness.checkers.result import CheckResult, Verdict, worst
-from rashomon.harness.clusters.systems.by_name import make_system
 from rashomon.harness.errors import RunFailed
 from rashomon.harness.files import write_atomically
 from rashomon.harness.history.events import FINAL_READS, HARNESS, NEMESIS, WORK_OVER, Event
@@ -75,9 +75,9 @@ from rashomon.harness.history.faults import find_injections
 from rashomon.harness.history.operations import count_operations
 from rashomon.harness.report.log_summary import new_warnings
 from rashomon.harness.runs.checked_clients import has_passed
-from rashomon.harness.runs.expectation import Expectation, anomalies_of
 from rashomon.harness.runs.rests_on import CRASH, LEADER, NETWORK, caveats, rests_on
 from rashomon.harness.spec import RunSpec
+from rashomon.harness.systems.by_name import make_system
 
 FORMAT = 1
 SECONDS = ("setup", "work", "recovery", "check", "report", "total", "first_operation", "after_last_operation")

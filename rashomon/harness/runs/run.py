@@ -38,6 +38,8 @@ from typing import Any
 from pydantic import ValidationError
 
 from rashomon.faults.cluster import ClusterError, NetworkError
+from rashomon.harness.campaign.checks import check_options, checker_names, make_checkers, run_checkers
+from rashomon.harness.campaign.defaults import functions_of
 from rashomon.harness.checkers.checker import Checker, CheckOptions
 from rashomon.harness.checkers.client_errors import requests_sent, shared_state
 from rashomon.harness.checkers.invariants import BROKEN_INVARIANT, INVARIANTS_KEPT
@@ -45,18 +47,7 @@ from rashomon.harness.checkers.liveness import STALL_IN_LOGS, observation
 from rashomon.harness.checkers.result import worst
 from rashomon.harness.clusters.cluster import Cluster
 from rashomon.harness.clusters.process_ids import allow_open_files
-from rashomon.harness.clusters.systems.by_name import make_system
-from rashomon.harness.clusters.systems.described import DescribedSystem
-from rashomon.harness.clusters.systems.shipped_replicas import ShippedReplicas
-from rashomon.harness.clusters.systems.system import System
-from rashomon.harness.errors import BadInput, RashomonError, RunFailed
-from rashomon.harness.history.events import HARNESS, Event, HistoryWriter, SavedHistory
-from rashomon.harness.history.validate import validate
-from rashomon.harness.report.log_summary import line_of_stall
-from rashomon.harness.runs.checks import check_options, checker_names, make_checkers, run_checkers
-from rashomon.harness.runs.complete_case import functions_of
-from rashomon.harness.runs.judge_acts import judge_acts
-from rashomon.harness.runs.monitor import (
+from rashomon.harness.engine.monitor import (
     Leaders,
     append_samples,
     leaders_at_once,
@@ -64,16 +55,25 @@ from rashomon.harness.runs.monitor import (
     monitor_replicas,
     time_logs,
 )
-from rashomon.harness.runs.ordering import step_order
-from rashomon.harness.runs.phases import Phases, Progress, show_phase
+from rashomon.harness.engine.ordering import step_order
+from rashomon.harness.engine.phases import Phases, Progress, show_phase
+from rashomon.harness.engine.runtime import ThreadRuntime
+from rashomon.harness.errors import BadInput, RashomonError, RunFailed
+from rashomon.harness.history.events import HARNESS, Event, HistoryWriter, SavedHistory
+from rashomon.harness.history.validate import validate
+from rashomon.harness.invariants.recorded_actions import judge_acts
+from rashomon.harness.report.log_summary import line_of_stall
+from rashomon.harness.runs.kept_write import find_kept_write
 from rashomon.harness.runs.results import RunRecord, write_results
-from rashomon.harness.runs.runtime import ThreadRuntime
-from rashomon.harness.runs.simulated.kept_write import find_kept_write
-from rashomon.harness.runs.simulated.run import SimulationResult, simulate, write_result, write_trace
 from rashomon.harness.runs.triggers import triggered_streams
 from rashomon.harness.runs.try_clients import try_clients
 from rashomon.harness.runs.violation_watch import ViolationWatch
+from rashomon.harness.simulator.run import SimulationResult, simulate, write_result, write_trace
 from rashomon.harness.spec import RunSpec, files_of_system, is_described
+from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.systems.described import DescribedSystem
+from rashomon.harness.systems.shipped_replicas import ShippedReplicas
+from rashomon.harness.systems.system import System
 from rashomon.harness.workloads import WORKLOADS, make_workload
 from rashomon.harness.workloads.client_process import Task
 from rashomon.harness.workloads.workload import Workload
@@ -311,7 +311,7 @@ class _Run:
     def _save_trace(self) -> None:
         """Repeat a simulated run to save its trace, up to the first finding. A short scenario is told to its end.
 
-        If that is valid, the trace also shows which replicas kept a write, see `rashomon.harness.runs.simulated.kept_write`.
+        If that is valid, the trace also shows which replicas kept a write, see `rashomon.harness.runs.kept_write`.
         """
         record, scenario = self._record, self.spec.scenario
         if self.spec.cluster != "simulated" or self.interrupt.is_set():

@@ -3,7 +3,7 @@
     watch ........ the event -- after_ms -- inject ==== for_seconds ==== heal -- cooldown_seconds -- watch ...
 
 Each stream is one task, and watches nothing while its fault is active. So an event that comes a thousand times a second
-causes one fault at a time. Triggers of simulated replicas are in `rashomon.harness.runs.simulated.triggers`.
+causes one fault at a time. Triggers of simulated replicas are in `rashomon.harness.simulator.triggers`.
 """
 
 from __future__ import annotations
@@ -22,13 +22,13 @@ from rashomon.faults.schedule import MIN_INJECTION_SECONDS, PlannedInjection, na
 from rashomon.faults.targets import names_role
 from rashomon.harness.checkers.fault_evidence import never_triggered
 from rashomon.harness.clusters.cluster import Cluster
-from rashomon.harness.clusters.death import COLOUR
-from rashomon.harness.clusters.redact import redact
 from rashomon.harness.clusters.watches import FolderWatch, LogWatch
+from rashomon.harness.engine.nemesis import Cause, Nemesis
+from rashomon.harness.engine.runtime import History
 from rashomon.harness.report.log_lines import kind_of, readable
-from rashomon.harness.runs.nemesis import Cause, Nemesis
-from rashomon.harness.runs.runtime import History
 from rashomon.harness.spec import FaultStream, RunSpec
+from rashomon.harness.systems.death import COLOUR
+from rashomon.harness.systems.redact import redact
 from rashomon.harness.workloads.client_process import Task, Wait
 
 POLL_SECONDS = 0.002

@@ -18,9 +18,9 @@ from contextlib import closing
 
 from rashomon.harness.checkers.client_errors import asked_replicas, found_apart, repeated_reads
 from rashomon.harness.clusters.cluster import Cluster
-from rashomon.harness.clusters.programs.clients import PROBE_KEY
-from rashomon.harness.clusters.systems.client import Connections, RequestId
 from rashomon.harness.history.events import Event
+from rashomon.harness.systems.client import Connections, RequestId
+from rashomon.harness.systems.programs.clients import PROBE_KEY
 from rashomon.node.machine import Operation
 from rashomon.node.protocol import Outcome
 

@@ -7,13 +7,13 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
+from rashomon.harness.campaign.checks import check_options, checker_names, make_checkers, run_checkers
+from rashomon.harness.campaign.expectation import anomalies_of
 from rashomon.harness.checkers.checker import Checker, CheckOptions, Limits
 from rashomon.harness.checkers.client_errors import ClientErrors
 from rashomon.harness.checkers.isolation.of_runs import Isolation
 from rashomon.harness.checkers.linearizable.checker import Linearizable
 from rashomon.harness.history.events import Event, SavedHistory
-from rashomon.harness.runs.checks import check_options, checker_names, make_checkers, run_checkers
-from rashomon.harness.runs.expectation import anomalies_of
 from rashomon.harness.spec import RunSpec
 
 _PAUSE_SECONDS = 0.5

@@ -1,13 +1,13 @@
 """What a client does: which operation it sends next, to which replica, how often, and what the outcome is. No I/O, no clock.
 
 A client is a generator. It yields requests, and is resumed with their results, so that threads can run it against real
-replicas and an event loop against simulated ones (`rashomon.harness.runs.runtime`):
+replicas and an event loop against simulated ones (`rashomon.harness.engine.runtime`):
 
     Send("n1", "p5", 8, write)    ->  Outcome.info("no answer within 2 s")
     Wait(0.041)                   ->  False (not stopped)
     Send("n2", "p5", 8, write)    ->  Outcome.ok(None)
 
-The outcome of an operation follows from the outcomes of its attempts (for these see `harness/clusters/systems/client.py`):
+The outcome of an operation follows from the outcomes of its attempts (for these see `harness/systems/client.py`):
 
     any attempt ok                           ok
     every attempt certainly had no effect    fail    (connection refused, or the replica said so)

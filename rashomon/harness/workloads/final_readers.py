@@ -1,6 +1,6 @@
 """The clients that send the final operations of a workload, once all faults are healed. No I/O, no clock.
 
-`rashomon.harness.runs.final_reads` decides when they run, and how often.
+`rashomon.harness.engine.final_reads` decides when they run, and how often.
 """
 
 from __future__ import annotations

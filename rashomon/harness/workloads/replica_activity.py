@@ -8,7 +8,7 @@ import threading
 from rashomon.node.protocol import Outcome
 
 CANNOT_CONNECT = "cannot connect"
-"""How the error of an attempt begins if no connection could be opened (`rashomon.harness.clusters.systems.client`)."""
+"""How the error of an attempt begins if no connection could be opened (`rashomon.harness.systems.client`)."""
 _MAX_ERRORS_PER_REPLICA = 20
 _FAULT_MARGIN_NS = 250_000_000
 """A fault may take effect this long before the run notices that it is active."""

@@ -942,7 +942,7 @@ class MultiPaxos(Protocol):
     # ---- observations for the simulator's invariants
 
     def observe(self) -> Iterable[Observation]:
-        """The state, now and then. All else is judged from outside: see `rashomon.harness.clusters.lemmas.multi_paxos`."""
+        """The state, now and then. All else is judged from outside: see `rashomon.harness.invariants.multi_paxos`."""
         if self.applied == self.observed_slot:
             return ()
         self.observed_slot = self.applied

@@ -775,7 +775,7 @@ class Raft(ChangesMembers):
     # ---- observations for the simulator's invariants
 
     def observe(self) -> Iterable[Observation]:
-        """The state, now and then. All else is judged from outside: see `rashomon.harness.clusters.lemmas.raft`."""
+        """The state, now and then. All else is judged from outside: see `rashomon.harness.invariants.raft`."""
         if self.applied == self.observed_entry:
             return ()
         self.observed_entry = self.applied

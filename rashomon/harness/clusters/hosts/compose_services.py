@@ -23,15 +23,15 @@ import rashomon
 from rashomon.faults.cluster import ClusterError, ReplicaState, WipeResult
 from rashomon.harness.clusters.children import Children
 from rashomon.harness.clusters.cleanup import ClusterRecord, records
-from rashomon.harness.clusters.death import last_line
 from rashomon.harness.clusters.hosts.docker.compose import run_compose
 from rashomon.harness.clusters.hosts.docker.compose_project import NETWORK_SUFFIX, Seed, separate_project
 from rashomon.harness.clusters.hosts.docker.engine import Container, Engine, save_log
 from rashomon.harness.clusters.hosts.host import Host, LogTimes
 from rashomon.harness.clusters.hosts.processes import copy_logs
-from rashomon.harness.clusters.systems.described import DescribedSystem
-from rashomon.harness.clusters.systems.system import Place, System
 from rashomon.harness.clusters.waiting import wait_until
+from rashomon.harness.systems.death import last_line
+from rashomon.harness.systems.described import DescribedSystem
+from rashomon.harness.systems.system import Place, System
 
 _CONFIG_SECONDS = 60
 _UP_SECONDS = 900

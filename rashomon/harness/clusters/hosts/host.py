@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import Any
 
 from rashomon.faults.cluster import ClusterError, ReplicaState, WipeResult
-from rashomon.harness.clusters.systems.system import Place, System
+from rashomon.harness.systems.system import Place, System
 
 LogTimes = Mapping[str, Sequence[tuple[int, int]]]
 """By replica: when its log got longer, as of `time.time_ns()`, and how many bytes it had then."""

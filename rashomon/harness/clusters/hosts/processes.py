@@ -14,11 +14,11 @@ from typing import Any
 from rashomon.faults.cluster import ClusterError, ReplicaState, WipeResult
 from rashomon.harness.clusters import failed_starts, power
 from rashomon.harness.clusters.children import Children
-from rashomon.harness.clusters.death import last_words_of
 from rashomon.harness.clusters.hosts.host import Host, LogTimes
 from rashomon.harness.clusters.programs.wire import ECHO_PORT
-from rashomon.harness.clusters.redact import copy_redacted, redact
-from rashomon.harness.clusters.systems.system import Place, Programs, System
+from rashomon.harness.systems.death import last_words_of
+from rashomon.harness.systems.redact import copy_redacted, redact
+from rashomon.harness.systems.system import Place, Programs, System
 from rashomon.node.synced import lose_unsynced
 
 _ASSEMBLE = "assemble"

@@ -13,8 +13,8 @@ from rashomon.harness.clusters.children import Children
 from rashomon.harness.clusters.hosts.host import Host, LogTimes
 from rashomon.harness.clusters.hosts.processes import copy_logs
 from rashomon.harness.clusters.programs.forward import has_port
-from rashomon.harness.clusters.systems.shipped_replicas import plain_reason
-from rashomon.harness.clusters.systems.system import Place, System
+from rashomon.harness.systems.shipped_replicas import plain_reason
+from rashomon.harness.systems.system import Place, System
 
 _CONNECT_SECONDS = 5.0
 

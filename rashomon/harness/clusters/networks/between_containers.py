@@ -15,7 +15,7 @@ from rashomon.faults.cluster import CLIENT
 from rashomon.harness.clusters.children import Children
 from rashomon.harness.clusters.hosts.compose_services import PYTHON, Services
 from rashomon.harness.clusters.networks.namespaces import Namespaces
-from rashomon.harness.clusters.systems.system import HARNESS
+from rashomon.harness.systems.system import HARNESS
 
 _CLIENTS = {CLIENT: "198.18.0.1", HARNESS: "198.18.0.2"}
 """Addresses for tests of networks (RFC 2544), which no compose file has."""

@@ -33,12 +33,12 @@ from rashomon.faults.cluster import (
     all_links,
 )
 from rashomon.harness.clusters.children import Children
-from rashomon.harness.clusters.death import last_line
 from rashomon.harness.clusters.networks.network import Network
 from rashomon.harness.clusters.networks.wire_process import FOLDER, WireNetwork, inside_command
-from rashomon.harness.clusters.systems.client import Connect
-from rashomon.harness.clusters.systems.shipped_replicas import python_path
-from rashomon.harness.clusters.systems.system import HARNESS, Place, Programs, System
+from rashomon.harness.systems.client import Connect
+from rashomon.harness.systems.death import last_line
+from rashomon.harness.systems.shipped_replicas import python_path
+from rashomon.harness.systems.system import HARNESS, Place, Programs, System
 
 NETWORK, FORWARDER = "network", "forwarder"
 _ADDRESS = "10.77.0.{}"

@@ -31,9 +31,9 @@ from rashomon.faults.cluster import (
     PacketsHit,
     Ping,
 )
-from rashomon.harness.clusters.systems.client import Connect
-from rashomon.harness.clusters.systems.shipped_replicas import plain_reason
-from rashomon.harness.clusters.systems.system import Place, System
+from rashomon.harness.systems.client import Connect
+from rashomon.harness.systems.shipped_replicas import plain_reason
+from rashomon.harness.systems.system import Place, System
 
 
 class Network(ABC):

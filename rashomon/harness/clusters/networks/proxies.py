@@ -21,13 +21,13 @@ from rashomon.faults.cluster import CLEAR, CLIENT, ClusterError, Condition, Link
 from rashomon.faults.proxy.address import split_address
 from rashomon.faults.toxiproxy import ProxyAddress, ToxiproxyNetwork, wait_for_server
 from rashomon.harness.clusters.children import HOST, READY_SECONDS, Children
-from rashomon.harness.clusters.death import last_line
 from rashomon.harness.clusters.networks.network import Network
 from rashomon.harness.clusters.programs.forward import has_port
 from rashomon.harness.clusters.programs.inside import WEB_PROXY
-from rashomon.harness.clusters.systems.described import DescribedSystem
-from rashomon.harness.clusters.systems.shipped_replicas import python_path
-from rashomon.harness.clusters.systems.system import HARNESS, Place, System
+from rashomon.harness.systems.death import last_line
+from rashomon.harness.systems.described import DescribedSystem
+from rashomon.harness.systems.shipped_replicas import python_path
+from rashomon.harness.systems.system import HARNESS, Place, System
 
 PROXY = "proxy"
 BAD_INPUT_EXIT_CODE = 3

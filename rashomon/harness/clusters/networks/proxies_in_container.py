@@ -12,7 +12,7 @@ from rashomon.harness.clusters.children import HOST, READY_SECONDS
 from rashomon.harness.clusters.hosts.containers import API_PORT, TOXIPROXY, Containers, listen_port
 from rashomon.harness.clusters.networks.network import ping
 from rashomon.harness.clusters.networks.proxies import ProxiedLinks
-from rashomon.harness.clusters.systems.system import Place, System
+from rashomon.harness.systems.system import Place, System
 
 _CLI = "/toxiproxy-cli"
 _PUBLIC_PORT = 8000

@@ -31,7 +31,7 @@ from rashomon.faults.cluster import (
     PacketsHit,
     Ping,
 )
-from rashomon.harness.clusters.death import last_line
+from rashomon.harness.systems.death import last_line
 
 FOLDER = Path(__file__).parents[1] / "programs"
 """Has the programs `wire.py` and `inside.py`."""

@@ -14,11 +14,11 @@ from functools import lru_cache
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters.cluster import Cluster
-from rashomon.harness.clusters.death import COLOUR
-from rashomon.harness.clusters.redact import redact
 from rashomon.harness.clusters.watches import FolderWatch, LogWatch
 from rashomon.harness.report.log_lines import readable
 from rashomon.harness.runs.triggers import contains
+from rashomon.harness.systems.death import COLOUR
+from rashomon.harness.systems.redact import redact
 from rashomon.harness.workloads.client_process import Task, Wait
 
 _log = logging.getLogger(__name__)

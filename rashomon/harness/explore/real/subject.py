@@ -10,12 +10,12 @@ from functools import lru_cache
 from pathlib import Path
 from typing import Any
 
+from rashomon.harness.campaign.defaults import distinct_workloads
+from rashomon.harness.campaign.load import campaign_entries, parse_campaign
 from rashomon.harness.clusters.power import why_no_tracing
-from rashomon.harness.clusters.systems.by_name import make_system
 from rashomon.harness.errors import BadInput
-from rashomon.harness.runs.campaign import campaign_entries, parse_campaign
-from rashomon.harness.runs.complete_case import distinct_workloads
 from rashomon.harness.spec import ExploreSpec, FaultChoice, FaultStream, RunSpec
+from rashomon.harness.systems.by_name import make_system
 
 Entry = dict[str, Any]
 """A campaign as its YAML file has it."""

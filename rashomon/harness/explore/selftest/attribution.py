@@ -14,7 +14,7 @@ from rashomon.harness.explore.shrink.shrink import shrink
 from rashomon.harness.explore.shrink.to_scenario import as_scenario
 from rashomon.harness.explore.simulate_and_check import FindingKind, check_run, findings_of, has_finding
 from rashomon.harness.explore.targeted_faults import without_fault
-from rashomon.harness.runs.simulated.run import simulate
+from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec import RunSpec, ScenarioSpec, SimulationSpec
 
 MAX_OTHER_RUNS = 30  # of the next seeds, tried if the run itself can't be shrunk

@@ -11,10 +11,10 @@ from typing import Any, Literal, get_args
 
 import yaml
 
+from rashomon.harness.campaign.load import Overrides, load_campaign
 from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.draw_run import without_seed
 from rashomon.harness.fault_catalogue import MEMBERSHIP_FAULTS
-from rashomon.harness.runs.campaign import Overrides, load_campaign
 from rashomon.harness.spec import ExploreSpec, FaultChoice, NemesisSpec, RunSpec
 from rashomon.node.bugs import Bug, bugs_of
 from rashomon.node.protocols import PROTOCOLS

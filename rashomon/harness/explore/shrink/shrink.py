@@ -33,7 +33,7 @@ from rashomon.harness.explore.simulate_and_check import (
     findings_of,
     simulate_and_check,
 )
-from rashomon.harness.runs.simulated.run import SimulationResult, simulate
+from rashomon.harness.simulator.run import SimulationResult, simulate
 from rashomon.harness.spec import RunSpec
 
 # Shares of the budget after which the search changes, see `_Search.run`.

@@ -13,12 +13,12 @@ from typing import Any
 
 from rashomon.faults.partitions import SHAPES_WITH_TARGET
 from rashomon.harness.checkers.final_reads import LAST_ROUND, final_reads_begin, harness_events
-from rashomon.harness.clusters.simulated.trace import Step
 from rashomon.harness.explore.simulate_and_check import FindingKind
 from rashomon.harness.fault_catalogue import FAULTS
 from rashomon.harness.history.events import FINAL_READS, Event
 from rashomon.harness.history.faults import RecordedInjection, find_injections
-from rashomon.harness.runs.simulated.run import SimulationResult
+from rashomon.harness.simulator.run import SimulationResult
+from rashomon.harness.simulator.trace import Step
 from rashomon.harness.spec import (
     MAX_SCENARIO_OPERATIONS,
     NemesisSpec,

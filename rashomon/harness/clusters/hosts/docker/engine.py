@@ -17,8 +17,8 @@ from rashomon.faults.cluster import ClusterError, ReplicaState
 from rashomon.faults.parallel import in_parallel
 from rashomon.harness.clusters.hosts.docker import compose
 from rashomon.harness.clusters.hosts.docker.context import engine_address
-from rashomon.harness.clusters.redact import redact
-from rashomon.harness.clusters.systems.shipped_replicas import plain_reason
+from rashomon.harness.systems.redact import redact
+from rashomon.harness.systems.shipped_replicas import plain_reason
 
 try:
     import docker

@@ -1,0 +1,1 @@
+"""Campaign files: loads them, fills in defaults and validates each case before anything is started."""

@@ -1,0 +1,139 @@
+"""What a case expects: a verdict, and perhaps the anomalies of a violation.
+
+    expect: violation                                         any violation
+    expect: {violation: lost write}                           a lost write, and no other anomaly
+    expect: {violation: [lost write, stale read]}             at least one of these, and no other anomaly
+    expect: {violation: lost write, tolerate: stale read}     a lost write; stale reads may come with it
+
+A broken invariant is the cause of an anomaly rather than a second anomaly, and only some clusters can see it. So it is always
+tolerated. A case that wants to see one expects `broken invariant`. Likewise, `lists differ` is tolerated if a lost write is
+expected: a list that loses an append and is then appended to again contradicts its earlier reads by necessity.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Sequence
+from typing import Any, NamedTuple, get_args
+
+from rashomon.harness.campaign.checks import checker_names, is_built_in
+from rashomon.harness.checkers import CHECKERS
+from rashomon.harness.checkers.anomalies import ANOMALIES, OTHER_ANOMALIES
+from rashomon.harness.checkers.invariants import Invariants
+from rashomon.harness.checkers.isolation.models import Contradiction
+from rashomon.harness.checkers.result import CheckResult, Finding, Verdict
+from rashomon.harness.spec import RunSpec
+from rashomon.harness.yaml_document import validation_error
+from rashomon.node.registry import unknown_name
+
+BROKEN_INVARIANT = "broken invariant"
+"""The name under which a campaign expects any finding of the checker `invariants`."""
+KNOWN_ANOMALIES = frozenset({*ANOMALIES, *OTHER_ANOMALIES, *get_args(Contradiction), BROKEN_INVARIANT})
+
+_FORMS = "write valid, violation or unknown, or name anomalies, as in `expect: {violation: lost write}`"
+
+
+class Expectation(NamedTuple):
+    """The expected outcome of a case."""
+
+    verdict: Verdict = "valid"
+    anomalies: tuple[str, ...] = ()
+    """At least one of these has to be found. Empty: any violation is expected."""
+    tolerated: tuple[str, ...] = ()
+    """These may be found too."""
+
+    @classmethod
+    def of(cls, spec: RunSpec) -> Expectation:
+        return cls(spec.expect, spec.expected_anomalies, spec.tolerated_anomalies)
+
+    def as_spec_fields(self) -> dict[str, Any]:
+        """Return the fields of `RunSpec` that store this expectation."""
+        return {"expect": self.verdict, "expected_anomalies": self.anomalies, "tolerated_anomalies": self.tolerated}
+
+    def __str__(self) -> str:
+        return " or ".join(self.anomalies) or self.verdict
+
+    def is_met(self, verdict: str, found: Collection[str]) -> bool:
+        """Return whether a verdict, with the anomalies that were found, is the expected one."""
+        return verdict == self.verdict and self.mismatch(found) is None
+
+    def unexpected(self, found: Iterable[str]) -> list[str]:
+        """Return the anomalies that are neither expected nor tolerated."""
+        accepted = {*self.anomalies, *self.tolerated, BROKEN_INVARIANT}
+        if "lost write" in self.anomalies:
+            accepted.add("lists differ")
+        return [name for name in dict.fromkeys(found) if name not in accepted] if self.anomalies else []
+
+    def is_decided_by(self, found: Collection[str]) -> bool:
+        """Return whether a search can stop at a violation with these anomalies: not if all of them are merely tolerated."""
+        return not self.anomalies or any(name in self.anomalies for name in found) or bool(self.unexpected(found))
+
+    def mismatch(self, found: Collection[str]) -> str | None:
+        """Return how the anomalies of a violation differ from the expected ones; None if they don't, or if none was found."""
+        if not self.anomalies or not found:
+            return None
+        if not any(name in self.anomalies for name in found):
+            return f"expected {self}, but found {', '.join(dict.fromkeys(found))}"
+        if unexpected := self.unexpected(found):
+            return f"expected {self}, but also found {', '.join(unexpected)}"
+        return None
+
+
+def anomaly_name(checker: str, anomaly: str) -> str:
+    """Return the name by which a campaign refers to a finding."""
+    return BROKEN_INVARIANT if checker == Invariants.name else anomaly
+
+
+def anomalies_of(checks: Iterable[CheckResult]) -> list[str]:
+    """Return the names of the anomalies that are violations. A violation without findings has the name of its checker."""
+    names = [
+        anomaly_name(check.checker, anomaly)
+        for check in checks
+        if check.verdict == "violation"
+        for anomaly in [_final_name(finding, check) for finding in check.findings] or [check.checker]
+    ]
+    return list(dict.fromkeys(names))
+
+
+def _final_name(finding: Finding, check: CheckResult) -> str:
+    """Return the anomaly of a finding, except that a stale read of a key whose last writes are gone is a lost write.
+
+    A key has a single finding, for its first contradiction. That may be a stale read even if the final reads prove a loss.
+    """
+    gone = check.statistics.get("gone")
+    is_gone = isinstance(gone, dict) and finding.key in gone.get("by_key", ())
+    return "lost write" if finding.anomaly == "stale read" and is_gone else finding.anomaly
+
+
+def parse_expectation(value: Any) -> Expectation:
+    """Parse the value of `expect` in a campaign. The names of anomalies are checked later, by `check_anomaly_names`."""
+    if not isinstance(value, dict):
+        if value in get_args(Verdict):
+            return Expectation(value)
+        if isinstance(value, str) and value in KNOWN_ANOMALIES:
+            raise validation_error(f"{value!r} is an anomaly, not a verdict: write `expect: {{violation: {value}}}`")
+        raise validation_error(f"expect {value!r:.60}: {_FORMS}")
+    for key in value:
+        if key in get_args(Verdict) and key != "violation":
+            raise validation_error(f"only a violation has anomalies: write `expect: {key}`", key)
+        if key not in ("violation", "tolerate"):
+            raise validation_error(str(unknown_name("key", key, ["violation", "tolerate"])), key)
+    if "violation" not in value:
+        raise validation_error(f"`expect` lacks `violation`: {_FORMS}")
+    tolerated = _parse_names(value, "tolerate") if "tolerate" in value else ()
+    return Expectation("violation", _parse_names(value, "violation"), tolerated)
+
+
+def _parse_names(expect: dict[str, Any], key: str) -> tuple[str, ...]:
+    names = expect[key] if isinstance(expect[key], list) else [expect[key]]
+    if not names or not all(isinstance(name, str) and name.strip() for name in names):
+        raise validation_error(f"`{key}` takes the name of an anomaly, such as `lost write`, or a list of names", key)
+    return tuple(dict.fromkeys(names))
+
+
+def check_anomaly_names(case: RunSpec) -> None:
+    """Reject anomalies that no built-in checker reports, unless the case has another checker, which chooses its own names."""
+    lists: dict[str, Sequence[str]] = {"violation": case.expected_anomalies, "tolerate": case.tolerated_anomalies}
+    unknown = [(key, name) for key, names in lists.items() for name in names if name not in KNOWN_ANOMALIES]
+    if unknown and all(is_built_in(CHECKERS[name]) for name in checker_names(case)):
+        key, name = unknown[0]
+        raise validation_error(str(unknown_name("anomaly", name, KNOWN_ANOMALIES)), "expect", key)

@@ -1,0 +1,651 @@
+"""Campaigns: a YAML file becomes cases, each a `RunSpec`.
+
+This module reads the file; `complete_case` fills in the defaults, and `judge_case` refuses what can't work.
+
+The whole language, by example::
+
+    name: storms                    # default: the file's name
+    description: One sentence.
+    cluster: local                  # or docker, or simulated
+    replicas: 5                     # or by part: {server: 3, spare: 2}; spare ones may join later
+    duration_seconds: 30            # how long clients and faults work
+    systems:                        # an axis of the matrix: a name, or a name with options
+      - multi-paxos
+      - primary-backup: {replication: async}
+      - multi-paxos: {bugs: [promise-not-persisted]}  # with a seeded bug: see `rashomon list bugs`
+    workloads: [register]           # an axis
+    faults:                         # an axis: each item is one nemesis
+      - none
+      - partition                                     # a fault with its defaults, again and again
+      - kill: {target: leader, every_seconds: 5, for_seconds: 2}
+      - everything: [partition, kill, pause, latency] # a name of yours: side by side, overlapping
+      - random:                                       # a name of yours: one fault at a time, drawn by weight
+          mix: [partition, {kill: {weight: 3}}]
+          every_seconds: 4
+    seeds: [1, 2]                   # an axis; a single number is one seed
+    expect: valid                   # or violation, or unknown; or with anomalies: {violation: lost write}
+    until_violation: false          # true: end a run as soon as it has a violation, and leave out the other seeds
+    clients: {concurrency: 10, rate_per_second: 100, mode: leader, timeout_seconds: 2, attempts: 3}  # mode: or pinned, or n2
+    minimum_operations: 50
+    checks: {time_limit_seconds: 60}
+    simulation: {delay_ms: 5, lost: 0.01}             # network, disks and clocks of a simulated cluster
+    scenario: {name: ..., operations: [...], faults: [...]}  # operations and faults one by one, instead of drawn
+    explore: {replicas: [3, 5], network: false}       # what `rashomon explore` may draw
+
+Every combination of the axes is a case. `cases` lists cases that differ in more. Each entry may have any of the keys above,
+is a matrix of its own, and takes the keys that it doesn't have from the top of the file::
+
+    cases:
+      - {systems: {primary-backup: {replication: async}}, faults: kill, expect: violation}
+      - {systems: multi-paxos, faults: kill}
+
+A fault takes its own options and those of its schedule: `every_seconds` and `first_seconds`, or `at_seconds` (a list of
+fixed times), or a `trigger` such as `{log: snapshot written}`; `for_seconds` until it is healed; `weight`
+inside a `mix`. Next to a `mix`, `for_seconds` applies to each of its faults that doesn't state its own.
+"""
+
+from __future__ import annotations
+
+import itertools
+import logging
+import re
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import Annotated, Any, Literal
+
+import yaml
+from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, PlainValidator, ValidationError, ValidationInfo
+
+import rashomon
+from rashomon.faults.targets import part_problem
+from rashomon.harness.campaign.defaults import complete_case, complete_scenario, usual_workload
+from rashomon.harness.campaign.expectation import Expectation, check_anomaly_names, parse_expectation
+from rashomon.harness.campaign.validate import (
+    check_checker_options,
+    check_client,
+    check_fault_options,
+    check_fit,
+    check_scenario,
+    check_system,
+    check_workload,
+    find_class,
+    leaderless_systems,
+)
+from rashomon.harness.checkers import CHECKERS
+from rashomon.harness.checkers.checker import Checker
+from rashomon.harness.clusters.hosts.docker.compose import MOST_REPLICAS
+from rashomon.harness.errors import BadInput
+from rashomon.harness.history.values import show
+from rashomon.harness.spec import (
+    ChecksSpec,
+    ClientsSpec,
+    ExploreSpec,
+    FaultChoice,
+    FaultStream,
+    Named,
+    NemesisSpec,
+    RunSpec,
+    ScenarioSpec,
+    SimulationSpec,
+    SystemSpec,
+    is_described,
+    short_name,
+)
+from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.systems.described import SHIPPED_SYSTEMS
+from rashomon.harness.systems.system import System
+from rashomon.harness.workloads import WORKLOADS
+from rashomon.harness.yaml_document import Document, explain, read_document, validation_error
+from rashomon.node.machine import Machine
+from rashomon.node.machines import MACHINES
+from rashomon.node.protocol import SERVER, SPARE
+from rashomon.node.protocols import PROTOCOLS
+from rashomon.node.registry import renamed, unknown_name
+
+_log = logging.getLogger(__name__)
+
+SHIPPED = Path(rashomon.__file__).parent / "campaigns"
+LATEST = "latest"
+"""The link to the newest run, beside the folders of campaigns."""
+MOST_CASES = 10_000
+MOST_REPLICAS_IN_ALL = 25
+_KEYS_OF_SYSTEMS = ("run", "http", "client", "compose", "addresses")
+_SCHEDULE = ("every_seconds", "first_seconds", "at_seconds", "trigger")
+_TIMING = (*_SCHEDULE, "for_seconds", "weight")
+_EXAMPLES = {
+    "systems": "multi-paxos",
+    "workloads": "register",
+    "faults": "partition",
+    "seeds": "1",
+    "system": "primary-backup: {replication: async}",
+    "workload": "register: {processes_per_key: 3}",
+    "fault": "kill: {target: leader}",
+}
+
+
+# Items of the axes
+
+
+def _parse_axis(value: Any, info: ValidationInfo) -> Any:
+    """Return the items of an axis. A single value is an axis with one item."""
+    if value is None or value == []:
+        name = str(info.field_name)
+        raise validation_error(f"no {name}: name at least one, for example `{name}: [{_EXAMPLES[name]}]`")
+    return value if isinstance(value, list) else [value]
+
+
+def _parse_name_and_options(item: Any, kind: str) -> tuple[str, dict[str, Any]]:
+    """`kill` as `("kill", {})`, and `{kill: {target: n1}}` as `("kill", {"target": "n1"})`."""
+    if isinstance(item, str):
+        return item, {}
+    if isinstance(item, dict) and len(item) == 1:
+        name, options = next(iter(item.items()))
+        if isinstance(options, dict | None):
+            return str(name), options or {}
+    raise validation_error(f"a {kind} is a name, or a name with options such as `{_EXAMPLES[kind]}`")
+
+
+_Chosen = tuple[SystemSpec, System]
+"""A system as the campaign states it, and made with its default options: to ask what it supports."""
+
+
+def _parse_system(item: Any) -> _Chosen:
+    name, given = _parse_name_and_options(item, "system")
+    options = {key: value for key, value in given.items() if key != "bugs"}
+    bugs = given.get("bugs", [])
+    bugs = [bugs] if isinstance(bugs, str) else bugs
+    system = check_system(name, options, bugs)
+    return SystemSpec(name=name, options=options, bugs=bugs), system
+
+
+def _parse_workload(item: Any) -> Named:
+    name, options = _parse_name_and_options(item, "workload")
+    check_workload(name, options)
+    return Named(name=name, options=options)
+
+
+def _parse_seed(item: Any) -> int:
+    if isinstance(item, bool) or not isinstance(item, int) or item < 0:
+        raise validation_error(f"seed {item!r}: a seed is a whole number, 0 or more")
+    return item
+
+
+def _parse_nemesis(item: Any) -> NemesisSpec:
+    """Parse an item of the axis `faults`: `none`, a fault, or a name with several faults."""
+    if item == "none" or item is None:
+        return NemesisSpec()
+    if isinstance(item, str):
+        return NemesisSpec(name=item, streams=[_parse_stream(item)])
+    if not isinstance(item, dict) or len(item) != 1:
+        raise validation_error(
+            "a nemesis is `none`, a fault, or a name with a list of faults: `everything: [partition, kill]`"
+        )
+    name, content = next(iter(item.items()))
+    if isinstance(content, list):
+        if not content:
+            raise validation_error(f"{name!r} lists no fault: name at least one", name)
+        streams = []
+        for number, part in enumerate(content):
+            try:
+                streams.append(_parse_stream(part, number / len(content)))
+            except ValidationError as error:
+                sentence, place = explain(error, FaultStream)
+                raise validation_error(sentence, name, number, *place) from error
+        return NemesisSpec(name=name, streams=streams)
+    if isinstance(content, dict) and "mix" in content:
+        return NemesisSpec(name=name, streams=[_parse_mix(content)])
+    if content is not None and not isinstance(content, dict):
+        raise validation_error(f"{name!r} needs a list of faults, or the options of a fault, as a mapping", name)
+    options = {key: value for key, value in (content or {}).items() if key not in _TIMING}
+    return NemesisSpec(name=str(Named(name=name, options=options)), streams=[_parse_stream(item)])
+
+
+def _parse_stream(item: Any, delay: float = 0.0) -> FaultStream:
+    """Parse a fault with its schedule, or a `mix`. The first injection is `delay` intervals later than usual.
+
+    So several faults of one nemesis don't all begin at the same time.
+    """
+    if isinstance(item, dict) and "mix" in item:
+        return _parse_mix(item)
+    choice, schedule = _parse_choice(item)
+    trigger = schedule.get("trigger", {"log": ""})
+    if not isinstance(trigger, dict) or not {"log", "file"} & trigger.keys():
+        raise validation_error(
+            'a trigger is `{log: "a part of a line"}` or `{file: "*.dump", is: replaced}`', "trigger"
+        )
+    every = schedule.get("every_seconds", 6.0)
+    if not {"first_seconds", "trigger"} & schedule.keys() and isinstance(every, int | float):
+        schedule["first_seconds"] = round(2.0 + every * delay, 3)
+    return _make_stream([choice], schedule)
+
+
+def _parse_mix(content: Mapping[str, Any]) -> FaultStream:
+    """Parse several faults with one schedule: one fault at a time, drawn by weight."""
+    parts = content["mix"]
+    if not isinstance(parts, list) or not parts:
+        raise validation_error("`mix` is a list of faults", "mix")
+    choices = []
+    for number, part in enumerate(parts):
+        choice, schedule = _parse_choice(part)
+        if schedule:
+            raise validation_error(f"{sorted(schedule)[0]} belongs beside `mix`, not inside it", "mix", number)
+        choices.append(choice)
+    if "weight" in content:
+        raise validation_error(
+            "`weight` belongs to a fault inside `mix`, as in `mix: [kill: {weight: 3}, pause]`", "weight"
+        )
+    if "for_seconds" in content:  # the default of the faults that don't have their own
+        shared = FaultChoice.model_validate({"fault": "", "for_seconds": content["for_seconds"]}).for_seconds
+        choices = [
+            choice if "for_seconds" in choice.model_fields_set else choice.model_copy(update={"for_seconds": shared})
+            for choice in choices
+        ]
+    return _make_stream(choices, {key: value for key, value in content.items() if key not in ("mix", "for_seconds")})
+
+
+def _make_stream(choices: Sequence[FaultChoice], schedule: Mapping[str, Any]) -> FaultStream:
+    if "at_seconds" in schedule and "every_seconds" in schedule:
+        raise validation_error("`every_seconds` and `at_seconds` exclude each other: keep one")
+    if "at_seconds" in schedule:
+        schedule = {**schedule, "every_seconds": None}
+    try:
+        stream = FaultStream.model_validate({"choices": choices, **schedule})
+    except ValidationError as error:
+        sentence, place = explain(error, FaultStream)
+        raise validation_error(sentence, *place) from error
+    if stream.trigger is not None and stream.trigger.is_of_real_replicas:
+        if times := sorted({"at_seconds", "every_seconds"} & schedule.keys()):
+            raise validation_error(f"`trigger` and `{times[0]}` exclude each other: keep one")
+        first = stream.first_seconds if "first_seconds" in schedule else 0.0
+        return stream.model_copy(update={"every_seconds": None, "first_seconds": first})
+    if not stream.at_seconds and stream.every_seconds is None:
+        raise validation_error("a fault needs a schedule: say `every_seconds` or `at_seconds`")
+    return stream
+
+
+def _parse_choice(item: Any) -> tuple[FaultChoice, dict[str, Any]]:
+    """Parse a fault with its options. Returns it and its schedule."""
+    name, given = _parse_name_and_options(item, "fault")
+    options = {key: value for key, value in given.items() if key not in _TIMING}
+    check_fault_options(name, options)
+    fields = {key: given[key] for key in ("for_seconds", "weight") if key in given}
+    choice = FaultChoice.model_validate({"fault": name, "options": options, **fields})
+    return choice, {key: given[key] for key in _SCHEDULE if key in given}
+
+
+# Files
+
+
+class _Entry(BaseModel):
+    """The keys of a campaign file and of each entry of its `cases`."""
+
+    model_config = ConfigDict(extra="forbid", strict=True)
+
+    systems: Annotated[list[Annotated[_Chosen, PlainValidator(_parse_system)]], BeforeValidator(_parse_axis)] = Field(
+        default_factory=list, validate_default=True
+    )
+    workloads: Annotated[list[Annotated[Named, PlainValidator(_parse_workload)]], BeforeValidator(_parse_axis)] = []
+    faults: Annotated[list[Annotated[NemesisSpec, PlainValidator(_parse_nemesis)]], BeforeValidator(_parse_axis)] = [
+        NemesisSpec()
+    ]
+    seeds: Annotated[list[Annotated[int, PlainValidator(_parse_seed)]], BeforeValidator(_parse_axis)] = [1]
+    expect: Annotated[Expectation, PlainValidator(parse_expectation)] = Expectation()
+    until_violation: bool = False
+    cluster: Literal["local", "docker", "simulated"] = "local"
+    replicas: int = Field(default=5, ge=1, le=MOST_REPLICAS_IN_ALL)
+    machine: str | None = None
+    duration_seconds: float = Field(default=20.0, gt=0, le=86_400)
+    recovery_seconds: float = Field(default=60.0, gt=0, le=3_600)
+    minimum_operations: int = Field(default=50, ge=0)
+    clients: ClientsSpec = ClientsSpec()
+    checks: ChecksSpec = ChecksSpec()
+    simulation: SimulationSpec = SimulationSpec()
+    explore: ExploreSpec | None = None
+    scenario: ScenarioSpec | None = None
+
+
+class _File(BaseModel):
+    """The keys that only the top of a campaign file has."""
+
+    model_config = ConfigDict(strict=True)
+
+    name: str = Field(default="", pattern=r"^[A-Za-z0-9._-]*$", max_length=80)
+    description: str = ""
+    cases: list[dict[str, Any]] = []
+
+
+class Overrides(BaseModel):
+    """What the command line changes in every case. None changes nothing."""
+
+    cluster: Literal["local", "docker", "simulated"] | None = None
+    seed: int | None = None
+    duration_seconds: float | None = None
+    replicas: int | None = None
+    systems: list[str] | None = None
+    workloads: list[Any] | None = None
+    defaults: Callable[[str], Mapping[str, Any]] | None = None
+    """Returns for the name of a system the keys that an entry gets if it doesn't have them."""
+
+    def by_system(self, entry: dict[str, Any]) -> Iterator[tuple[int, dict[str, Any]]]:
+        """The entry once for each of its systems, with the number of the system; unchanged without `defaults`."""
+        systems = entry.get("systems")
+        if self.defaults is None or not systems:
+            yield 0, entry
+            return
+        for number, system in enumerate(systems if isinstance(systems, list) else [systems]):
+            name = next(iter(system), "") if isinstance(system, dict) else system
+            yield number, {**self.defaults(str(name)), **entry, "systems": [system]}
+
+    def apply(self, entry: dict[str, Any]) -> dict[str, Any]:
+        changes = self.model_dump(exclude_none=True, exclude={"defaults"})
+        if entry.get("scenario"):  # the times and replicas of its steps are fixed
+            changes = {key: value for key, value in changes.items() if key not in ("duration_seconds", "replicas")}
+        if "seed" in changes:
+            changes["seeds"] = changes.pop("seed")
+        return {**entry, **changes}
+
+
+def shipped_campaigns() -> dict[str, Path]:
+    """Return the campaigns that come with Rashomon, by name."""
+    return {path.stem: path for path in sorted(SHIPPED.glob("*.yaml"))}
+
+
+def find_campaign(path: Path) -> Path:
+    """`path`, or the shipped campaign of that name, such as `quickstart`. Raises `BadInput` if there is none."""
+    if path.exists():
+        return path
+    campaigns = shipped_campaigns()
+    if sentence := renamed(path.stem, campaigns):
+        raise BadInput(sentence)
+    if path.suffix or len(path.parts) != 1:
+        return path
+    if path.name not in campaigns:
+        if path.name in PROTOCOLS or (SHIPPED_SYSTEMS / f"{path.name}.yaml").is_file():
+            raise BadInput(f"{path.name} is a system: name it in a campaign, as `systems: {path.name}`")
+        raise BadInput(
+            f"{unknown_name('campaign', path.name, campaigns)}; your own is named with its suffix, as in my.yaml"
+        )
+    return campaigns[path.name]
+
+
+def describe_campaign(path: Path) -> str:
+    """Return the `description` of the campaign in the file."""
+    return str(read_document(path).data["description"])
+
+
+def load_campaign(path: Path, overrides: Overrides | None = None) -> list[RunSpec]:
+    """Return the cases of a campaign file, in the order of the file.
+
+    An old word is taken for the new one, which a line of the log names. Raises `BadInput`, one sentence with file and line, if
+    anything in the file can't be used.
+    """
+    return _load(read_document(path, most_items=MOST_CASES), overrides)[1]
+
+
+def parse_campaign(data: Mapping[str, Any], path: Path) -> list[RunSpec]:
+    """Return the cases of a campaign as if it were in this file. Raises `BadInput`."""
+    return _load(Document(path, yaml.safe_dump(dict(data), sort_keys=False)), None)[1]
+
+
+def names_described_system(path: Path) -> bool:
+    """Return whether the file describes a system, or is a campaign with such a system. Raises `BadInput` if it is no YAML."""
+    data = _read_campaign_or_system(path)
+    cases = data.get("cases")
+    entries = [entry for entry in [data, *(cases if isinstance(cases, list) else ())] if isinstance(entry, dict)]
+    named = [_locate_systems(entry, path.parent).get("systems") for entry in entries]
+    items = [item for systems in named for item in (systems if isinstance(systems, list) else [systems])]
+    names = [next(iter(item), "") if isinstance(item, dict) else item for item in items]
+    return _is_description(data) or any(is_described(str(name)) for name in names)
+
+
+def _is_description(data: Mapping[str, Any]) -> bool:
+    return any(key in data for key in _KEYS_OF_SYSTEMS) and not {"systems", "cases"} & data.keys()
+
+
+def _as_name(text: str) -> str:
+    """Return a `name` that a campaign may have."""
+    name = re.sub(r"[^A-Za-z0-9._-]+", "-", text)[:80]
+    return "explored" if name == LATEST else name
+
+
+def _read_campaign_or_system(path: Path) -> dict[str, Any]:
+    data = read_document(path, number_keys=("results",), most_items=MOST_CASES).data
+    return data if isinstance(data, dict) else {}
+
+
+def campaign_entries(path: Path) -> list[dict[str, Any]]:
+    """Return the keys that a campaign states, as a campaign of its own for each system of each entry of `cases`.
+
+    Described systems have their whole paths. A description stands for a campaign that names nothing else. Raises `BadInput`
+    as `load_campaign` does.
+    """
+    if _is_description(_read_campaign_or_system(path)):
+        if not is_described(path.name):
+            raise BadInput(f"{path}: the name of a file that describes a system ends with .yaml: rename it")
+        make_system(str(path.resolve()))  # says what is wrong with it, and in which line
+        return [{"name": _as_name(path.stem), "systems": str(path.resolve())}]
+    document, cases = _load(read_document(path, most_items=MOST_CASES), None)
+    top = {key: value for key, value in document.data.items() if key not in _File.model_fields}
+    entries = [_locate_systems({**top, **entry}, path.parent) for entry in document.data.get("cases") or [{}]]
+    return [
+        {"name": _as_name(cases[0].campaign), **entry, "systems": system}
+        for entry in entries
+        for system in (entry["systems"] if isinstance(entry["systems"], list) else [entry["systems"]])
+    ]
+
+
+def _load(document: Document, overrides: Overrides | None) -> tuple[Document, list[RunSpec]]:
+    """Return the document with new words in place of old ones, and its cases."""
+    path = document.path
+    while True:
+        try:
+            return document, _cases_of(document, path, overrides)
+        except BadInput as error:
+            text = _with_new_word(document.text, str(error))
+            if text is None:
+                raise
+            _log.warning("%s", error)
+            document = Document(path, text, most_items=MOST_CASES)
+
+
+def _with_new_word(text: str, error: str) -> str | None:
+    """Return the text of a campaign with a new word in place of the old one that the error names.
+
+    Returns None if the error names none, or if it isn't clear what is meant: the line has the word twice, or its values have
+    changed as well.
+    """
+    found = re.search(r":(\d+): `([\w-]+)` is now `([\w-]+)`$", error)
+    if found is None or found[2] == "acknowledge":
+        return None
+    lines = text.split("\n")
+    line = int(found[1]) - 1
+    lines[line], count = re.subn(rf"(?<![\w-]){re.escape(found[2])}(?![\w-])", found[3], lines[line])
+    return "\n".join(lines) if count == 1 else None
+
+
+def _cases_of(document: Document, path: Path, overrides: Overrides | None) -> list[RunSpec]:
+    if not isinstance(document.data, dict):
+        raise document.error("a campaign is a mapping such as `systems: [multi-paxos]`; this file is not")
+    own: dict[str, Any] = {key: value for key, value in document.data.items() if key in _File.model_fields}
+    top = {key: value for key, value in document.data.items() if key not in own}
+    for key in _KEYS_OF_SYSTEMS:
+        if key in top:
+            sentence = f"this file describes a system: name it in a campaign, as `systems: {path.name}`"
+            raise document.error(sentence, (key,))
+    for key in top:
+        if key not in _Entry.model_fields:
+            raise document.error(str(unknown_name("key", key, [*_File.model_fields, *_Entry.model_fields])), (key,))
+    try:
+        file = _File.model_validate(own)
+    except ValidationError as error:
+        raise document.error(*explain(error, _File)) from error
+    name = file.name or path.stem
+    if name == LATEST:
+        raise document.error(f"results/{LATEST} points to the newest run: give the campaign another `name`", ("name",))
+    specs: list[RunSpec] = []
+    for number, entry in enumerate(file.cases or [top]):
+        overrides = overrides or Overrides()
+        located = _locate_systems(overrides.apply({**top, **entry}), path.parent)
+        for system_number, merged in overrides.by_system(located):
+            try:
+                merged, parts = _split_parts(merged)
+                specs += _make_cases(name, _Entry.model_validate(merged), entry, parts, MOST_CASES - len(specs))
+            except ValidationError as error:
+                sentence, place = explain(error, _Entry)
+                if place[:2] == ("systems", 0):
+                    place = ("systems", system_number, *place[2:])
+                inside = file.cases and place and place[0] in entry
+                raise document.error(sentence, ("cases", number, *place) if inside else place) from error
+    for system in leaderless_systems(specs):
+        _log.warning(
+            "%s: `mode: leader` can't be kept, since %s has no `leader_role`: its clients change the replica when it fails; "
+            "`mode: n1` sends all to n1",
+            path,
+            system,
+        )
+    return _with_unique_names(specs)
+
+
+def _split_parts(entry: dict[str, Any]) -> tuple[dict[str, Any], dict[str, int]]:
+    """Return the entry with the number of all replicas, and how many have which part: none if they are all servers."""
+    parts = entry.get("replicas")
+    if isinstance(parts, list):
+        raise validation_error(
+            "`replicas` is a number, or a number for each part, as `{server: 3, spare: 2}`", "replicas"
+        )
+    if not isinstance(parts, dict):
+        return entry, {}
+    for part, count in parts.items():
+        if problem := part_problem(part):
+            raise validation_error(problem, "replicas", part)
+        if type(count) is not int or count < 1:
+            sentence = f"part {part!r} has {show(count)} replicas: it needs a whole number, 1 or more, or is left out"
+            raise validation_error(sentence, "replicas", part)
+    total = sum(parts.values())
+    if total > MOST_REPLICAS_IN_ALL:
+        raise validation_error(f"{total} replicas are too many: there can be {MOST_REPLICAS_IN_ALL} in all", "replicas")
+    if set(parts) <= {SPARE}:
+        sentence = (
+            "nobody is a member at the start: write a number, or a number for each part, as `{server: 3, spare: 2}`"
+        )
+        raise validation_error(sentence, "replicas")
+    return {**entry, "replicas": total}, {} if set(parts) == {SERVER} else parts
+
+
+def locate_system(name: str, folder: Path) -> str:
+    """Return the whole path of a described system: of a file, named as seen from `folder`, or of a shipped one.
+
+    Other names stay as they are.
+    """
+    shipped = SHIPPED_SYSTEMS / f"{name}.yaml"
+    if is_described(name):
+        return str((folder / name).resolve())
+    return str(shipped) if shipped.is_file() else name
+
+
+def _locate_systems(entry: dict[str, Any], folder: Path) -> dict[str, Any]:
+    """Return the entry with the whole path of each described system."""
+
+    def locate(item: Any) -> Any:
+        if isinstance(item, dict):
+            return {locate(name): options for name, options in item.items()}
+        return locate_system(item, folder) if isinstance(item, str) else item
+
+    systems = entry.get("systems")
+    if systems is None:
+        return entry
+    return {**entry, "systems": [locate(item) for item in systems] if isinstance(systems, list) else locate(systems)}
+
+
+# Cases
+
+
+def _make_cases(
+    campaign: str, entry: _Entry, own: Mapping[str, Any], parts: Mapping[str, int], most: int
+) -> Iterator[RunSpec]:
+    """Yield a case for each combination of the axes: `most` at most.
+
+    `own` is the entry without the keys from the top of the file. `parts` says how many replicas have which part.
+    """
+    _check_entry(entry, own)
+    nemeses = entry.faults if entry.scenario is None else [NemesisSpec(name=entry.scenario.name)]
+    workloads: Sequence[Named | None] = entry.workloads or [None]
+    if (count := len(entry.systems) * len(workloads) * len(nemeses) * len(entry.seeds)) > most:
+        sentence = f"a campaign can't have more than {MOST_CASES:,} cases, and here are {count + MOST_CASES - most:,}"
+        raise validation_error(sentence, "seeds")
+    shared = {key: value for key, value in entry if key in RunSpec.model_fields}  # such as `cluster` and `clients`
+    shared |= {"parts": parts, **entry.expect.as_spec_fields()}
+    axes = enumerate(entry.systems), workloads, enumerate(nemeses)
+    for (system_number, (named, system)), stated_workload, (nemesis_number, nemesis) in itertools.product(*axes):
+        workload = stated_workload or usual_workload(system, entry.machine)
+        replicas = _count_replicas(entry, named, system, "systems", system_number)
+        machine = WORKLOADS[workload.name].machine and (entry.machine or WORKLOADS[workload.name].machine)
+        if machine:
+            find_class(MACHINES, Machine, machine, "machine")
+        check_client(system, workload, stated_workload is not None, "systems", system_number)
+        name = ", ".join([str(named), workload.name, nemesis.name])
+        given = dict(shared, campaign=campaign, case=name, seed=entry.seeds[0], replicas=replicas, machine=machine)
+        stated = RunSpec.model_validate(dict(given, system=named, workload=workload, nemesis=nemesis))
+        case = complete_case(stated, system)
+        check_fit(case, system, system_number, nemesis_number)
+        check_anomaly_names(case)
+        if case.scenario is not None:
+            check_scenario(case, system)
+            case = complete_scenario(case, own)
+        for seed in entry.seeds:
+            yield case.model_copy(update={"seed": seed, "case": f"{name}, seed {seed}"})
+
+
+def _check_entry(entry: _Entry, own: Mapping[str, Any]) -> None:
+    """Refuse keys that exclude each other, clusters that a system doesn't have, and unknown checkers."""
+    if entry.until_violation and entry.expect.verdict != "violation":
+        raise validation_error("`until_violation` needs `expect: violation`", "until_violation")
+    if entry.cluster == "docker" and entry.replicas > MOST_REPLICAS:
+        sentence = f"the docker cluster has {MOST_REPLICAS} replicas, not {entry.replicas}: use fewer, or cluster local"
+        raise validation_error(sentence, "replicas")
+    for number, (named, system) in enumerate(entry.systems):
+        if entry.cluster not in system.clusters:
+            sentence = f"{named.name} has no {entry.cluster} cluster: use cluster {system.clusters[0]}"
+            raise validation_error(sentence, "systems", number)
+    if entry.scenario is not None and {"faults", "scenario"} <= set(own):
+        raise validation_error("a scenario has its own faults: remove `faults`", "faults")
+    for checker in entry.checks.checkers:
+        find_class(CHECKERS, Checker, checker, "checks", "checkers")
+    check_checker_options(entry.checks, "checks", "options")
+
+
+def _count_replicas(entry: _Entry, named: SystemSpec, system: System, *place: str | int) -> int:
+    """Return how many replicas the case has. Some systems have a number of their own; `check-client` uses one of them."""
+    number = system.replicas
+    if number is None or entry.replicas == 1:
+        return entry.replicas
+    if "replicas" in entry.model_fields_set and entry.replicas != number:
+        raise validation_error(f"{short_name(named.name)} has {number} replicas, not {entry.replicas}", *place)
+    return number
+
+
+def _with_unique_names(cases: Sequence[RunSpec]) -> list[RunSpec]:
+    """Add ` (2)`, ` (3)` and so on to repeated names: such cases differ in something that names don't say."""
+    cases = _name_clients(cases)
+    counts: dict[str, int] = {}
+    unique = []
+    for case in cases:
+        number = counts[case.case] = counts.get(case.case, 0) + 1
+        unique.append(case if number == 1 else case.model_copy(update={"case": f"{case.case} ({number})"}))
+    return unique
+
+
+def _name_clients(cases: Sequence[RunSpec]) -> list[RunSpec]:
+    """Add to names what the clients of cases with the same name differ in: `raft, register, kill, clients(mode=n2), seed 1`."""
+    values: dict[tuple[str, str], set[Any]] = {}
+    for case in cases:
+        for key, value in case.clients:
+            values.setdefault((case.case, key), set()).add(value)
+    named = []
+    for case in cases:
+        if options := {key: value for key, value in case.clients if len(values[case.case, key]) > 1}:
+            name = case.case.removesuffix(f", seed {case.seed}")
+            clients = Named(name="clients", options=options)
+            case = case.model_copy(update={"case": f"{name}, {clients}, seed {case.seed}"})
+        named.append(case)
+    return named

@@ -1,0 +1,373 @@
+"""Judges the cases of a campaign before anything is started: names that exist, options that they take, parts that fit together.
+
+Each function raises pydantic's `ValidationError` with one sentence, and with the place of the mistake in the campaign.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Mapping, Sequence, Set
+from itertools import combinations
+from typing import Any
+
+from pydantic import BaseModel, ValidationError
+
+from rashomon.faults.fault import Fault, RunContext
+from rashomon.harness.campaign.defaults import called_functions, can_serve, functions_of, workload_options
+from rashomon.harness.checkers import CHECKERS
+from rashomon.harness.checkers.checker import Checker
+from rashomon.harness.checkers.options import CheckerOptions
+from rashomon.harness.clusters.abilities import has_networks
+from rashomon.harness.fault_catalogue import FAULTS
+from rashomon.harness.history.operations import TRANSACTION
+from rashomon.harness.history.values import show
+from rashomon.harness.spec import (
+    ChecksSpec,
+    FaultChoice,
+    Named,
+    RunSpec,
+    ScenarioFault,
+    ScenarioOperation,
+    Trigger,
+    is_described,
+    short_name,
+)
+from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.systems.described import DescribedSystem
+from rashomon.harness.systems.shipped_replicas import ShippedReplicas
+from rashomon.harness.systems.system import System
+from rashomon.harness.workloads import WORKLOADS
+from rashomon.harness.workloads.workload import Workload
+from rashomon.harness.yaml_document import explain, validation_error
+from rashomon.node.bugs import with_bugs
+from rashomon.node.machine import Machine
+from rashomon.node.machines import MACHINES
+from rashomon.node.protocol import SPARE
+from rashomon.node.registry import UnknownName, unknown_name
+
+_BY_START = (
+    "use `kill`, and let the `run` script of a described system choose the version by `$START`, which counts its starts"
+)
+_NO_FAULTS = {
+    "upgrade": _BY_START,
+    "downgrade": _BY_START,
+    "restart": "use `kill`, which restarts the replica when it is healed",
+}
+_STEPS = ("r", "w", "append")
+_OF_THE_CLUSTER = {"connect", "close", "role", "members", "join", "leave"}
+"""Methods of a client's class that are no operations."""
+
+
+def check_case(case: RunSpec) -> None:
+    """Refuse names and options in a saved case that no campaign could have."""
+    system = check_system(case.system.name, case.system.options, case.system.bugs)
+    check_workload(case.workload.name, case.workload.options)
+    if case.machine:
+        find_class(MACHINES, Machine, case.machine)
+    for checker in case.checks.checkers:
+        find_class(CHECKERS, Checker, checker)
+    check_checker_options(case.checks)
+    _check_clients(case)
+    _check_machine(case, system)
+    for stream in case.nemesis.streams:
+        _check_trigger(case, system, stream.trigger)
+    streams = [choice for stream in case.nemesis.streams for choice in stream.choices]
+    for choice in [*streams, *(case.scenario.faults if case.scenario is not None else ())]:
+        check_fault_options(choice.fault, choice.options)
+        _check_fault(case, system, choice)
+    for operation in case.scenario.operations if case.scenario is not None else ():
+        _check_operation(case, system, operation)
+
+
+def check_fit(case: RunSpec, system: System, system_number: int, nemesis_number: int) -> None:
+    """Refuse a new case whose system can't have its workload, its faults, or the options that `explore` may draw.
+
+    The numbers are the places of the system and of the faults in the campaign.
+    """
+    _check_clients(case, "clients", "mode")
+    _check_parts(case, system)
+    _check_places(case)
+    if SPARE in case.parts and not system.changes_members:
+        sentence = f"the members of {short_name(case.system.name)} can't change, so a spare replica would never join: leave out"
+        raise validation_error(f"{sentence} {SPARE!r}", "replicas")
+    _check_machine(case, system, "systems", system_number)
+    for stream in case.nemesis.streams:
+        _check_trigger(case, system, stream.trigger, "faults", nemesis_number)
+        for choice in stream.choices:
+            _check_fault(case, system, choice, "faults", nemesis_number)
+    for option, values in (case.explore.options if case.explore is not None else {}).items():
+        for value in values:
+            changed = {**case.system.options, option: value}
+            check_options(system.Options, "system", case.system.name, changed, "explore", "options")
+
+
+def _check_parts(case: RunSpec, system: System) -> None:
+    if system.known_parts is None:
+        return
+    usable = [part for part in system.known_parts if part != SPARE or system.changes_members]
+    for part in case.parts:
+        if part not in (*usable, SPARE):
+            sentence = f"{short_name(case.system.name)} knows no part {part!r}, only {' and '.join(usable)}"
+            raise validation_error(sentence, "replicas")
+
+
+def _check_places(case: RunSpec) -> None:
+    """Refuse places that leave the delay of a link open. They may name more replicas than the case has: `--replicas`."""
+    places, between = case.simulation.places, case.simulation.between_places_ms
+    if not places and "between_places_ms" in case.simulation.model_fields_set:
+        raise validation_error("there are no `places`: name them, as {paris: [n1], boston: [n2]}", "simulation")
+    placed = [replica for replicas in places.values() for replica in replicas]
+    for replica in case.replica_names if places else ():
+        if (count := placed.count(replica)) != 1:
+            sentence = f"{replica} is named {count} times in `places`: put each replica into one place"
+            raise validation_error(sentence, "simulation", "places")
+    if not isinstance(between, dict):
+        return
+    pairs = {f"{here}-{there}": f"{there}-{here}" for here, there in combinations(places, 2)}
+    for name in between:
+        if name not in (*pairs, *pairs.values()):
+            raise validation_error(unknown_name("pair of places", name, pairs), "simulation", "between_places_ms", name)
+    for name, reverse in pairs.items():
+        if (name in between) == (reverse in between):
+            sentence = f"give the milliseconds of {name} once: they hold for both directions"
+            raise validation_error(sentence, "simulation", "between_places_ms")
+
+
+def check_scenario(case: RunSpec, system: System) -> None:
+    """Refuse faults and operations of a scenario that its case can't have."""
+    assert case.scenario is not None
+    for number, fault in enumerate(case.scenario.faults):
+        place = "scenario", "faults", number
+        model = _find_fault(fault.fault, *place, "fault").Options
+        check_options(model, "fault", fault.fault, fault.options, *place, "options")
+        if not fault.at_seconds < fault.until_seconds <= case.duration_seconds:
+            sentence = (
+                f"fault {fault.fault!r} from {fault.at_seconds:g} to {fault.until_seconds:g} s: it has to end after it began, "
+                f"and no later than the run at {case.duration_seconds:g} s"
+            )
+            raise validation_error(sentence, *place)
+        _check_fault(case, system, fault, *place)
+    for number, operation in enumerate(case.scenario.operations):
+        _check_operation(case, system, operation, "scenario", "operations", number)
+
+
+def check_system(name: str, options: Mapping[str, Any], bugs: Any) -> System:
+    """Return the system with its default options, to ask what it supports. Refuses options and bugs that it doesn't have."""
+    try:
+        system = make_system(name)
+    except UnknownName as error:
+        raise validation_error(error) from error
+    check_options(system.Options, "system", name, options, more=["bugs"])
+    if not isinstance(bugs, list) or not all(isinstance(bug, str) for bug in bugs):
+        raise validation_error("`bugs` is a list of names such as [sync-skipped]: see `rashomon list bugs`", "bugs")
+    if bugs and isinstance(system, DescribedSystem):
+        raise validation_error(f"{name} has no seeded bugs: only shipped protocols have", "bugs")
+    try:
+        if bugs:
+            with_bugs(name, bugs)
+    except UnknownName as error:
+        raise validation_error(error, "bugs") from error
+    return system
+
+
+def check_workload(name: str, options: Mapping[str, Any]) -> None:
+    check_options(find_class(WORKLOADS, Workload, name).Options, "workload", name, options)
+
+
+def check_fault_options(name: str, options: Mapping[str, Any]) -> None:
+    check_options(_find_fault(name).Options, "fault", name, options)
+
+
+def _find_fault(name: str, *place: str | int) -> Any:
+    """Return the class of a fault. For an operator's task that is no fault, the error says how to come near it."""
+    if name not in FAULTS.paths and name.removeprefix("rolling-") in _NO_FAULTS:
+        raise validation_error(f"there is no fault {name!r}: {_NO_FAULTS[name.removeprefix('rolling-')]}", *place)
+    return find_class(FAULTS, Fault, name, *place)
+
+
+def check_checker_options(checks: ChecksSpec, *place: str | int) -> None:
+    for name, options in checks.options.items():
+        kind = find_class(CHECKERS, Checker, name, *place)
+        check_options(kind.Options or CheckerOptions, "checker", name, options, *place, name)
+
+
+def find_class(registry: Mapping[str, Any], base: type, name: str, *place: str | int) -> Any:
+    """Return the class of this name. Raises a problem if there is none, or if it doesn't implement `base`."""
+    try:
+        found = registry[name]
+    except UnknownName as error:
+        raise validation_error(error, *place) from error
+    if not (isinstance(found, type) and issubclass(found, base)):
+        raise validation_error(f"{name!r} can't be used here: derive the class from rashomon.{base.__name__}", *place)
+    if missing := getattr(found, "__abstractmethods__", None):
+        raise validation_error(f"{name!r} can't be used: it lacks {', '.join(sorted(missing))}", *place)
+    return found
+
+
+def check_options(
+    model: type[BaseModel],
+    kind: str,
+    name: str,
+    options: Mapping[str, Any],
+    *place: str | int,
+    more: Sequence[str] = (),
+) -> None:
+    """Raise a problem if `model` doesn't accept the options. `more` are keys that stand beside the options in the file."""
+    try:
+        model.model_validate(options)
+    except ValidationError as error:
+        first = error.errors()[0]
+        option = str(first["loc"][0]) if first["loc"] else name
+        sentence, _ = explain(error, model)
+        if first["type"] == "extra_forbidden" and not model.model_fields:
+            sentence = f"{kind} {name!r} takes no options: remove {option!r}"
+        elif first["type"] == "extra_forbidden":
+            sentence = str(unknown_name(f"option of {kind} {name!r}:", option, [*model.model_fields, *more]))
+        else:
+            sentence = f"{kind} {name!r}, {sentence}"
+        raise validation_error(sentence, *place, *first["loc"]) from error
+
+
+def check_client(system: System, workload: Named, is_stated: bool, *place: str | int) -> None:
+    """Refuse a described system whose client can't do what the workload asks for, as far as its file shows that."""
+    if not isinstance(system, DescribedSystem):
+        return
+    if system.methods is not None and not can_serve(system, workload.name, system.methods):
+        names = [workload.name] if is_stated else _nearest_workloads(system.methods)
+        needs = [f"{name} needs {_enumerate(_needed(name))}" for name in names]
+        own = sorted(name for name in system.methods - _OF_THE_CLUSTER if not name.startswith("_"))
+        sentence = f"{system.client_name} has {_enumerate(own) or 'no operation'}; the workload {', '.join(needs)}"
+        raise validation_error(sentence, *place)
+    try:
+        options = workload_options(system, workload)
+    except ValidationError as error:
+        sentence = error.errors()[0]["msg"].removeprefix("Value error, ")
+        raise validation_error(f"{system.client_name} lacks some methods, and so: {sentence}", *place) from error
+    for function, count in sorted(called_functions(workload.name, options)):
+        if problem := system.problem_of_call(function, count):
+            raise validation_error(problem, *place)
+    if problem := system.problem_of_environment:
+        raise validation_error(problem, *place)
+
+
+def _needed(workload: str) -> list[str]:
+    """Return the functions that a client needs for a workload: a compare-and-set is left out if it lacks one."""
+    return [function for function in functions_of(workload) if function != "cas"]
+
+
+def _nearest_workloads(methods: Set[str]) -> list[str]:
+    """Return the workloads for which a client lacks the fewest methods, one for each set of methods."""
+    nearest: dict[frozenset[str], str] = {}
+    for name in ["register", *WORKLOADS.paths]:
+        nearest.setdefault(frozenset(_needed(name)), name)
+    known = {needed: name for needed, name in nearest.items() if needed & methods} or {frozenset(): "register"}
+    fewest = min(len(needed - methods) for needed in known)
+    return [name for needed, name in known.items() if len(needed - methods) == fewest]
+
+
+def _enumerate(names: Sequence[str]) -> str:
+    return " and ".join(filter(None, [", ".join(names[:-1]), *names[-1:]]))
+
+
+def leaderless_systems(cases: Sequence[RunSpec]) -> list[str]:
+    """Return the described systems whose clients are to use the leader, though nothing tells who leads."""
+    names = {case.system.name for case in cases if case.clients.mode == "leader" and is_described(case.system.name)}
+    return [short_name(name) for name in sorted(names) if make_system(name).leader_role is None]
+
+
+def _check_clients(case: RunSpec, *place: str | int) -> None:
+    if (replica := case.clients.replica) not in (None, *case.replica_names):
+        raise validation_error(unknown_name("replica", str(replica), case.replica_names), *place)
+
+
+def _check_machine(case: RunSpec, system: System, *place: str | int) -> None:
+    """Refuse a system that can't serve the state machine of the workload, or one of the functions that the clients call."""
+    if not case.machine:
+        if isinstance(system, ShippedReplicas):
+            sentence = (
+                f"{short_name(case.system.name)} can't have the workload {case.workload.name!r}, which names no state machine: "
+                "only systems that are described in a file can, with a client that has `transaction(steps)`"
+            )
+            raise validation_error(sentence, *place)
+        return
+    machine = MACHINES[case.machine]
+    if reason := system.unsupported_reason(machine):
+        machines = {name: WORKLOADS[name].machine for name in WORKLOADS.paths}
+        others = [name for name, one in machines.items() if one and not system.unsupported_reason(MACHINES[one])]
+        raise validation_error(f"{reason}; try the workload {others[0]!r}" if others else reason, *place)
+    if not system.unsupported_reason(machine, machine.functions):
+        return
+    if case.scenario is not None:
+        return  # only its own operations are sent: see `_check_operation`
+    calls = called_functions(case.workload.name, case.workload.options, case.clients.concurrency, case.seed)
+    if reason := system.unsupported_reason(machine, sorted({function for function, _ in calls})):
+        raise validation_error(
+            f"{reason}; set that function's weight to 0 in the options of {case.workload.name!r}", *place
+        )
+
+
+def _check_fault(case: RunSpec, system: System, choice: FaultChoice | ScenarioFault, *place: str | int) -> None:
+    """Refuse a fault that this cluster can't have, or that has no target there."""
+    context = RunContext(
+        case.cluster,
+        case.replica_names,
+        short_name(case.system.name),
+        system.leader_role,
+        system.has_clocks,
+        system.records_syncs,
+        has_networks(case.cluster, system),
+        system.is_attached,
+        case.part_of if case.parts else {},
+        system.changes_members,
+        system.roles,
+        can_be_simulated="simulated" in system.clusters,
+        is_described=isinstance(system, DescribedSystem),
+    )
+    kind = FAULTS[choice.fault]
+    if reason := kind(kind.Options.model_validate(choice.options)).unsupported_reason(context):
+        raise validation_error(reason, *place)
+
+
+def _check_trigger(case: RunSpec, system: System, trigger: Trigger | None, *place: str | int) -> None:
+    """Refuse a trigger whose log or file can't be watched."""
+    if trigger is None or not trigger.is_of_real_replicas:
+        return
+    name = short_name(case.system.name)
+    if isinstance(system, DescribedSystem) and not system.description.run:
+        problem = (
+            f"logs and files of {name} can't be watched: describe with `run` how a replica starts, or use `at_seconds`"
+        )
+    elif case.cluster != "local":
+        problem = f"logs and files can't be watched in a {case.cluster} cluster: use `cluster: local`, or `at_seconds`"
+    elif trigger.file and not sys.platform.startswith("linux"):
+        problem = "files can be watched only on Linux: wait for a line with `log`"
+    elif trigger.of == "leader" and system.leader_role is None:
+        problem = f"`of: leader`: {name} has no leader: leave it out"
+    else:
+        return
+    raise validation_error(problem, *place)
+
+
+def _check_operation(case: RunSpec, system: System, operation: ScenarioOperation, *place: str | int) -> None:
+    functions = MACHINES[case.machine].functions if case.machine else {TRANSACTION: ""}
+    if operation.replica not in case.replica_names:
+        raise validation_error(unknown_name("replica", operation.replica, case.replica_names), *place, "replica")
+    if operation.f not in functions:
+        kind = f"function of machine {case.machine!r}:" if case.machine else f"function of {case.workload.name}:"
+        raise validation_error(unknown_name(kind, operation.f, functions), *place, "f")
+    if case.machine and (reason := system.unsupported_reason(MACHINES[case.machine], [operation.f])):
+        raise validation_error(reason, *place, "f")
+    if operation.f == TRANSACTION and (problem := _problem_of_steps(operation.value)):
+        raise validation_error(problem, *place, "value")
+    if operation.at_seconds >= case.duration_seconds:
+        sentence = f"an operation at {operation.at_seconds:g} s: the run ends at {case.duration_seconds:g} s"
+        raise validation_error(sentence, *place, "at_seconds")
+    if operation.results is not None and operation.outcome != "ok":
+        raise validation_error("only an operation with `outcome: ok` has `results`", *place, "results")
+
+
+def _problem_of_steps(steps: Any) -> str | None:
+    for step in steps if isinstance(steps, list) and steps else [steps]:
+        if not (isinstance(step, list) and len(step) == 3 and step[0] in _STEPS and isinstance(step[1], str)):
+            return f"{show(step)} is no step of a transaction: write [r, x, null], [w, x, 1] or [append, x, 1]"
+    return None

@@ -1,0 +1,184 @@
+"""The final reads of a run, which show what the cluster has kept. They take at most about `recovery_seconds`:
+
+1. New clients send the workload's final operations to the replicas in turn.
+2. A replica that did not respond is waited for, and is then sent its operations. Replicas that left the cluster, that are down,
+   or that never served an operation are not waited for.
+3. While an acknowledged write is missing, its key is read again on every replica. A lagging replica may still catch up, and a
+   server that is starting may not have loaded its data yet.
+
+`rashomon.harness.checkers.final_reads` describes the events that step 3 records.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Hashable, Sequence
+
+from rashomon.harness.checkers.final_reads import FOUND_AGAIN, LAST_ROUND, REPEATING
+from rashomon.harness.checkers.liveness import UNREAD, observation
+from rashomon.harness.engine.clients import Clients
+from rashomon.harness.engine.monitor import RunCluster
+from rashomon.harness.engine.runtime import History, Tick
+from rashomon.harness.history.events import HARNESS, NEMESIS, BadHistory, Event
+from rashomon.harness.history.values import canonical
+from rashomon.harness.spec import RunSpec
+from rashomon.harness.workloads.workload import FinalOperation, Workload, keys_of
+from rashomon.node.machine import Operation
+
+_FIRST_PAUSE_SECONDS = 0.25
+_MAX_PAUSE_SECONDS = 4.0
+_RETRY_PAUSE_SECONDS = 1.0
+
+
+class PatientFinalReads:
+    """Runs the final reads of one run, after its clients have stopped."""
+
+    def __init__(
+        self,
+        spec: RunSpec,
+        workload: Workload,
+        cluster: RunCluster,
+        history: History,
+        clients: Clients,
+        tick: Tick,
+        show_phase: Callable[[str], None],
+    ) -> None:
+        """`tick` returns False when the run has to end early."""
+        self._spec = spec
+        self._workload = workload
+        self._cluster = cluster
+        self._history = history
+        self._clients = clients
+        self._runtime = clients.runtime
+        self._tick = tick
+        self._show_phase = show_phase
+        self._deadline = self._runtime.now() + spec.recovery_seconds
+
+    def run(self) -> int:
+        """Send the final reads, and return how many of them never succeeded."""
+        keys, replicas = self._clients.used_keys(), self._clients.present_replicas
+        operations = self._workload.final_operations(keys, replicas)
+        operations = [*operations, *self._workload.further_final_operations(keys, replicas, self._history.recorded)]
+        self._note_keys_left_out(keys, operations)
+        reads = self._clients.send_final_operations(operations, self._seconds_left)
+        unanswered = {id(final) for final in reads.unanswered_operations}
+        awaited = {replica for replica in {final.replica for final in reads.diverted} if self._may_respond(replica)}
+        if awaited and self._tick(self._seconds_left):
+            pending = [final for final in reads.diverted if final.replica in awaited]
+            succeeded = self._clients.wait_for_replicas(pending, reads.responsive, self._seconds_left)
+            unanswered -= set(map(id, succeeded))
+        if operations and len(unanswered) == len(operations):
+            return self._retry_until_one_succeeds(operations)
+        if operations:
+            self._repeat_while_writes_are_missing([final.operation for final in operations])
+        return len(unanswered)
+
+    def _retry_until_one_succeeds(self, operations: Sequence[FinalOperation]) -> int:
+        """Send all final operations again, after none has succeeded. Returns how many did not succeed in the end."""
+        while self._pause(_RETRY_PAUSE_SECONDS) and self._seconds_left:
+            unanswered = self._clients.send_final_operations(operations, self._seconds_left).unanswered
+            if unanswered < len(operations):
+                self._repeat_while_writes_are_missing([final.operation for final in operations])
+                return unanswered
+        if self._tick(0.0):
+            error = self._clients.outcomes.commonest_error()
+            self._record(
+                UNREAD,
+                f"no final read succeeded within {self._spec.recovery_seconds:g} s, so nothing shows that the cluster has kept "
+                f"its data{f' (after healing, {error})' if error else ''}: "
+                "fix the client, or raise `clients.timeout_seconds` or `recovery_seconds`",
+            )
+        return len(operations)
+
+    def _pause(self, seconds: float) -> bool:
+        """Let time pass, but not beyond the deadline. Returns False if the run has to end early."""
+        self._runtime.wait(min(seconds, self._seconds_left), None, lambda _: self._tick(self._seconds_left))
+        return self._tick(self._seconds_left)
+
+    @property
+    def _seconds_left(self) -> float:
+        return max(0.0, self._deadline - self._runtime.now())
+
+    def _note_keys_left_out(self, keys: Sequence[str], operations: Sequence[FinalOperation]) -> None:
+        """Say so if some keys of transactions are not read: no other check shows that their writes were kept."""
+        if not self._workload.has_transactions():
+            return
+        read = {key for final in operations for key in keys_of(final.operation)}
+        if left_out := sum(key not in read for key in keys):
+            advice = "raise the workload's option `final_keys`"
+            self._history.note(
+                f"the final reads leave out {left_out:,} of {len(keys):,} keys, which may hide lost writes: {advice}"
+            )
+
+    def _may_respond(self, replica: str) -> bool:
+        is_member = replica in self._clients.present_replicas
+        return is_member and self._clients.activity.has_served(replica) and self._cluster.state(replica) == "up"
+
+    def _repeat_while_writes_are_missing(self, operations: Sequence[Operation]) -> None:
+        events = self._history.recorded()
+        keys = self._keys_with_missing_writes(events, 0)
+        if not keys:
+            return
+        events = [event for event in events if event["process"] == HARNESS or _has_any_key(event, keys)]
+        self._record(REPEATING, "acknowledged writes are missing, so the final reads are repeated")
+        self._show_phase("repeating final reads")
+        pause_seconds, previous_state = _FIRST_PAUSE_SECONDS, self._settled_state()
+        while keys:
+            if not self._pause(pause_seconds):
+                return
+            state = self._settled_state()
+            has_settled = state is not None and state == previous_state
+            is_last = has_settled or not self._seconds_left
+            if is_last:
+                why = "all replicas report the same state" if has_settled else "`recovery_seconds` are over"
+                self._record(LAST_ROUND, f"acknowledged writes are still missing, and {why}")
+            seconds = self._spec.recovery_seconds if is_last else self._seconds_left
+            reads = self._clients.send_final_operations(self._on_every_replica(operations, keys), seconds)
+            if is_last:
+                return
+            began = len(events)
+            events += reads.events
+            # Of other keys, which a transaction may have read too, the writes are no longer among the events.
+            keys = {key for key in self._keys_with_missing_writes(events, began) if key in keys}
+            pause_seconds, previous_state = min(2 * pause_seconds, _MAX_PAUSE_SECONDS), state
+        self._record(FOUND_AGAIN, "no acknowledged write is missing any more")
+
+    def _keys_with_missing_writes(self, events: Sequence[Event], since: int) -> Collection[str]:
+        try:
+            return self._workload.keys_with_missing_writes(events, since)
+        except (BadHistory, TypeError, ValueError):
+            return ()  # such as for a result of the wrong type, which the checkers report
+
+    def _on_every_replica(self, operations: Sequence[Operation], keys: Collection[str]) -> list[FinalOperation]:
+        reads = {
+            canonical(operation): operation
+            for operation in operations
+            if any(key in keys for key in keys_of(operation))
+        }
+        replicas = [replica for replica in self._clients.present_replicas if self._cluster.state(replica) == "up"]
+        return [FinalOperation(operation, replica) for operation in reads.values() for replica in replicas]
+
+    def _settled_state(self) -> Hashable | None:
+        """Return the state that all replicas report, if it is the same and they have applied their whole logs; else None.
+
+        A write cannot appear once that state stays the same, which saves the rest of the wait. The replicas' own word is not
+        enough where the wait decides the verdict: for transactions that are allowed to read stale data.
+        """
+        is_strict = self._spec.checks.options.get("isolation", {}).get("level") == "strict-serializable"
+        if self._workload.has_transactions() and not is_strict:
+            return None
+        states = set()
+        for replica in self._cluster.known_members:
+            status = (self._cluster.state(replica) == "up" and self._cluster.status(replica)) or {}
+            if not status.get("digest") or status.get("log_index") != status.get("commit_index"):
+                return None
+            states.add(str(status["digest"]))
+        return states.pop() if len(states) == 1 else None
+
+    def _record(self, f: str, text: str) -> None:
+        self._history.append(observation(f, text))
+
+
+def _has_any_key(event: Event, keys: Collection[str]) -> bool:
+    if event["process"] == NEMESIS:
+        return False
+    return any(key in keys for key in keys_of(Operation(f=event["f"], key=event["key"], value=event["value"])))

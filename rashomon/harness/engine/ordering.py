@@ -1,0 +1,156 @@
+"""Keeps the order of events when a scenario that was simulated is repeated on real replicas.
+
+On real replicas a restart or an election takes longer or shorter than in the simulation, so the same times may give another
+order. But bugs mostly depend on the order. So it is saved with the scenario
+(`rashomon.harness.runs.ordering_from_simulation`):
+
+    lead n1 | invoke 1 | complete 1 | inject 1 | lead n2 | invoke 2 | ...
+
+Each event waits until all events before it have happened, and then as long as it did in the simulation.
+
+If another replica is elected than in the simulation, the two swap names. So if the scenario says that `n2` leads and `n3` is
+elected, `n2` in the scenario means the replica n3 from then on, and `n3` the replica n2.
+"""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
+from typing import Any
+
+from rashomon.faults.cluster import Cluster
+from rashomon.harness.engine.monitor import role_of
+from rashomon.harness.spec import RunSpec, ScenarioStep
+from rashomon.harness.workloads.client_process import Task, Wait
+
+MAX_ELECTION_SECONDS = 10.0
+"""How long an event waits for a leader. After that the scenario goes on without a leader."""
+_POLL_SECONDS = 0.005
+_LEADER_POLL_SECONDS = 0.05
+_LONG_AGO = -1e9
+
+
+class StepOrder:
+    """Which events have happened, and which may happen next. Thread-safe."""
+
+    def __init__(
+        self,
+        steps: Sequence[ScenarioStep],
+        replicas: Sequence[str],
+        now: Callable[[], float],
+        leaders: Callable[[], Sequence[str]],
+    ) -> None:
+        """`leaders` returns the replicas that say that they lead. It may take long."""
+        self._steps = list(steps)
+        self._places: dict[tuple[str, int], int] = {
+            (step.event, step.number): place for place, step in enumerate(self._steps)
+        }
+        self._now = now
+        self._leaders = leaders
+        self._lock = threading.Lock()
+        self._began = now()
+        self._happened_at: list[float | None] = [None] * len(self._steps)
+        self._replicas = {replica: replica for replica in replicas}
+        """For each name in the scenario, the replica that it means."""
+        self._polling = threading.Lock()
+        """Held by the thread that asks for the leaders."""
+        self._polled_at = self._waiting_since = _LONG_AGO
+        self._known_leaders: frozenset[str] = frozenset()
+        """The leaders at the last `lead` event."""
+
+    def wait_for(self, what: str, number: int) -> Task[bool]:
+        """Wait until the event may happen; returns whether to stop instead."""
+        while (left := self.seconds_left(what, number)) > 0:
+            if (yield Wait(left)):
+                return True
+        return bool((yield Wait(0.0)))
+
+    def seconds_left(self, what: str, number: int) -> float:
+        """Return the least time until the event may happen. An event that the simulation didn't have comes last."""
+        place = self._places.get((what, number), len(self._steps))
+        self._poll_leaders()
+        with self._lock:
+            while 0 < place < len(self._steps) and self._steps[place - 1].at_seconds == self._steps[place].at_seconds:
+                place -= 1  # events of the same instant don't wait for each other
+            if None in self._happened_at[:place]:
+                return _POLL_SECONDS
+            return max(0.0, self._last_time_before(place) + self._gap_before(place) - self._now())
+
+    def record(self, what: str, number: int) -> None:
+        """The event has happened, or never will. Only the first call for an event counts."""
+        place = self._places.get((what, number))
+        with self._lock:
+            if place is not None and self._happened_at[place] is None:
+                self._happened_at[place] = self._now()
+
+    def is_complete(self) -> bool:
+        self._poll_leaders()
+        with self._lock:
+            return None not in self._happened_at
+
+    def replica_of(self, name: str) -> str:
+        """Return the replica that this name in the scenario means."""
+        with self._lock:
+            return self._replicas.get(name, name)
+
+    def with_target(self, options: Mapping[str, Any]) -> dict[str, Any]:
+        """Return the options of a fault, with the replica as its target that the name in the scenario means."""
+        target = options.get("target")
+        return {**options, "target": self.replica_of(target)} if isinstance(target, str) else dict(options)
+
+    def _last_time_before(self, place: int) -> float:
+        """Return when the last event before this place happened."""
+        return max((moment for moment in self._happened_at[:place] if moment is not None), default=self._began)
+
+    def _gap_before(self, place: int) -> float:
+        """Return how much time passed in the simulation between the event before this place and the event at it."""
+        if place == len(self._steps):
+            return 0.0
+        earlier = self._steps[place - 1].at_seconds if place else 0.0
+        return self._steps[place].at_seconds - earlier
+
+    def _poll_leaders(self) -> None:
+        """If the next event is an election, ask the replicas whether it has happened."""
+        with self._lock:
+            now = self._now()
+            place = next((place for place, moment in enumerate(self._happened_at) if moment is None), None)
+            if place is None or self._steps[place].event != "lead" or now - self._polled_at < _LEADER_POLL_SECONDS:
+                return
+        if not self._polling.acquire(blocking=False):
+            return
+        try:
+            leaders = frozenset(self._leaders())
+            with self._lock:
+                self._polled_at = now
+                self._waiting_since = max(self._waiting_since, self._last_time_before(place))
+                waited = now - self._waiting_since
+                if self._match_leader(self._steps[place].replica, leaders) or waited > MAX_ELECTION_SECONDS:
+                    self._happened_at[place] = self._happened_at[place] or self._now()
+                    self._known_leaders = leaders
+        finally:
+            self._polling.release()
+
+    def _match_leader(self, name: str, leaders: frozenset[str]) -> bool:
+        """Return whether the replica of this name leads, after swapping names if another replica was elected instead."""
+        replica = self._replicas.get(name, name)
+        if replica in leaders:
+            return True
+        new_leaders = leaders - self._known_leaders
+        other = next((other for other, known in self._replicas.items() if known in new_leaders), None)
+        if other is None:
+            return False
+        self._replicas[name], self._replicas[other] = self._replicas[other], replica
+        return True
+
+
+def step_order(spec: RunSpec, cluster: Cluster) -> StepOrder | None:
+    """Return the order of a scenario that was simulated before; None for every other run."""
+    if spec.scenario is None or not spec.scenario.order:
+        return None
+    return StepOrder(spec.scenario.order, cluster.replicas, time.monotonic, partial(_leaders, cluster))
+
+
+def _leaders(cluster: Cluster) -> list[str]:
+    return [replica for replica in cluster.replicas if role_of(cluster, replica) == cluster.leader_role is not None]

@@ -1,0 +1,120 @@
+"""Scenarios: runs whose operations and faults are written down one by one (`rashomon.harness.spec.ScenarioSpec`), not drawn.
+
+Shrinking a simulated run leaves a scenario. It can be repeated on real replicas, with the same operations and faults at the
+same times or in the same order (`rashomon.harness.engine.ordering`), but single messages can't be lost or delayed there.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from typing import Any
+
+from rashomon.faults.schedule import PlannedInjection, plan_injections
+from rashomon.harness.engine.ordering import StepOrder
+from rashomon.harness.spec import RunSpec, ScenarioOperation, ScenarioSpec
+from rashomon.harness.workloads.client_process import ClientContext, ClientProcess, Task, Wait
+from rashomon.harness.workloads.pacing import client_of
+from rashomon.node.machine import Operation
+from rashomon.node.protocol import Outcome
+
+NumberedOperations = Sequence[tuple[int, ScenarioOperation]]
+"""Operations with their numbers in the scenario."""
+
+
+def planned_injections(spec: RunSpec) -> list[PlannedInjection]:
+    """Return all injections of the run by time: those of its scenario, or those that follow from its seed."""
+    if spec.scenario is None:
+        return plan_injections(spec.nemesis.streams, spec.duration_seconds, spec.seed)
+    faults = sorted(spec.scenario.faults, key=lambda fault: fault.at_seconds)
+    return [
+        PlannedInjection(fault.at_seconds, fault.until_seconds, fault.fault, dict(fault.options), number, fault.seed)
+        for number, fault in enumerate(faults, 1)
+    ]
+
+
+def scenario_clients(
+    scenario: ScenarioSpec, context: ClientContext, order: StepOrder | None = None
+) -> list[ScenarioClient]:
+    """Return the clients that send the operations of the scenario."""
+    by_client: dict[int, list[tuple[int, ScenarioOperation]]] = {}
+    for number, operation in enumerate(scenario.operations_by_time(), 1):
+        client = client_of(operation.process, context.spec.concurrency)
+        by_client.setdefault(client, []).append((number, operation))
+    return [ScenarioClient(context, client, operations, order) for client, operations in sorted(by_client.items())]
+
+
+class ScenarioClient(ClientProcess):
+    """Sends its operations at their times, or in the order of the simulation, under the processes that the scenario names.
+
+    After an operation with an unknown outcome, the other operations of the same process are left out. When the next process of
+    the client is due, an operation is not sent again: in the run that was written down the client had given it up by then.
+    """
+
+    def __init__(
+        self, context: ClientContext, process: int, operations: NumberedOperations, order: StepOrder | None
+    ) -> None:
+        super().__init__(context, process, moves=context.spec.mode == "leader")
+        self._operations = operations
+        self._order = order
+
+    def run(self) -> Task[None]:
+        began = self.context.now()
+        retired: set[int] = set()
+        for place, (number, scripted) in enumerate(self._operations):
+            if scripted.process in retired and self._order is not None:
+                self._record(number)
+                continue
+            if (yield from self._wait_for(number, began + scripted.at_seconds)):
+                return
+            if scripted.process in retired:
+                continue
+            if scripted.process != self.process:
+                self.continue_as(scripted.process)
+            replica = scripted.replica if self._order is None else self._order.replica_of(scripted.replica)
+            if replica in self.context.replicas:
+                self.selector.select(replica)
+            operation: Operation = {"f": scripted.f, "key": scripted.key, "value": scripted.value}
+            if self._order is not None:
+                self._order.record("invoke", number)
+            outcome = yield from self._stop_at(began + self._end_seconds(place), self.perform(operation))
+            self._record(number)
+            if outcome is None:
+                return
+            if outcome.type == "info":
+                retired.add(scripted.process)
+
+    def _end_seconds(self, place: int) -> float:
+        """Return when the next process of the client is due after this operation; infinity if there is none."""
+        if self._order is not None or place + 1 == len(self._operations):
+            return math.inf
+        following = self._operations[place + 1][1]
+        return math.inf if following.process == self._operations[place][1].process else following.at_seconds
+
+    def _stop_at(self, moment: float, task: Task[Outcome | None]) -> Task[Outcome | None]:
+        """Run the task; a wait that would last beyond the moment ends then, and stops it."""
+        answer: Any = None
+        while True:
+            try:
+                request = task.send(answer)
+            except StopIteration as end:
+                return end.value  # type: ignore[no-any-return]
+            seconds_left = max(0.0, moment - self.context.now())
+            if isinstance(request, Wait) and request.seconds > seconds_left:
+                yield Wait(seconds_left)
+                answer = True
+            else:
+                answer = yield request
+
+    def _wait_for(self, number: int, moment: float) -> Task[bool]:
+        """Wait until the operation may be sent; returns whether to stop instead."""
+        if self._order is not None:
+            return (yield from self._order.wait_for("invoke", number))
+        # `delay_seconds` draws a random number. Called as by a `WorkloadClient`, so that both draw the same numbers.
+        wait_seconds = max(0.0, moment - self.context.now(), self.selector.delay_seconds())
+        return bool((yield Wait(wait_seconds)))
+
+    def _record(self, number: int) -> None:
+        if self._order is not None:
+            self._order.record("invoke", number)
+            self._order.record("complete", number)

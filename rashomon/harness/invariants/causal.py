@@ -1,0 +1,99 @@
+"""The lemmas of causal broadcast (Ahamad and others, "Causal memory", 1995; Birman, Schiper and Stephenson, 1991).
+
+all causes      a new update depends on all that its replica has: its client may have seen it
+causes first    an update is installed as the next one of its writer, and after all that it depends on
+convergence     a replica shows, for each key, the highest version of all updates that it has; a new write has a higher one
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+from rashomon.harness.invariants.ballots import NO_BALLOT, Ballot, as_ballot
+from rashomon.harness.invariants.invariants import AddState, Lemmas, Violated
+from rashomon.harness.invariants.replicated_log import words
+from rashomon.node.machine import Machine
+from rashomon.node.protocol import Outcome, Record, Request
+from rashomon.node.protocols.causal import ALL_CAUSES, CAUSES_FIRST, NEVER_LESS, ONE_UPDATE
+
+HIGHEST = "a read returns the highest version that its replica has"
+NEWER = "a write has a higher version than all that its replica has"
+
+
+class CausalLemmas(Lemmas):
+    def __init__(
+        self, replicas: Sequence[str], machine: type[Machine], options: Any, violated: Violated, agreed: AddState
+    ) -> None:
+        super().__init__(replicas, machine, options, violated, agreed)
+        self.vectors: dict[str, dict[str, int]] = {replica: dict.fromkeys(replicas, 0) for replica in replicas}
+        """By replica: how many updates of each other one are on its disk."""
+        self.held: dict[str, dict[str, tuple[Ballot, Any]]] = {replica: {} for replica in replicas}
+        """By replica and key: the highest version on its disk, and its effect."""
+        self.updates: dict[tuple[str, int], tuple[Any, str]] = {}
+        """By writer and number: the update, and a replica that has it."""
+
+    def on_start(self, replica: str, records: Sequence[Record]) -> None:
+        self.vectors[replica], self.held[replica] = dict.fromkeys(self.replicas, 0), {}
+        for record in records:
+            self.on_record(replica, record)
+
+    def on_compact(self, replica: str, records: Sequence[Record]) -> None:
+        vector, held = self.vectors[replica], self.held[replica]
+        self.on_start(replica, records)
+        for writer, number in vector.items():
+            if self.vectors[replica][writer] < number:
+                now = self.vectors[replica][writer]
+                sentence = f"{replica} had {number} updates of {writer}, and its new journal has {now}"
+                self.violated(NEVER_LESS, sentence, replica)
+                return
+        for key, (version, effect) in held.items():
+            if self.held[replica].get(key, (NO_BALLOT,))[0] < version:
+                sentence = f"{replica} had {words(effect, 'effect')} in {name(version)}, and its new journal lacks that"
+                self.violated(NEVER_LESS, sentence, replica)
+                return
+
+    def on_record(self, replica: str, record: Record) -> None:
+        vector, held = self.vectors[replica], self.held[replica]
+        if record["type"] == "state":
+            for key, (version, effect) in record["copies"].items():
+                held[key] = max(
+                    (as_ballot(version), effect), held.get(key, (NO_BALLOT, None)), key=lambda copy: copy[0]
+                )
+            for writer, number in record["vector"].items():
+                vector[writer] = max(vector[writer], number)
+            return
+        writer, number, causes, key, version, effect = record["update"]
+        known, first = self.updates.setdefault((writer, number), (record["update"], replica))
+        if known != record["update"]:
+            sentence = f"update {number} of {writer} isn't the same on {first} and {replica}"
+            self.violated(ONE_UPDATE, sentence, *dict.fromkeys((first, replica)))
+        missing = [other for other in self.replicas if other != writer and causes[other] > vector[other]]
+        if missing or number != vector[writer] + 1:
+            sentence = f"{replica} installs update {number} of {writer}, which depends on {causes}; it has {vector}"
+            self.violated(CAUSES_FIRST, sentence, replica)
+        elif record["request"] is not None:
+            if any(causes[other] < vector[other] for other in self.replicas):
+                sentence = f"{replica} writes update {number}, which depends on {causes}, and has {vector}"
+                self.violated(ALL_CAUSES, sentence, replica)
+            if as_ballot(version) <= held.get(key, (NO_BALLOT,))[0]:
+                sentence = f"{replica} writes {key} in {name(as_ballot(version))}, and has {name(held[key][0])}"
+                self.violated(NEWER, sentence, replica)
+        vector[writer] = max(number, vector[writer])
+        if as_ballot(version) > held.get(key, (NO_BALLOT,))[0]:
+            held[key] = (as_ballot(version), effect)
+
+    def on_answer(self, replica: str, request: Request, outcome: Outcome, position: int | None) -> None:
+        if outcome.type != "ok" or not self.machine.is_query(request.operation):
+            return
+        version, effect = self.held[replica].get(request.operation["key"], (NO_BALLOT, None))
+        value = None if effect is None else effect[1]
+        if outcome.result != value:
+            sentence = (
+                f"{replica} answers {words(outcome.result)} for {request.operation['key']}; {name(version)} is the "
+            )
+            self.violated(HIGHEST, f"{sentence}highest that it has: {words(value)}", replica)
+
+
+def name(version: Ballot) -> str:
+    return f"version {version[0]}.{version[1]}"

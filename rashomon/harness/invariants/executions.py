@@ -1,0 +1,131 @@
+"""A request is executed once, whatever the protocol. This is seen at the copies of the state machine.
+
+A copy shows only operations and their effects, without their requests. So an operation may be executed as often as there are
+requests with it. A copy that is restored from a snapshot begins anew, since nobody knows what the snapshot contains.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable
+from typing import Any
+
+from rashomon.node.codec import encode, encode_to_keep
+from rashomon.node.describe import describe_value
+from rashomon.node.machine import Executed, Machine, Operation
+from rashomon.node.protocol import Request
+
+ONCE = "a request is executed once"
+
+_MOST_OPEN = 100  # effects that were computed and not applied; a protocol may drop them
+
+
+class Executions:
+    """Counts the requests with each operation, and makes state machines that report what they execute."""
+
+    def __init__(self, machine: type[Machine], violated: Callable[..., None]) -> None:
+        self._machine = _watched(machine)
+        self._violated = violated
+        self._requests: dict[bytes, set[tuple[str, int]]] = {}
+        """By operation."""
+        self._operations: dict[bytes, bytes | None] = {}
+        """By effect: the operation that has it; None if there are several."""
+
+    def make_machine(self, replica: str) -> Machine:
+        machine = self._machine()
+        machine._watcher = _Copy(self, replica)  # type: ignore[attr-defined]
+        return machine
+
+    def on_request(self, request: Request) -> None:
+        """A request has reached a replica."""
+        self._requests.setdefault(encode_to_keep(request.operation), set()).add((request.client, request.sequence))
+
+    def add_effect(self, effect: Any, operation: bytes) -> None:
+        text = encode_to_keep(effect)
+        if self._operations.setdefault(text, operation) != operation:
+            self._operations[text] = None
+
+    def find_operation(self, effect: Any) -> tuple[bool, bytes | None]:
+        """Return whether the effect is one of an operation, and of which one, if that is certain."""
+        text = encode(effect)
+        return text in self._operations, self._operations.get(text)
+
+    def check(self, replica: str, operation: Operation, text: bytes, times: int) -> None:
+        requests = len(self._requests.get(text, ()))
+        if 0 < requests < times:
+            asked = "one request asked" if requests == 1 else f"{requests} requests asked"
+            self._violated(ONCE, f"{replica} executes {describe_value(operation)} again; only {asked} for it", replica)
+
+
+class _Copy:
+    """What one copy of the state machine contains, as far as it is known."""
+
+    def __init__(self, executions: Executions, replica: str) -> None:
+        self._executions = executions
+        self._replica = replica
+        self._open: dict[int, tuple[Any, Operation, bytes]] = {}
+        """Effects that this copy has computed and not applied, by identity: an equal one may come from another replica."""
+        self._times: Counter[bytes] = Counter()
+        """How often each operation was executed."""
+
+    def on_execute(self, operation: Operation, effect: Any) -> None:
+        text = encode_to_keep(operation)
+        self._executions.add_effect(effect, text)
+        self._open[id(effect)] = (effect, operation, text)
+        if len(self._open) > _MOST_OPEN:
+            del self._open[next(iter(self._open))]
+
+    def on_effect(self, effect: Any) -> None:
+        own = self._open.pop(id(effect), None)
+        if own is not None:
+            _, operation, text = own
+            self._times[text] += 1
+            self._executions.check(self._replica, operation, text, self._times[text])
+            return
+        is_known, text_of_other = self._executions.find_operation(effect)
+        if not is_known:  # perhaps it takes something back
+            self.forget()
+        elif text_of_other is not None:
+            self._times[text_of_other] = max(1, self._times[text_of_other])
+
+    def forget(self) -> None:
+        self._times.clear()
+        self._open.clear()
+
+
+def _new(machine: type[Machine]) -> Machine:
+    return machine.__new__(machine)
+
+
+def _watched(machine: type[Machine]) -> type[Machine]:
+    """Return a class like `machine` whose objects tell their watcher what they do. A copy of such an object has none."""
+
+    class Watched(machine):  # type: ignore[misc, valid-type]
+        _watcher: _Copy | None = None
+
+        def execute(self, operation: Operation) -> Executed:
+            executed: Executed = super().execute(operation)
+            if self._watcher is not None and isinstance(executed.effect, list | dict | tuple):
+                self._watcher.on_execute(operation, executed.effect)
+            return executed
+
+        def apply_effect(self, effect: Any) -> None:
+            if self._watcher is not None and isinstance(effect, list | dict | tuple):
+                self._watcher.on_effect(effect)
+            super().apply_effect(effect)
+
+        def restore(self, snapshot: Any) -> None:
+            if self._watcher is not None:
+                self._watcher.forget()
+            super().restore(snapshot)
+
+        def __reduce_ex__(self, protocol: Any) -> Any:
+            state = {name: value for name, value in vars(self).items() if name != "_watcher"}
+            return _new, (machine,), state
+
+    Watched.__name__, Watched.__qualname__, Watched.__module__ = (
+        machine.__name__,
+        machine.__qualname__,
+        machine.__module__,
+    )
+    return Watched

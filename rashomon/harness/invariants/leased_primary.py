@@ -1,0 +1,81 @@
+"""The lemmas of leased primary: those of Raft, and that a lease is held by one, whatever two clocks say.
+
+    lease      a primary answers a read by itself only within `lease_seconds` of its own clock after a majority has answered it
+    binding    a replica that has answered a primary helps to elect no other for longer than that, by its own clock: by the most
+               that the two clocks may differ
+
+Each holds by one clock alone, so also if clocks jump. Together they say that no other primary can be elected while reads are
+answered, as long as clocks keep within `max_drift`. Neither waits until two primaries meet.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from collections.abc import Sequence
+from typing import Any
+
+from rashomon.harness.invariants.invariants import AddState, Violated
+from rashomon.harness.invariants.raft import CONFIRMED, ROUNDING_SECONDS, RaftLemmas
+from rashomon.node.machine import Machine
+from rashomon.node.protocol import Message, Request
+
+BOUND = "a replica that granted a lease helps to elect no other primary before the lease has ended"
+
+
+class LeasedPrimaryLemmas(RaftLemmas):
+    messages = RaftLemmas.messages | {"prevote", "prevoted", "refused", "alive"}
+    broadcasts = RaftLemmas.broadcasts | {"prevote"}
+
+    def __init__(
+        self, replicas: Sequence[str], machine: type[Machine], options: Any, violated: Violated, agreed: AddState
+    ) -> None:
+        super().__init__(replicas, machine, options, violated, agreed)
+        self.lease_seconds = options.lease_seconds
+        self.bound_seconds = options.lease_seconds * (1 + options.max_drift) / (1 - options.max_drift)
+        self.granted: dict[str, tuple[str, float]] = {}
+        """By replica: the primary that it answered last, and when, by its own clock."""
+        self._lease_reads: Counter[int] = Counter()
+        """By term: how many reads were answered by a lease. The 1st, 2nd, 4th, 8th, ... is looked at more closely."""
+
+    def on_message(self, replica: str, peer: str, kind: str, message: Message) -> None:
+        if kind in ("prevote", "vote"):
+            self._check_binding(replica, replica)
+        elif kind in ("prevoted", "voted") and message["granted"]:
+            self._check_binding(replica, peer)
+        elif kind in self.answers and message["round"]:
+            self.granted[replica] = (peer, self.acted_at)
+        super().on_message(replica, peer, kind, message)
+
+    def check_confirmed(self, replica: str, request: Request, came_at: float) -> None:
+        """Check also that the primary would answer no read after its lease if it were cut off now."""
+        super().check_confirmed(replica, request, came_at)
+        answered_at = self.majority_answered_at(replica)
+        if not -math.inf < answered_at < came_at:
+            return
+        term = self.leads_in[replica]
+        self._lease_reads[term] += 1
+        count = self._lease_reads[term]
+        end = answered_at + self.lease_seconds + ROUNDING_SECONDS
+        if count & (count - 1) == 0 and self.answers_alone(replica, request.operation, end):
+            self.violated(
+                CONFIRMED,
+                f"cut off from now on, {replica} would still answer reads when its lease is over: {self.lease_seconds:g} s "
+                "after a majority has answered it, by its own clock",
+                replica,
+            )
+
+    def _check_binding(self, replica: str, candidate: str) -> None:
+        if self.clock is None:
+            return
+        primary, granted_at = self.granted.get(replica, (candidate, 0.0))
+        seconds = self.acted_at - granted_at
+        if candidate != primary and seconds < self.bound_seconds - ROUNDING_SECONDS:
+            helps = "wants to be elected" if candidate == replica else f"would elect {candidate}"
+            self.violated(
+                BOUND,
+                f"{replica} {helps} {seconds:.3f} s after it granted {primary} a lease, by its own clock; it is bound for "
+                f"{self.bound_seconds:.3f} s",
+                primary,
+                replica,
+            )

@@ -1,0 +1,334 @@
+"""The lemmas of Multi-Paxos (Lamport, "Paxos Made Simple", 2001), for each slot of the log.
+
+    P1    an acceptor takes part in no ballot lower than its promise, not even after a restart
+    P2    a decree is proposed under a ballot only if no other can have been chosen, or ever will be, under a lower one:
+          some majority has promised the ballot, and has accepted nothing below it, or last accepted this decree
+    P3    what is taken for chosen was accepted by a majority under one ballot
+    D     what an acceptor tells is on its disk, and is all that is there
+
+P2 is the invariant on which the proof rests. It fails long before two replicas execute different decrees.
+"""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+from rashomon.harness.invariants.ballots import NO_BALLOT, Ballot, Vote, Votes, as_ballot, ballot_of_rival
+from rashomon.harness.invariants.invariants import AddState, Violated
+from rashomon.harness.invariants.replicated_log import LogLemmas, words
+from rashomon.node.machine import Machine
+from rashomon.node.observations import Agreed
+from rashomon.node.protocol import Message, Record
+from rashomon.node.protocols.multi_paxos import (
+    ONE_DECREE,
+    OWNER,
+    PROMISE,
+    SAME_CLIENTS,
+    SAME_STATE,
+)
+
+SAFE = "a decree is proposed only if no other can be chosen under a lower ballot"
+ON_DISK = "what an acceptor tells is what it has on disk"
+
+Decree = list[Any]
+"""The requests in one slot, each `[client, sequence, operation]`."""
+
+
+@dataclass
+class Acceptor:
+    """What the journal of a replica says."""
+
+    promised: Ballot = NO_BALLOT
+    accepted: dict[int, tuple[Ballot, Decree]] = field(default_factory=dict)
+    applied: int = 0
+    """All slots up to this one are in its snapshot."""
+
+
+class MultiPaxosLemmas(LogLemmas):
+    messages = frozenset({"prepare", "promise", "accept", "accepted", "commit", "decrees", "snapshot"})
+    catches_up = True
+    broadcasts = frozenset({"prepare", "accept", "commit"})
+    reads_in_log = True
+    place = "slot"
+
+    def __init__(
+        self, replicas: Sequence[str], machine: type[Machine], options: Any, violated: Violated, agreed: AddState
+    ) -> None:
+        super().__init__(replicas, machine, options, violated, agreed)
+        self.acceptors = {replica: Acceptor() for replica in replicas}
+        self.lost_promises = dict.fromkeys(replicas, NO_BALLOT)
+        """What each had promised when it lost its disk. That promise is kept: a new disk has no vote in the old one's slots."""
+        self.votes: dict[int, Votes] = {}
+        """By slot and ballot."""
+        self.chosen: dict[int, Decree] = {}
+        self.decided = 0
+        """All slots up to this one are chosen."""
+        self.owners: dict[Ballot, tuple[str, int]] = {}
+        """By ballot: the replica that leads or wants to lead with it, and its incarnation."""
+        self.incarnations = dict.fromkeys(replicas, 0)
+        self.proposed: dict[Ballot, set[int]] = {}
+        """By ballot: the slots whose proposal was judged."""
+        self.later_members: list[tuple[int, frozenset[str]]] = []
+        """The decided slots that name members, with these: who decides what comes after."""
+
+    @functools.cached_property
+    def _first_members(self) -> frozenset[str]:
+        return frozenset(self.first_members)
+
+    # ---- the journal
+
+    def on_start(self, replica: str, records: Sequence[Record]) -> None:
+        self.incarnations[replica] += 1
+        self._read_journal(replica, records)
+
+    def on_newcomer(self, replica: str) -> None:
+        self.lost_promises[replica] = max(self.lost_promises[replica], self.acceptors[replica].promised)
+
+    def on_compact(self, replica: str, records: Sequence[Record]) -> None:
+        before = self.acceptors[replica]
+        after = self._read_journal(replica, records)
+        if after.promised < before.promised:
+            self.violated(
+                PROMISE,
+                f"{replica} goes back from {ballot_name(before.promised)} to {ballot_name(after.promised)}, when it "
+                "replaces its journal by a snapshot",
+                replica,
+            )
+        known = {record["slot"] for record in records if record["type"] == "chosen"}
+        for slot, (ballot, _) in before.accepted.items():
+            if slot > after.applied and slot not in known and after.accepted.get(slot, (NO_BALLOT,))[0] < ballot:
+                self.violated(
+                    ON_DISK,
+                    f"{replica} had accepted slot {slot} under {ballot_name(ballot)}, and its new journal lacks that",
+                    replica,
+                )
+                return
+
+    def _read_journal(self, replica: str, records: Sequence[Record]) -> Acceptor:
+        acceptor = self.acceptors[replica] = Acceptor()
+        for record in records:
+            match record["type"]:
+                case "snapshot":
+                    acceptor.applied = record["applied"]
+                    self._check_snapshot(replica, record)
+                case "promise":
+                    acceptor.promised = max(acceptor.promised, as_ballot(record["ballot"]))
+                case "accepted":
+                    ballot = as_ballot(record["ballot"])
+                    acceptor.promised = max(acceptor.promised, ballot)
+                    self._accept(replica, acceptor, ballot, record["slot"], record["decree"])
+        return acceptor
+
+    def on_record(self, replica: str, record: Record) -> None:
+        kind, acceptor = record["type"], self.acceptors[replica]
+        if kind == "chosen":
+            self._check_chosen(replica, record["slot"], record["decree"])
+            return
+        if kind not in ("promise", "accepted"):
+            return
+        ballot = as_ballot(record["ballot"])
+        if ballot < acceptor.promised:
+            self.violated(
+                PROMISE,
+                f"{replica} goes back from {ballot_name(acceptor.promised)} to {ballot_name(ballot)}",
+                replica,
+            )
+        else:
+            acceptor.promised = ballot
+        if kind == "accepted":
+            self._accept(replica, acceptor, ballot, record["slot"], record["decree"])
+
+    def _accept(self, replica: str, acceptor: Acceptor, ballot: Ballot, slot: int, decree: Decree) -> None:
+        acceptor.accepted[slot] = (ballot, decree)
+        ballots = self.votes.get(slot)
+        if ballots is None:
+            ballots = self.votes[slot] = {}
+        vote = ballots.get(ballot)
+        if vote is None:
+            vote = ballots[ballot] = Vote(decree, {replica})
+        elif vote.value != decree:
+            self._report_two(f"slot {slot}, {ballot_name(ballot)}", min(vote.voters), vote.value, replica, decree)
+            return
+        else:
+            vote.voters.add(replica)
+        members = self._members_at(slot)
+        majority = len(members) // 2 + 1
+        if len(vote.voters) >= majority and replica in members and len(vote.voters & members) == majority:
+            if slot in self.chosen:
+                self._check_chosen(replica, slot, decree)
+                return
+            self.chosen[slot] = decree
+            while self.decided + 1 in self.chosen:
+                self.decided += 1
+                for client, sequence, operation in self.chosen[self.decided]:
+                    if client is None:
+                        self.later_members.append((self.decided, frozenset(operation)))
+                    else:
+                        self.execute(self.decided, client, sequence, operation)
+                self.finish_place(self.decided)
+
+    def _members_at(self, slot: int) -> frozenset[str]:
+        """Return whose majority decides the slot."""
+        for after, members in reversed(self.later_members):
+            if after < slot:
+                return members
+        return self._first_members
+
+    # ---- messages
+
+    def on_message(self, replica: str, peer: str, kind: str, message: Message) -> None:
+        match kind:
+            case "accept":
+                self._on_accept(replica, message)
+            case "accepted":
+                self._on_accepted(replica, message)
+            case "commit":
+                if message["commit"] > self.decided:
+                    self._report_undecided(replica, message["commit"])
+            case "prepare":
+                self._check_owner(replica, as_ballot(message["ballot"]))
+            case "promise":
+                self._on_promise(replica, message)
+            case "snapshot":
+                self._check_snapshot(replica, message)
+            case "decrees":
+                for slot, decree in enumerate(message["decrees"], message["first"]):
+                    self._check_chosen(replica, slot, decree)
+
+    def _check_snapshot(self, replica: str, snapshot: Message) -> None:
+        if snapshot["applied"] > self.decided:
+            self._report_undecided(replica, snapshot["applied"])
+        else:
+            self.check_snapshot(replica, snapshot["applied"], snapshot["machine"], snapshot["clients"])
+
+    def _on_promise(self, replica: str, message: Message) -> None:
+        ballot, acceptor = as_ballot(message["ballot"]), self.acceptors[replica]
+        if acceptor.promised < ballot:
+            self.violated(
+                ON_DISK,
+                f"{replica} promises {ballot_name(ballot)}, and has {ballot_name(acceptor.promised)} on disk",
+                replica,
+            )
+        if message["applied"] > self.decided:
+            self._report_undecided(replica, message["applied"])
+        told = {slot: (as_ballot(under), decree) for slot, under, decree in message["accepted"]}
+        for slot, accepted in acceptor.accepted.items():
+            if slot > message["applied"] and told.get(slot) != accepted:
+                self.violated(
+                    ON_DISK,
+                    f"{replica} promises {ballot_name(ballot)} and doesn't tell that it has accepted slot {slot} under "
+                    f"{ballot_name(accepted[0])}",
+                    replica,
+                )
+                return
+
+    def _check_owner(self, replica: str, ballot: Ballot) -> None:
+        owner = (replica, self.incarnations[replica])
+        first = self.owners.setdefault(ballot, owner)
+        if first == owner:
+            return
+        if first[0] == replica:
+            sentence = f"{ballot_name(ballot)}: {replica} uses it, and has used it before it was restarted"
+            self.violated(OWNER, sentence, replica)
+        else:
+            self.violated(OWNER, f"{ballot_name(ballot)}: {first[0]} and {replica} both use it", first[0], replica)
+
+    def _on_accept(self, replica: str, message: Message) -> None:
+        if message["commit"] > self.decided:
+            self._report_undecided(replica, message["commit"])
+        ballot = as_ballot(message["ballot"])
+        judged = self.proposed.get(ballot)
+        if judged is None:
+            judged = self.proposed[ballot] = set()
+            self._check_owner(replica, ballot)
+        for slot, decree in message["entries"]:
+            if slot not in judged:
+                judged.add(slot)
+                self._check_proposal(replica, ballot, slot, decree, len(judged) == 1)
+
+    def _check_proposal(self, replica: str, ballot: Ballot, slot: int, decree: Decree, is_first: bool) -> None:
+        """Check that no other decree can be chosen in the slot under a lower ballot (P2)."""
+        ballots = self.votes.get(slot, {})
+        own = ballots.get(ballot)
+        if own is not None and own.value != decree:
+            self._report_two(f"slot {slot}, {ballot_name(ballot)}", min(own.voters), own.value, replica, decree)
+        is_unrivalled = len(ballots) <= (own is not None) or self.chosen.get(slot) == decree
+        if is_unrivalled and not is_first:
+            return
+        members = self._members_at(slot)
+        promised = {name: max(self.acceptors[name].promised, self.lost_promises[name]) for name in members}
+        majority = len(members) // 2 + 1
+        if is_first:
+            voters = [name for name, promise in promised.items() if promise >= ballot]
+            if len(voters) < majority:
+                self.violated(
+                    SAFE,
+                    f"{replica} proposes slot {slot} under {ballot_name(ballot)}, which only "
+                    f"{' and '.join(sorted(voters)) or 'nobody'} has promised",
+                    replica,
+                )
+                return
+        if is_unrivalled:
+            return
+        rival = ballot_of_rival(ballots, ballot, decree, promised, majority)
+        if rival is not None:
+            self.violated(
+                SAFE,
+                f"{replica} proposes {words(decree, 'decree')} in slot {slot} under {ballot_name(ballot)}, where "
+                f"{words(ballots[rival].value, 'decree')} was accepted under {ballot_name(rival)} and may be chosen",
+                replica,
+                min(ballots[rival].voters),
+            )
+
+    def _on_accepted(self, replica: str, message: Message) -> None:
+        ballot = as_ballot(message["ballot"])
+        for slot in message["slots"]:
+            vote = self.votes.get(slot, {}).get(ballot)
+            if (vote is None or replica not in vote.voters) and slot not in self.chosen:
+                self.violated(
+                    ON_DISK,
+                    f"{replica} says that it has accepted slot {slot} under {ballot_name(ballot)}, which isn't on its disk",
+                    replica,
+                )
+
+    # ---- what is chosen
+
+    def states_at(self, place: int) -> Iterable[Agreed]:
+        yield Agreed(SAME_STATE, f"after slot {place}", self.state.digest(), "state-digest")
+        yield Agreed(SAME_CLIENTS, f"after slot {place}", self.clients.digest(), "clients-digest")
+
+    def _check_chosen(self, replica: str, slot: int, decree: Decree) -> None:
+        chosen = self.chosen.get(slot)
+        if chosen is None:
+            self._report_undecided(replica, slot)
+        elif chosen != decree:
+            voters = next((min(vote.voters) for vote in self.votes[slot].values() if vote.value == chosen), replica)
+            self._report_two(f"slot {slot}", voters, chosen, replica, decree)
+
+    def _report_undecided(self, replica: str, last: int) -> None:
+        slot = self.decided + 1
+        majority = len(self._members_at(slot)) // 2 + 1
+        votes = [
+            f"{' and '.join(sorted(v.voters))} under {ballot_name(b)}" for b, v in self.votes.get(slot, {}).items()
+        ]
+        self.violated(
+            ONE_DECREE,
+            f"{replica} takes the slots up to {last} as decided; that needs {majority} replicas that accept the same "
+            f"decree under one ballot, and slot {slot} was accepted by {'; '.join(votes) or 'none'}",
+            replica,
+        )
+
+    def _report_two(self, place: str, first: str, one: Decree, second: str, other: Decree) -> None:
+        self.violated(
+            ONE_DECREE,
+            f"{place}: {first} has {words(one, 'decree')} and {second} has {words(other, 'decree')}",
+            first,
+            second,
+        )
+
+
+def ballot_name(ballot: Ballot) -> str:
+    return f"ballot {ballot[0]}.{ballot[1]}"

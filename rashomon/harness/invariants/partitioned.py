@@ -1,0 +1,249 @@
+"""The lemmas of two-phase commit over replicated groups (Gray and Lamport, "Consensus on transaction commit", 2006).
+
+one decision     a transaction has one decision, in the log of its home group, before anybody is told
+all yes          it is committed only if every group that takes part has said yes
+locks            a group that has said yes keeps the locks until the decision is in its own log as well
+one group        a key belongs to one group at a time, and moves only while no transaction in doubt has a lock on it
+once             a request takes effect once, and its client is told what the logs say
+
+They are judged from the entries that each group's log has decided. Each group is judged by the lemmas of its own protocol
+besides.
+"""
+
+from __future__ import annotations
+
+import zlib
+from collections.abc import Container, Mapping, Sequence
+from typing import Any
+
+from rashomon.harness.invariants.groups import following, records_of
+from rashomon.harness.invariants.invariants import AddState, Lemmas, Violated
+from rashomon.harness.invariants.multi_paxos import MultiPaxosLemmas
+from rashomon.harness.invariants.named_primary import NamedPrimaryLemmas
+from rashomon.harness.invariants.raft import RaftLemmas
+from rashomon.harness.invariants.replicated_log import ANSWERS, LogLemmas, words
+from rashomon.node.codec import copy
+from rashomon.node.machine import Machine
+from rashomon.node.observations import Agreed
+from rashomon.node.protocol import Message, Outcome, Record, Request
+
+ONE_DECISION = "a transaction has one decision"
+DECIDED_FIRST = "a decision is in the log before anybody is told"
+ALL_YES = "a transaction is committed only if every group has said yes"
+LOCKS_KEPT = "a group that has said yes keeps its locks until the decision"
+ONE_GROUP = "a key belongs to one group"
+ONCE = "a request is executed once"
+
+MAP, COORDINATOR = "map", "coordinator"
+"""The groups that have no keys."""
+SHARES = 60
+"""A key belongs to one of so many shares, by its checksum; groups have shares."""
+
+_LEMMAS: Mapping[str, type[LogLemmas]] = {
+    "raft": RaftLemmas,
+    "multi-paxos": MultiPaxosLemmas,
+    "primary-backup": NamedPrimaryLemmas,
+}
+
+
+class PartitionedLemmas(Lemmas):
+    messages = RaftLemmas.messages | MultiPaxosLemmas.messages | {"finish"}
+    broadcasts = RaftLemmas.broadcasts | MultiPaxosLemmas.broadcasts
+
+    def __init__(
+        self, replicas: Sequence[str], machine: type[Machine], options: Any, violated: Violated, agreed: AddState
+    ) -> None:
+        super().__init__(replicas, machine, options, violated, agreed)
+        self.groups: dict[str, LogLemmas] = {}
+        """By group: the lemmas of its protocol."""
+        self.has_started: set[str] = set()
+        """The replicas that have told which groups there are, since they were started."""
+        self.owners: list[str | None] = []
+        """By share of the keys: the group that has it now; None while it moves."""
+        self.parts: dict[str, set[str]] = {}
+        """By transaction: the groups that take part in it."""
+        self.decisions: dict[str, bool] = {}
+        self.yes: dict[str, set[str]] = {}
+        """By transaction: the groups that have said yes."""
+        self.locks: dict[str, dict[str, tuple[set[str], set[str]]]] = {}
+        """By group and transaction: the keys that it has locked, and those of them that it writes."""
+        self.results: dict[tuple[str, int], Any] = {}
+        """By request: the result of its execution."""
+
+    # ---- the groups
+
+    def _begin(self, groups: Mapping[str, Sequence[str]]) -> None:
+        data = [name for name in groups if name not in (MAP, COORDINATOR)]
+        if ranges := self.options.ranges:
+            owners = {share: name for name, (first, last) in ranges.items() for share in range(first, last + 1)}
+            self.owners = [owners.get(share) for share in range(SHARES)]
+        else:
+            self.owners = [data[share * len(data) // SHARES] for share in range(SHARES)]
+        for name, members in groups.items():
+            self.groups[name] = self._lemmas_of_group(name, members, groups)
+            self.locks[name] = {}
+
+    def _lemmas_of_group(self, group: str, members: Sequence[str], groups: Mapping[str, Sequence[str]]) -> LogLemmas:
+        def violated(invariant: str, sentence: str, *replicas: str) -> None:
+            self.violated(invariant, f"{group}: {sentence}", *replicas)
+
+        def agreed(replica: str, state: Agreed) -> None:
+            self.agreed(replica, state._replace(place=f"{group}, {state.place}"))
+
+        def on_entry(f: str, value: dict[str, Any], result: Any, is_new: bool) -> None:
+            if group != MAP:
+                self.on_entry(group, f, value, result, is_new)
+            elif f == "name" and is_new and isinstance(lemmas := self.groups[value["group"]], NamedPrimaryLemmas):
+                lemmas.add_view(result[1])
+
+        lemmas = following(_LEMMAS[self.options.protocol_of(group)], on_entry)
+        # What the replicas execute, also if it is wrong: it is judged by what it lets transactions do.
+        assert self.protocol is not None
+        machine = self.protocol.state_class(group, self.machine, self.owners, groups)  # type: ignore[attr-defined]
+        return lemmas(members, machine, self.options.for_group(group), violated, agreed)
+
+    def on_start(self, replica: str, records: Sequence[Record]) -> None:
+        self.has_started.discard(replica)
+        if records:
+            self._start(replica, records[0]["groups"], records)
+
+    def _start(self, replica: str, groups: Mapping[str, Sequence[str]], records: Sequence[Record]) -> None:
+        if not self.groups:
+            self._begin(groups)
+        self.has_started.add(replica)
+        for group, members in groups.items():
+            if replica in members:
+                self.groups[group].on_start(replica, records_of(group, records))
+
+    def on_record(self, replica: str, record: Record) -> None:
+        if record["type"] != "started":
+            self.groups[record["group"]].on_record(replica, record)
+        elif replica not in self.has_started:
+            self._start(replica, record["groups"], [])
+
+    def on_compact(self, replica: str, records: Sequence[Record]) -> None:
+        for group, members in records[0]["groups"].items():
+            if replica in members:
+                self.groups[group].on_compact(replica, records_of(group, records))
+
+    def on_message(self, replica: str, peer: str, kind: str, message: Message) -> None:
+        if "group" in message:
+            lemmas = self.groups[message["group"]]
+            if kind in lemmas.messages:
+                lemmas.on_message(replica, peer, kind, message)
+        elif kind == "finish":
+            transaction, commit = message["value"]["transaction"], message["value"]["commit"]
+            if self.decisions.get(transaction) != commit:
+                sentence = (
+                    f"{replica} tells that {transaction} is {_decision(commit)}, and the log of its home group has "
+                )
+                self.violated(DECIDED_FIRST, sentence + self._decided(transaction), replica)
+
+    # ---- entries of the groups' logs
+
+    def on_entry(self, group: str, f: str, value: dict[str, Any], result: Any, is_new: bool) -> None:
+        word = result[0]
+        match f:
+            case "read" | "run" if word == "ok" and (is_new or f == "read"):
+                self._check_keys(group, "a transaction", value["steps"])
+                if f == "run":
+                    self._executed(value["client"], value["sequence"], result[1])
+            case "begin" if word == "begun" and is_new:
+                transaction = f"{value['client']}/{value['sequence']} of {group}"
+                self.parts[transaction] = set(value["parts"])
+                if group in value["parts"]:
+                    self._lock(group, transaction, [value["steps"][place] for place in value["parts"][group]])
+            case "lock" if word == "yes" and is_new:
+                self._lock(group, value["transaction"], value["steps"])
+            case "decide" if word == "decided" and is_new:
+                self._decide(group, value["transaction"], *result[1:])
+            case "finish":
+                transaction, commit = value["transaction"], value["commit"]
+                if self.decisions.get(transaction) != commit:
+                    sentence = f"{group} takes {transaction} for {_decision(commit)}, and its home group has "
+                    self.violated(ONE_DECISION, sentence + self._decided(transaction))
+                self.locks[group].pop(transaction, None)
+            case "give" if word == "given" and is_new:
+                self._give(group, value["shares"])
+            case "take" if is_new:
+                for share in value["shares"]:
+                    if self.owners[share] is not None:
+                        sentence = f"{group} takes share {share} of the keys, which {self.owners[share]} still has"
+                        self.violated(ONE_GROUP, sentence)
+                    self.owners[share] = group
+
+    def _lock(self, group: str, transaction: str, steps: Sequence[Any]) -> None:
+        self._check_keys(group, transaction, steps)
+        keys, writes = {key for _, key, _ in steps}, {key for f, key, _ in steps if f != "r"}
+        self.locks[group][transaction] = (keys, writes)
+        self.yes.setdefault(transaction, set()).add(group)
+
+    def _check_keys(self, group: str, name: str, steps: Sequence[Any]) -> None:
+        """Check that the group may let a transaction use these keys now."""
+        for f, key, _ in steps:
+            if self.owners[share_of(key)] != group:
+                sentence = f"{group} lets {name} use {key}, which belongs to {self.owners[share_of(key)] or 'nobody'}"
+                self.violated(ONE_GROUP, sentence)
+            for other, (keys, writes) in self.locks[group].items():
+                if key in writes or (f != "r" and key in keys):
+                    self.violated(LOCKS_KEPT, f"{group} lets {name} use {key}, on which {other} has a lock")
+
+    def _decide(self, group: str, transaction: str, commit: bool, outcome: Any) -> None:
+        first = self.decisions.setdefault(transaction, commit)
+        if first != commit:
+            self.violated(
+                ONE_DECISION, f"{group} has {transaction} {_decision(commit)}, and before that {_decision(first)}"
+            )
+        missing = self.parts[transaction] - self.yes.get(transaction, set())
+        if commit and missing:
+            self.violated(ALL_YES, f"{group} commits {transaction}, and {min(missing)} hasn't said yes")
+        self.locks[group].pop(transaction, None)
+        if commit:
+            client, _, rest = transaction.rpartition("/")
+            self._executed(client, int(rest.partition(" ")[0]), outcome[1])
+
+    def _give(self, group: str, shares: Sequence[int]) -> None:
+        for transaction, (keys, _) in self.locks[group].items():
+            moving = next((key for key in sorted(keys) if share_of(key) in shares), None)
+            if moving is not None:
+                sentence = f"{group} gives {moving} to another group, and {transaction} has a lock on it"
+                self.violated(LOCKS_KEPT, sentence)
+        for share in shares:
+            self.owners[share] = None
+
+    def _decided(self, transaction: str) -> str:
+        commit = self.decisions.get(transaction)
+        return "no decision" if commit is None else f"it {_decision(commit)}"
+
+    # ---- clients
+
+    def _executed(self, client: str, sequence: int, result: Any) -> None:
+        if (client, sequence) in self.results and _writes(result):
+            self.violated(ONCE, f"request {sequence} of {client} is executed again")
+        self.results.setdefault((client, sequence), result)
+
+    def executed(self) -> Container[tuple[str, int]]:
+        return self.results
+
+    def on_answer(self, replica: str, request: Request, outcome: Outcome, position: int | None) -> None:
+        if outcome.type != "ok" or self.machine.is_query(request.operation):
+            return
+        known = self.results.get((request.client, request.sequence))
+        if known is None or copy(known) != copy(outcome.result):
+            executed = "wasn't executed" if known is None else f"gave {words(known)}"
+            sentence = (
+                f"{replica} answers request {request.sequence} of {request.client} with {words(outcome.result)}; it "
+            )
+            self.violated(ANSWERS, sentence + executed, replica)
+
+
+def share_of(key: str) -> int:
+    return zlib.crc32(key.encode("utf-8", "surrogatepass")) % SHARES
+
+
+def _decision(commit: bool) -> str:
+    return "committed" if commit else "aborted"
+
+
+def _writes(steps: Sequence[Any]) -> bool:
+    return any(f != "r" for f, _, _ in steps)

@@ -1,0 +1,136 @@
+"""The lemmas of single-decree Paxos, for each key. `rashomon.harness.invariants.ballots` has the one that matters most."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+from rashomon.harness.invariants.ballots import NO_BALLOT, Ballot, Vote, Votes, as_ballot, ballot_of_rival
+from rashomon.harness.invariants.invariants import AddState, Lemmas, Violated
+from rashomon.harness.invariants.replicated_log import words
+from rashomon.node.machine import Machine
+from rashomon.node.protocol import Message, Record
+from rashomon.node.protocols.paxos import NEVER_BACK, ONE_VALUE
+
+SAFE = "a value is proposed only if no other can be chosen under a lower number"
+ON_DISK = "what an acceptor tells is what it has on disk"
+
+
+class PaxosLemmas(Lemmas):
+    messages = frozenset({"prepare-ok", "accept", "accept-ok", "decide"})
+    broadcasts = frozenset({"accept", "decide"})
+
+    def __init__(
+        self, replicas: Sequence[str], machine: type[Machine], options: Any, violated: Violated, agreed: AddState
+    ) -> None:
+        super().__init__(replicas, machine, options, violated, agreed)
+        self.promised: dict[str, dict[str, Ballot]] = {}
+        """By key and replica: the highest number in its journal."""
+        self.accepted: dict[str, dict[str, Ballot]] = {}
+        """By key and replica: the number of the value that it last accepted."""
+        self.votes: dict[str, Votes] = {}
+        self.chosen: dict[str, Any] = {}
+
+    def on_start(self, replica: str, records: Sequence[Record]) -> None:
+        for record in records:
+            if record["type"] in ("promise", "accepted"):
+                key, number = record["key"], as_ballot(record["n"])
+                promised = self.promised.setdefault(key, {})
+                promised[replica] = max(number, promised.get(replica, NO_BALLOT))
+                if record["type"] == "accepted":
+                    self._accept(replica, key, number, record["v"])
+
+    def on_compact(self, replica: str, records: Sequence[Record]) -> None:
+        kept: dict[str, Ballot] = {}
+        for record in records:
+            if record["type"] in ("promise", "accepted"):
+                kept[record["key"]] = max(kept.get(record["key"], NO_BALLOT), as_ballot(record["n"]))
+        for key, promised in self.promised.items():
+            if key not in self.chosen and kept.get(key, NO_BALLOT) < promised.get(replica, NO_BALLOT):
+                sentence = (
+                    f"{key}: {replica} goes back from {name(promised[replica])} to {name(kept.get(key, NO_BALLOT))}"
+                )
+                self.violated(NEVER_BACK, f"{sentence}, when it replaces its journal by a snapshot", replica)
+                return
+
+    def on_record(self, replica: str, record: Record) -> None:
+        kind = record["type"]
+        if kind == "decided":
+            self._check_chosen(replica, record["key"], record["v"])
+        elif kind in ("promise", "accepted"):
+            key, number = record["key"], as_ballot(record["n"])
+            promised = self.promised.setdefault(key, {})
+            if number < promised.get(replica, NO_BALLOT):
+                sentence = f"{key}: {replica} goes back from {name(promised[replica])} to {name(number)}"
+                self.violated(NEVER_BACK, sentence, replica)
+            promised[replica] = max(number, promised.get(replica, NO_BALLOT))
+            if kind == "accepted":
+                self._accept(replica, key, number, record["v"])
+
+    def _accept(self, replica: str, key: str, number: Ballot, value: Any) -> None:
+        self.accepted.setdefault(key, {})[replica] = number
+        vote = self.votes.setdefault(key, {}).setdefault(number, Vote(value, set()))
+        if vote.value != value:
+            self._report_two(f"{key}, {name(number)}", min(vote.voters), vote.value, replica, value)
+            return
+        vote.voters.add(replica)
+        if len(vote.voters) >= self.majority and self.chosen.setdefault(key, value) != value:
+            self._report_two(key, "a majority", self.chosen[key], "another one", value)
+
+    def on_message(self, replica: str, peer: str, kind: str, message: Message) -> None:
+        key = message["key"]
+        if kind == "decide":
+            self._check_chosen(replica, key, message["v"])
+            return
+        number = as_ballot(message["n"])
+        if kind == "accept":
+            self._check_proposal(replica, key, number, message["v"])
+        elif kind == "accept-ok":
+            vote = self.votes.get(key, {}).get(number)
+            if vote is None or replica not in vote.voters:
+                sentence = f"{replica} says that it has accepted {name(number)} for {key}, which isn't on its disk"
+                self.violated(ON_DISK, sentence, replica)
+        elif self.promised.get(key, {}).get(replica, NO_BALLOT) < number:
+            self.violated(ON_DISK, f"{replica} promises {name(number)} for {key}, which isn't on its disk", replica)
+        elif as_ballot(message["n_a"]) != self.accepted.get(key, {}).get(replica, NO_BALLOT):
+            told, accepted = as_ballot(message["n_a"]), self.accepted.get(key, {}).get(replica, NO_BALLOT)
+            sentence = (
+                f"{replica} tells that it last accepted {name(told)} for {key}; on its disk it is {name(accepted)}"
+            )
+            self.violated(ON_DISK, sentence, replica)
+
+    def _check_proposal(self, replica: str, key: str, number: Ballot, value: Any) -> None:
+        votes, promised = self.votes.get(key, {}), self.promised.get(key, {})
+        promisers = [voter for voter, promise in promised.items() if promise >= number]
+        if len(promisers) < self.majority:
+            sentence = (
+                f"{replica} proposes a value for {key} under {name(number)}, which only {' and '.join(promisers)}"
+            )
+            self.violated(SAFE, f"{sentence} has promised", replica)
+        elif self.chosen.get(key) != value:
+            rival = ballot_of_rival(votes, number, value, promised, self.majority)
+            if rival is not None:
+                self.violated(
+                    SAFE,
+                    f"{replica} proposes {words(value, 'request')} for {key} under {name(number)}, where "
+                    f"{words(votes[rival].value, 'request')} was accepted under {name(rival)} and may be chosen",
+                    replica,
+                )
+
+    def _check_chosen(self, replica: str, key: str, value: Any) -> None:
+        if key not in self.chosen:
+            sentence = f"{replica} takes {words(value, 'request')} as decided for {key}; no majority has accepted it"
+            self.violated(ONE_VALUE, f"{sentence} under one number", replica)
+        elif self.chosen[key] != value:
+            self._report_two(key, "a majority", self.chosen[key], replica, value)
+
+    def _report_two(self, place: str, first: str, one: Any, second: str, other: Any) -> None:
+        self.violated(
+            ONE_VALUE,
+            f"{place}: {first} has {words(one, 'request')} and {second} has {words(other, 'request')}",
+            second,
+        )
+
+
+def name(number: Ballot) -> str:
+    return f"number {number[0]}.{number[1]}"

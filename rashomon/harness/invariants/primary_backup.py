@@ -1,0 +1,101 @@
+"""The lemmas of primary-backup and log shipping that hold whatever the failure detector believes.
+
+every member's disk    a primary acknowledges a request when it is on the disks of all members of its view
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+from rashomon.harness.invariants.invariants import AddState, Lemmas, Violated
+from rashomon.harness.invariants.replicated_log import SNAPSHOT
+from rashomon.node.machine import Machine
+from rashomon.node.protocol import Outcome, Record, Request
+from rashomon.node.protocols.primary_backup import ON_ALL_DISKS
+
+
+class PrimaryBackupLemmas(Lemmas):
+    def __init__(
+        self, replicas: Sequence[str], machine: type[Machine], options: Any, violated: Violated, agreed: AddState
+    ) -> None:
+        super().__init__(replicas, machine, options, violated, agreed)
+        self.members: dict[str, tuple[str, ...]] = dict.fromkeys(replicas, ())
+        """By replica: the members of the view on its disk."""
+        self.places = dict.fromkeys(replicas, ("", 0, 0))
+        """By replica: the epoch on its disk, and its last update."""
+        self._last_updates: dict[str, dict[tuple[str, int], int]] = {replica: {} for replica in replicas}
+        """By replica: the last update on its disk in each epoch. A member that has gone on to another epoch had that one."""
+        self._shown: dict[int, tuple[str, int, int]] = {}
+        """By token of a read: what its replica had on disk when it came."""
+        self.clients: dict[str, dict[str, int]] = {replica: {} for replica in replicas}
+        """By replica and client: the last request on its disk."""
+
+    def on_start(self, replica: str, records: Sequence[Record]) -> None:
+        self.clients[replica], self.places[replica] = {}, ("", 0, 0)
+        for record in records:
+            self.on_record(replica, record)
+
+    def on_compact(self, replica: str, records: Sequence[Record]) -> None:
+        before, known = self.places[replica], self.clients[replica]
+        self.on_start(replica, records)
+        if self.places[replica] == before:  # else it was replaced by the state of another replica
+            lost = next((client for client in known if self.clients[replica].get(client, -1) < known[client]), None)
+            if lost is not None:
+                sentence = f"{replica} had request {known[lost]} of {lost} on disk, and its new journal lacks that"
+                self.violated(SNAPSHOT, sentence, replica)
+
+    def on_record(self, replica: str, record: Record) -> None:
+        if record["type"] == "entry":
+            client, sequence = record["entry"][:2]
+            if client is not None:  # else the members change
+                self.clients[replica][client] = sequence
+            primary, since, applied = self.places[replica]
+            self._set_place(replica, primary, since, applied + 1)
+            return
+        _, primary, since, _ = record["view"]
+        self._set_place(replica, primary, since, record.get("applied", self.places[replica][2]))
+        self.members[replica] = tuple(record["view"][3])
+        if record["type"] == "state":
+            self.clients[replica] = {client: last[0] for client, last in record["clients"].items()}
+
+    def _set_place(self, replica: str, primary: str, since: int, applied: int) -> None:
+        self.places[replica] = (primary, since, applied)
+        self._last_updates[replica][primary, since] = applied
+
+    def on_answer(self, replica: str, request: Request, outcome: Outcome, position: int | None) -> None:
+        f = request.operation["f"]
+        if self.machine.is_query(request.operation):
+            self._check_read(replica, request, outcome)
+            return
+        if outcome.type != "ok" or self.options.replication != "sync":
+            return
+        if f in self.machine.weakly_durable:
+            return
+        for member in self.members[replica]:
+            if self.clients[member].get(request.client, -1) < request.sequence:
+                sentence = (
+                    f"{replica} acknowledges request {request.sequence} of {request.client}, which {member} lacks"
+                )
+                self.violated(ON_ALL_DISKS, f"{sentence} on its disk", replica, member)
+                return
+
+    def on_request(self, replica: str, request: Request) -> None:
+        if self.machine.is_query(request.operation):
+            self._shown[request.token] = self.places[replica]
+
+    def _check_read(self, replica: str, request: Request, outcome: Outcome) -> None:
+        """Check that all members have what the primary had on disk when the read came: else it may still be lost."""
+        shown = self._shown.pop(request.token, None)
+        promised = self.options.replication == "sync" and self.options.reads == "primary"
+        if outcome.type != "ok" or shown is None or not promised or self.machine.weakly_durable:
+            return
+        if shown[:2] != self.places[replica][:2]:
+            return
+        for member in self.members[replica]:
+            if self._last_updates[member].get(shown[:2], -1) < shown[2]:
+                sentence = (
+                    f"{replica} answers a read of {request.client} from its state after update {shown[2]}, which "
+                )
+                self.violated(ON_ALL_DISKS, f"{sentence}{member} lacks on its disk", replica, member)
+                return

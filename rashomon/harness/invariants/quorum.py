@@ -1,0 +1,119 @@
+"""The lemmas of quorum registers (Attiya, Bar-Noy and Dolev, "Sharing memory robustly in message-passing systems", 1995).
+
+    copies     a copy on disk never becomes older, and a version of a key has one value
+    storage    what an operation returns or has written is on the disks of W replicas when it is answered
+    order      an operation ends with a version that is at least as new as all that were finished before it came
+
+They hold only if R + W > N: with smaller quorums nothing is promised.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Sequence
+from typing import Any
+
+from rashomon.harness.invariants.ballots import NO_BALLOT, Ballot, as_ballot
+from rashomon.harness.invariants.invariants import AddState, Lemmas, Violated
+from rashomon.harness.invariants.replicated_log import words
+from rashomon.node.machine import Machine
+from rashomon.node.protocol import Outcome, Record, Request
+from rashomon.node.protocols.quorum import NEVER_OLDER, ONE_VALUE
+
+STORED = "what is answered is on the disks of a write quorum"
+NEWEST = "an operation meets everything that was finished before it came"
+
+
+class QuorumLemmas(Lemmas):
+    def __init__(
+        self, replicas: Sequence[str], machine: type[Machine], options: Any, violated: Violated, agreed: AddState
+    ) -> None:
+        super().__init__(replicas, machine, options, violated, agreed)
+        self.write_quorum = min(options.write_quorum or self.majority, len(replicas))
+        self.overlap = min(options.read_quorum or self.majority, len(replicas)) + self.write_quorum > len(replicas)
+        self.copies: dict[str, dict[str, Ballot]] = {}
+        """By key and replica: the version on its disk."""
+        self.values: dict[str, dict[Ballot, Any]] = {}
+        """By key and version: the effect."""
+        self.versions: dict[str, dict[str, list[Ballot]]] = {}
+        """By key and value, as JSON: all versions that hold it."""
+        self.writes: dict[tuple[str, int], Ballot] = {}
+        self.finished: dict[str, Ballot] = {}
+        """By key: the newest version of an answered operation."""
+        self._floors: dict[int, Ballot] = {}
+
+    def on_start(self, replica: str, records: Sequence[Record]) -> None:
+        for copies in self.copies.values():
+            copies.pop(replica, None)
+        for record in records:
+            self.on_record(replica, record)
+
+    def on_compact(self, replica: str, records: Sequence[Record]) -> None:
+        before = {key: copies.pop(replica) for key, copies in self.copies.items() if replica in copies}
+        for record in records:
+            self.on_record(replica, record)
+        for key, version in before.items():
+            after = self.copies[key].get(replica, NO_BALLOT)
+            if after < version:
+                sentence = f"{key}: {replica} goes back from {name(version)} to {name(after)}"
+                self.violated(NEVER_OLDER, f"{sentence}, when it replaces its journal by a snapshot", replica)
+                return
+
+    def on_record(self, replica: str, record: Record) -> None:
+        if record["type"] == "numbered":
+            sequence, key, number, effect, _ = record["write"]
+            self.writes[record["client"], sequence] = as_ballot(number)
+        else:
+            key, (number, effect) = record["key"], record["copy"]
+        version, values = as_ballot(number), self.values.setdefault(key, {})
+        if version not in values:
+            values[version] = effect
+            self.versions.setdefault(key, {}).setdefault(as_text(effect and effect[1]), []).append(version)
+        elif values[version] != effect:
+            sentence = f"{key}, {name(version)}: it is {words(values[version], 'effect')}, and {replica} has "
+            self.violated(ONE_VALUE, sentence + words(effect, "effect"), replica)
+        copies = self.copies.setdefault(key, {})
+        copies[replica] = max(version, copies.get(replica, NO_BALLOT))
+
+    def on_request(self, replica: str, request: Request) -> None:
+        key = request.operation["key"]
+        if key in self.finished:
+            self._floors[request.token] = self.finished[key]
+
+    def on_answer(self, replica: str, request: Request, outcome: Outcome, position: int | None) -> None:
+        floor, key = self._floors.pop(request.token, NO_BALLOT), request.operation["key"]
+        if outcome.type != "ok" or not self.overlap:
+            return
+        is_read = self.machine.is_query(request.operation)
+        if is_read:
+            known = self.versions.get(key, {}).get(as_text(outcome.result), [])
+            candidates = [NO_BALLOT, *known] if outcome.result is None else known
+        else:
+            candidates = [self.writes.get((request.client, request.sequence), NO_BALLOT)]
+        copies = self.copies.get(key, {}).values()
+        stored = [
+            version
+            for version in candidates
+            if version == NO_BALLOT or sum(copy >= version for copy in copies) >= self.write_quorum
+        ]
+        what = f"{replica} answers {request.client}'s {request.operation['f']} of {key}"
+        if not stored or (not is_read and stored == [NO_BALLOT]):
+            version = max(candidates, default=NO_BALLOT)
+            having = sum(copy >= version for copy in copies) if version != NO_BALLOT else 0
+            sentence = (
+                f"{what} with {name(version)}, which {having} replicas have on disk; that needs {self.write_quorum}"
+            )
+            self.violated(STORED, sentence, replica)
+            return
+        version = max(stored)
+        if is_read and version < floor:
+            self.violated(NEWEST, f"{what} with {name(version)}; {name(floor)} was answered before it came", replica)
+        self.finished[key] = max(version, self.finished.get(key, NO_BALLOT))
+
+
+def as_text(value: Any) -> str:
+    return json.dumps(value, sort_keys=True)
+
+
+def name(version: Ballot) -> str:
+    return f"version {version[0]}.{version[1]}"

@@ -1,0 +1,468 @@
+"""The lemmas of Raft (Ongaro and Ousterhout, "In search of an understandable consensus algorithm", 2014, figure 3).
+
+votes           a replica votes once in a term, also over a restart, and only for a log at least as up to date as its own
+election        a term has one leader, which has the votes of a majority on their disks
+log matching    two entries of the same index and term are equal, and follow equal entries
+commitment      an entry is committed when a majority had it while they were in the term of its leader, or if it precedes
+                such an entry; nothing else may be taken for committed
+completeness    a new leader has every entry that was committed before its term
+disk            what a replica tells of its log is on its disk
+reads           a leader answers a read when a majority was still in its term after the read had come
+
+A majority is one of the members that the leader's log, or the candidate's, names last. They change by these rules (Ongaro,
+"Consensus: bridging theory and practice", 2014, chapter 4, and his correction of 2015):
+
+one by one      new members differ from the last ones by one replica; those are committed, and an entry of the leader's term is
+newcomers       a replica is no member before it has the leader's first entry. One without its data is none under its old name
+who has left    starts no election, unless a majority of the members that it knows would vote for it
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable, Sequence
+from typing import Any
+
+from rashomon.harness.invariants.invariants import AddState, Violated
+from rashomon.harness.invariants.journal_log import Disks, Entry, JournalLog
+from rashomon.harness.invariants.replicated_log import SNAPSHOT, LogLemmas, words
+from rashomon.node.machine import Machine
+from rashomon.node.observations import Agreed
+from rashomon.node.protocol import Message, Outcome, Record, Request
+from rashomon.node.protocols.raft import MATCHING, NOTHING_LOST, ONE_ENTRY, ONE_LEADER, SAME_STATE, TERM
+
+ONE_VOTE = "a replica has one vote in a term"
+ELECTED = "a leader has the votes of a majority"
+UP_TO_DATE = "a vote is given only to a log that is at least as up to date"
+ONE_READS = "a replica answers no read after another one was elected"
+CONFIRMED = "a read is answered only by a leader that a majority has just answered"
+ON_DISK = "what a replica tells of its log is on its disk"
+ONE_CHANGE = "members change one at a time, each time after a commit in the leader's own term"
+CAUGHT_UP = "a replica becomes a member when it has caught up"
+GONE = "a replica that has left disturbs no leader"
+NEW_REPLICA = "a replica without its disk is a new one"
+
+ROUNDING_SECONDS = 1e-6  # by which two ways to compute a time may differ
+
+UNKNOWN_DISK = -1  # of a replica without its data, until it tells the number of its new disk
+
+
+def name_with_disk(replica: str, disk: int) -> str:
+    """Return the replica's name, with the number of its disk if that isn't the first one.
+
+    With another disk it is another replica: it has forgotten its votes and its log.
+    """
+    return f"{replica} with disk {disk}" if disk else replica
+
+
+class Journal:
+    """What the journal of a replica says."""
+
+    def __init__(self, replica: str, disk: int = 0) -> None:
+        self.replica = replica
+        self.term = 0
+        self.voted: str | None = None
+        self.use_disk(disk)
+        self.log = JournalLog()
+
+    def use_disk(self, number: int) -> None:
+        self.disk, self.owner = number, name_with_disk(self.replica, number)
+
+
+class RaftLemmas(LogLemmas):
+    messages = frozenset({"prevoted", "vote", "voted", "append", "appended", "snapshot"})
+    answers = frozenset({"alive", "appended", "refused"})
+    catches_up = True
+    broadcasts = frozenset({"vote", "append"})
+
+    def __init__(
+        self, replicas: Sequence[str], machine: type[Machine], options: Any, violated: Violated, agreed: AddState
+    ) -> None:
+        super().__init__(replicas, machine, options, violated, agreed)
+        self.journals = {replica: Journal(replica) for replica in replicas}
+        self.incarnations = dict.fromkeys(replicas, 0)
+        self.last_lives = dict.fromkeys(replicas, 0)
+        """By replica: its last incarnation with a disk that it has lost."""
+        self.lost_disks: set[str] = set()
+        self.votes: dict[tuple[int, str], str] = {}
+        """By term and replica: whom it voted for."""
+        self.supporters: dict[tuple[int, str], set[str]] = {}
+        """By term and replica: who would vote for it."""
+        self.candidates: dict[tuple[int, str], tuple[int, int]] = {}
+        """By term and candidate: term and index of its last entry."""
+        self.leaders: dict[int, tuple[str, int]] = {}
+        """By term: the leader, and its incarnation."""
+        self.newest_term = 0
+        """The highest term that had a leader."""
+        self.leads_in = dict.fromkeys(replicas, 0)
+        """By replica: the last term in which it led."""
+        self._terms: dict[int, int] = {}
+        """By token of a read: the highest term that had a leader when it came."""
+        self.lease_seconds = 0.0
+        """For how long, by its own clock, a leader may answer reads after a majority has answered it."""
+        self._came_at: dict[int, float] = {}
+        """By token of a read: when it came, by the clock of its replica."""
+        self._answered_at: dict[tuple[str, int], dict[str, float]] = {}
+        """By leader and term: when each follower sent its last answer that the leader has, by the leader's clock."""
+        self.entries: dict[tuple[int, int], tuple[Entry, int | None, str]] = {}
+        """By index and term: the entry, the term of the entry before it, and a replica that has it."""
+        self.held: dict[int, dict[str, int]] = {}
+        """By term: up to which entry of that term each replica had the leader's log, while it was in the term."""
+        self.members: dict[int, tuple[int, list[str]]] = {}
+        """By term: the members that the leader's log names last, after the index of the entry that does so."""
+        self.committed_members: dict[int, Disks] = {}
+        """By index: the members that a committed entry names. In order; before them there are the first ones."""
+        self.committed: list[Entry] = [[0, None]]
+        self.committed_in: list[tuple[int, int]] = [(0, 0)]
+        """Terms, and the last entry that was committed in each."""
+
+    # ---- the journal
+
+    def on_newcomer(self, replica: str) -> None:
+        self.lost_disks.add(self.journals[replica].owner)
+        self.journals[replica] = Journal(replica, UNKNOWN_DISK)
+        self.last_lives[replica] = self.incarnations[replica]
+
+    def on_start(self, replica: str, records: Sequence[Record]) -> None:
+        self.incarnations[replica] += 1
+        self.journals[replica] = Journal(replica, self.journals[replica].disk)
+        for record in records:
+            self.on_record(replica, record)
+
+    def on_compact(self, replica: str, records: Sequence[Record]) -> None:
+        before = self.journals[replica]
+        after = self.journals[replica] = Journal(replica, before.disk)
+        for record in records:
+            self.on_record(replica, record)
+        if after.term < before.term or (after.term == before.term and before.voted not in (None, after.voted)):
+            invariant = TERM if after.term < before.term else ONE_VOTE
+            vote = f"term {before.term} and its vote for {before.voted or 'nobody'}"
+            self.violated(invariant, f"{replica} had {vote} on disk, and its new journal lacks that", replica)
+        index = before.log.last_index
+        if (
+            after.log.last_index < index
+            and after.log.last_removed < index
+            and before.log.last_term == after.log.last_term
+        ):
+            sentence = f"{replica} had entry {index} on disk, and its new journal ends with {after.log.last_index}"
+            self.violated(ON_DISK, sentence, replica)
+
+    def on_record(self, replica: str, record: Record) -> None:
+        journal = self.journals[replica]
+        match record["type"]:
+            case "entries":
+                self._on_entries(replica, journal, record["first"], record["entries"])
+            case "term":
+                term, voted = record["term"], record["voted"]
+                if term < journal.term:
+                    self.violated(TERM, f"{replica} goes back from term {journal.term} to term {term}", replica)
+                journal.term, journal.voted = term, voted
+                if voted is not None:
+                    first = self.votes.setdefault((term, journal.owner), voted)
+                    if first != voted:
+                        sentence = f"{replica} votes for {voted} in term {term}, and has voted for {first} before"
+                        self.violated(ONE_VOTE, sentence, replica)
+            case "snapshot":
+                index, term = record["index"], record["index_term"]
+                self._check_snapshot(replica, journal, record)
+                journal.log.begin_after(index, term, record.get("members"))
+            case "disk":
+                journal.use_disk(record["number"])
+                if journal.owner in self.lost_disks:
+                    sentence = (
+                        f"{replica} has lost its disk and gives the new one the number of the old one, {journal.disk}"
+                    )
+                    self.violated(NEW_REPLICA, sentence, replica)
+
+    def _on_entries(self, replica: str, journal: Journal, first: int, entries: Sequence[Entry]) -> None:
+        log = journal.log
+        if first <= log.last_removed or first > log.last_index + 1:
+            self.violated(
+                ON_DISK, f"{replica} writes entry {first} after {log.last_index}, where the log has a gap", replica
+            )
+            return
+        if first < len(self.committed) and log.last_index >= first:
+            committed = self.committed[first]
+            if log[first] == committed and entries and entries[0] != committed:
+                self.violated(
+                    ONE_ENTRY,
+                    f"{replica} replaces entry {first}, which is committed: {words(committed, 'entry')}",
+                    replica,
+                )
+        previous = log.term(first - 1)
+        log.replace_from(first, entries)
+        for index, entry in enumerate(entries, first):
+            known = self.entries.get((index, entry[0]))
+            if known is None:
+                self.entries[index, entry[0]] = (entry, previous, replica)
+                if isinstance(entry[1], dict):
+                    self._check_change(replica, journal, index, entry)
+            elif known[0] != entry:
+                sentence = f"entry {index}: {known[2]} has {words(known[0], 'entry')} and {replica} has "
+                self.violated(ONE_ENTRY, sentence + words(entry, "entry"), known[2], replica)
+            elif known[1] != previous and None not in (known[1], previous):
+                sentence = f"entry {index} of term {entry[0]}: {known[2]} has it after an entry of term {known[1]} and "
+                self.violated(
+                    MATCHING, f"{sentence}{replica} has it after an entry of term {previous}", known[2], replica
+                )
+            previous = entry[0]
+        term = journal.term
+        if previous == term:
+            self._commit(replica, journal, term, log.last_index)
+
+    def _commit(self, replica: str, journal: Journal, term: int, index: int) -> None:
+        """In this term the replica has the leader's log up to an entry of the term. Commit what a majority has now."""
+        held, owner = self.held.setdefault(term, {}), journal.owner
+        if index <= held.get(owner, 0):
+            return
+        held[owner] = index
+        if term not in self.members or journal.log.members:
+            # The leader's log names the members last: all other logs of the term are parts of it.
+            named_at = max(journal.log.members, default=0)
+            if named_at >= self.members.get(term, (0,))[0]:
+                self.members[term] = (named_at, self._members_of(journal))
+        members = self.members[term][1]
+        if len(members) == 1 and term not in self.leaders:  # it sends nobody anything
+            self._on_leader(replica, term)
+        last = sorted([held.get(member, 0) for member in members], reverse=True)[len(members) // 2]
+        if last < len(self.committed):
+            return
+        holders = (
+            other.log
+            for other in (journal, *self.journals.values())
+            if other.log.last_removed < len(self.committed) and other.log.term(last) == term
+        )
+        log = next(holders, None)
+        if log is None:  # a broken replica has lost it again; answers that rely on it are judged later
+            return
+        for place in range(len(self.committed), last + 1):
+            entry = log[place]
+            self.committed.append(entry)
+            if isinstance(entry[1], dict):
+                self.committed_members[place] = entry[1]["members"]
+            elif entry[1] is not None:
+                client, sequence, operation = entry[1]
+                self.execute(place, client, sequence, operation)
+            self.finish_place(place)
+        if self.committed_in[-1][0] == term:
+            self.committed_in[-1] = (term, last)
+        else:
+            self.committed_in.append((term, last))
+
+    # ---- members
+
+    def _members_of(self, journal: Journal) -> list[str]:
+        """The members that the log of a replica names last."""
+        if journal.log.members:
+            return [name_with_disk(*member) for member in journal.log.members[max(journal.log.members)].items()]
+        return [] if journal.disk else list(self.first_members)
+
+    def _members_named_by(self, index: int) -> Disks | None:
+        """The members that committed entries up to this one name last; None if none of them names any."""
+        return self.committed_members.get(max((place for place in self.committed_members if place <= index), default=0))
+
+    def _check_change(self, leader: str, journal: Journal, index: int, entry: Entry) -> None:
+        """Check new members when their leader writes the entry that names them."""
+        term, earlier = entry[0], [place for place in journal.log.members if place < index]
+        last = journal.log.members[max(earlier)] if earlier else dict.fromkeys(self.first_members, 0)
+        members = entry[1]["members"]
+        who = f"{leader} names other members in entry {index}"
+        if earlier and max(earlier) >= len(self.committed):
+            self.violated(ONE_CHANGE, f"{who}, and those of entry {max(earlier)} are not committed yet", leader)
+        elif all(committed_in != term for committed_in, _ in self.committed_in):
+            self.violated(ONE_CHANGE, f"{who}, and no entry of its term {term} is committed yet", leader)
+        elif len(set(members.items()) ^ set(last.items())) > 1:
+            self.violated(ONE_CHANGE, f"{who}, {' '.join(members)}, in place of {' '.join(last)}", leader)
+        for newcomer in members.keys() - last.keys():
+            theirs = self.journals[newcomer]
+            if theirs.disk == members[newcomer] and theirs.log.last_term < term:
+                sentence = f"{who}, and the log of {newcomer}, which joins, ends with entry {theirs.log.last_index}"
+                self.violated(CAUGHT_UP, sentence, leader, newcomer)
+
+    def _check_candidate(self, replica: str, journal: Journal, term: int) -> None:
+        """Check that a replica that has left enters a new term only if the members that it knows would vote for it."""
+        owner, known = journal.owner, self._members_of(journal)
+        members = self._members_named_by(len(self.committed)) or dict.fromkeys(self.first_members, 0)
+        if members.get(replica) == journal.disk:
+            return
+        supporters = {owner, *self.supporters.get((term, replica), ())}
+        if 2 * len(supporters.intersection(known)) <= len(known):
+            sentence = f"{replica}, which is no member, wants to be elected in term {term}"
+            names = " and ".join(sorted(supporters - {owner})) or "nobody"
+            self.violated(GONE, f"{sentence}, and {names} said that this could succeed", replica)
+
+    # ---- messages
+
+    def on_message(self, replica: str, peer: str, kind: str, message: Message) -> None:
+        journal, term = self.journals[replica], message["term"]
+        match kind:
+            case "append":
+                if message["commit"] >= len(self.committed):
+                    self._report_uncommitted(replica, message["commit"])
+                if self.leaders.get(term) != (replica, self.incarnations[replica]):
+                    self._on_leader(replica, term)
+            case "appended":
+                self._on_appended(replica, journal, term, message["match"])
+            case "prevoted":
+                if message["granted"]:
+                    self.supporters.setdefault((message["stands"], peer), set()).add(journal.owner)
+            case "voted":
+                if message["granted"]:
+                    self._on_vote(replica, peer, journal, term)
+            case "vote":
+                log = journal.log
+                told = (message["last_term"], message["last_index"])
+                self.candidates[term, replica] = told
+                if told != (log.last_term, log.last_index):
+                    self._report_log(replica, f"its log ends with entry {told[1]} of term {told[0]}", journal)
+                self._check_candidate(replica, journal, term)
+            case "snapshot":
+                self._check_snapshot(replica, journal, message)
+
+    def _check_snapshot(self, replica: str, journal: Journal, snapshot: Message) -> None:
+        index, term = snapshot["index"], snapshot["index_term"]
+        if index >= len(self.committed):
+            self._report_uncommitted(replica, index)
+        elif self.committed[index][0] != term:
+            self._report_log(replica, f"entry {index} is of term {term}", journal)
+        elif snapshot.get("members") != self._members_named_by(index):
+            told, named = (
+                " ".join(members or ("nobody",)) for members in (snapshot.get("members"), self._members_named_by(index))
+            )
+            sentence = (
+                f"the snapshot of {replica} after entry {index} names {told} as members, and the log names {named}"
+            )
+            self.violated(SNAPSHOT, sentence, replica)
+        else:
+            self.check_snapshot(replica, index, snapshot["machine"], snapshot["clients"])
+
+    def _on_vote(self, replica: str, candidate: str, journal: Journal, term: int) -> None:
+        if self.votes.get((term, journal.owner)) != candidate:
+            sentence = f"{replica} votes for {candidate} in term {term}, and has no such vote on disk"
+            self.violated(ONE_VOTE, sentence, replica)
+        told = self.candidates.get((term, candidate))
+        own = (journal.log.last_term, journal.log.last_index)
+        if told is not None and journal.term == term and told < own:
+            self.violated(
+                UP_TO_DATE,
+                f"{replica} votes for {candidate} in term {term}, whose log ends with entry {told[1]} of term {told[0]}; "
+                f"its own ends with entry {own[1]} of term {own[0]}",
+                replica,
+                candidate,
+            )
+
+    def _on_leader(self, replica: str, term: int) -> None:
+        """The replica leads in a term for the first time."""
+        leader = (replica, self.incarnations[replica])
+        first = self.leaders.setdefault(term, leader)
+        if first != leader:
+            if first[0] == replica:
+                sentence = f"term {term}: {replica} leads, and has led before it was restarted"
+            else:
+                sentence = f"term {term}: {first[0]} and {replica} both lead"
+            self.violated(ONE_LEADER, sentence, *dict.fromkeys((first[0], replica)))
+            return
+        self.newest_term = max(self.newest_term, term)
+        self.leads_in[replica] = term
+        members = self._members_of(self.journals[replica])
+        voters = [member for member in members if self.votes.get((term, member)) == replica]
+        if 2 * len(voters) <= len(members):
+            sentence = f"{replica} leads in term {term}; only {' and '.join(voters) or 'nobody'} voted for it"
+            self.violated(ELECTED, sentence, replica)
+        log = self.journals[replica].log
+        earlier, index = max((entry for entry in self.committed_in if entry[0] < term), default=(0, 0))
+        if index > log.last_removed and log.term(index) != self.committed[index][0]:
+            self.violated(
+                NOTHING_LOST,
+                f"{replica} leads in term {term} without entry {index}, which was committed in term {earlier}: "
+                f"{words(self.committed[index], 'entry')}",
+                replica,
+            )
+
+    def _on_appended(self, replica: str, journal: Journal, term: int, match: int) -> None:
+        """A follower says that its log equals the leader's up to `match`."""
+        own = journal.log
+        if match > own.last_index:
+            self._report_log(replica, f"it has entry {match}", journal)
+            return
+        leader = self.leaders.get(term)
+        if leader is None or match <= own.last_removed or leader[1] <= self.last_lives[leader[0]]:
+            return
+        theirs = self.journals[leader[0]]
+        if theirs.term == term and match > theirs.log.last_removed and own.term(match) != theirs.log.term(match):
+            self.violated(
+                MATCHING,
+                f"{replica} says in term {term} that its log equals that of {leader[0]} up to entry {match}, which it has "
+                f"of term {own.term(match)}; {leader[0]} has it of term {theirs.log.term(match) or 'no'}",
+                replica,
+                leader[0],
+            )
+
+    def states_at(self, place: int) -> Iterable[Agreed]:
+        state = [self.state.digest(), self.clients.digest()]
+        yield Agreed(SAME_STATE, f"after entry {place}", state, "state-digest")
+
+    # ---- reads
+
+    def on_request(self, replica: str, request: Request) -> None:
+        super().on_request(replica, request)
+        if self.machine.is_query(request.operation):
+            self._terms[request.token] = self.newest_term
+            if self.clock is not None:
+                self._came_at[request.token] = self.clock(replica)
+
+    def on_received(self, replica: str, sender: str, message: Message, sent_at: float) -> None:
+        if message["round"]:  # else it tells an old leader of a later term
+            answers = self._answered_at.setdefault((replica, message["term"]), {})
+            if "disk" in message:
+                sender = name_with_disk(sender, message["disk"])
+            answers[sender] = max(sent_at, answers.get(sender, sent_at))
+
+    def on_answer(self, replica: str, request: Request, outcome: Outcome, position: int | None) -> None:
+        super().on_answer(replica, request, outcome, position)
+        newest, came_at = self._terms.pop(request.token, 0), self._came_at.pop(request.token, None)
+        if came_at is not None and outcome.type == "ok":
+            self.check_confirmed(replica, request, came_at)
+        if outcome.type == "ok" and newest > self.leads_in[replica] and self.trusts_reads():
+            self.violated(
+                ONE_READS,
+                f"{replica} answers a read of {request.client}, and {self.leaders[newest][0]} led in term {newest} before "
+                "the read came",
+                self.leaders[newest][0],
+                replica,
+            )
+
+    def check_confirmed(self, replica: str, request: Request, came_at: float) -> None:
+        """Check that a majority has answered the leader since the read came, or lately enough for its lease."""
+        answered_at = self.majority_answered_at(replica)
+        if answered_at < min(came_at, self.acted_at - self.lease_seconds) - ROUNDING_SECONDS:
+            ago = f"{self.acted_at - answered_at:.3f} s before" if answered_at > -math.inf else "never"
+            sentence = f"{replica} answers a read of {request.client} by itself; a majority has answered it {ago}"
+            self.violated(CONFIRMED, f"{sentence}, by its own clock, and not since the read came", replica)
+
+    def majority_answered_at(self, leader: str) -> float:
+        """When a majority last answered the leader in its term, as far as it knows, by its own clock."""
+        term = self.leads_in[leader]
+        answers = self._answered_at.get((leader, term), {})
+        members = self.members[term][1] if term in self.members else self._members_of(self.journals[leader])
+        owner = self.journals[leader].owner
+        times = [math.inf if member == owner else answers.get(member, -math.inf) for member in members]
+        return sorted(times, reverse=True)[len(members) // 2]
+
+    def trusts_reads(self) -> bool:
+        return not self.clocks_wrong
+
+    def _report_log(self, replica: str, told: str, journal: Journal) -> None:
+        log = journal.log
+        sentence = (
+            f"{replica} says that {told}; on its disk the log ends with entry {log.last_index} of term {log.last_term}"
+        )
+        self.violated(ON_DISK, sentence, replica)
+
+    def _report_uncommitted(self, replica: str, index: int) -> None:
+        self.violated(
+            ONE_ENTRY,
+            f"{replica} takes entry {index} as committed; a majority has only the entries up to {len(self.committed) - 1} "
+            "of a leader's own term, and what precedes them",
+            replica,
+        )

@@ -1,0 +1,71 @@
+"""The lemmas of read-only replicas: one replica, the origin, executes all changes, and the copies install them in its order.
+
+one update      the updates that replicas install under one number are equal
+never back      a copy that replaces its journal keeps all updates
+executed once   a request is executed once, and acknowledged only then, with its result
+"""
+
+from __future__ import annotations
+
+from collections.abc import Container, Sequence
+from typing import Any
+
+from rashomon.harness.invariants.invariants import AddState, Lemmas, Violated
+from rashomon.harness.invariants.replicated_log import ANSWERS, words
+from rashomon.node.machine import Machine
+from rashomon.node.observations import Agreed
+from rashomon.node.protocol import Outcome, Record, Request
+from rashomon.node.protocols.read_only_replicas import NEVER_BACK, ONCE, ONE_UPDATE
+
+
+class ReadOnlyReplicasLemmas(Lemmas):
+    def __init__(
+        self, replicas: Sequence[str], machine: type[Machine], options: Any, violated: Violated, agreed: AddState
+    ) -> None:
+        super().__init__(replicas, machine, options, violated, agreed)
+        self.numbers = dict.fromkeys(replicas, 0)
+        """By replica: the last update on its disk."""
+        self.results: dict[tuple[str, int], tuple[int, Any]] = {}
+        """By request: the number of its update, and its result."""
+
+    def on_start(self, replica: str, records: Sequence[Record]) -> None:
+        self.numbers[replica] = 0
+        for record in records:
+            self.on_record(replica, record)
+
+    def on_compact(self, replica: str, records: Sequence[Record]) -> None:
+        before = self.numbers[replica]
+        self.on_start(replica, records)
+        if self.numbers[replica] < before:
+            sentence = f"{replica} had {before} updates, and its new journal has {self.numbers[replica]}"
+            self.violated(NEVER_BACK, sentence, replica)
+
+    def on_record(self, replica: str, record: Record) -> None:
+        if record["type"] == "state":
+            self.numbers[replica] = record["number"]
+            return
+        self.numbers[replica] += 1
+        number = self.numbers[replica]
+        self.agreed(replica, Agreed(ONE_UPDATE, f"update {number}", record["effect"], "effect"))
+        if record["request"] is not None:
+            client, sequence, result = record["request"]
+            first, _ = self.results.setdefault((client, sequence), (number, result))
+            if first != number:
+                sentence = (
+                    f"{replica} executes request {sequence} of {client} as update {number}, and it was update {first}"
+                )
+                self.violated(ONCE, sentence, replica)
+
+    def executed(self) -> Container[tuple[str, int]]:
+        return self.results
+
+    def on_answer(self, replica: str, request: Request, outcome: Outcome, position: int | None) -> None:
+        if outcome.type != "ok" or self.machine.is_query(request.operation):
+            return
+        known = self.results.get((request.client, request.sequence))
+        if known is None or known[1] != outcome.result:
+            gave = "it was never executed" if known is None else f"it returned {words(known[1])}"
+            sentence = (
+                f"{replica} answers request {request.sequence} of {request.client} with {words(outcome.result)}; "
+            )
+            self.violated(ANSWERS, sentence + gave, replica)

@@ -1,0 +1,180 @@
+"""What holds for every protocol that decides a log of requests and lets each replica execute it."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Container, Iterable, Sequence
+from typing import Any
+
+from rashomon.harness.invariants.invariants import AddState, Lemmas, Violated
+from rashomon.harness.invariants.service import LastRequests, first_difference
+from rashomon.node.codec import copy
+from rashomon.node.describe import describe_value
+from rashomon.node.machine import Machine, Operation
+from rashomon.node.observations import Agreed, is_state_compared
+from rashomon.node.protocol import Outcome, Request
+
+ANSWERS = "what is acknowledged was executed, with that result"
+FRESH = "a read sees everything that was acknowledged before it came"
+SNAPSHOT = "a snapshot has the state and the clients' last requests that the log gives"
+SERVICE = "the state machine does what its model says"
+LOG = "the log, executed in order,"
+"""Stands for a replica in sentences: `n1 has ... and the log, executed in order, has ...`."""
+
+_TRIED_OPERATIONS = 30  # of the last ones, to compare a machine that was restored from a snapshot with the original
+
+
+class LogLemmas(Lemmas):
+    """Executes the decided requests itself, in order and each once, and compares answers and states with that.
+
+    Subclasses call `execute` for each decided request, and `finish_place` after the last one of a place in the log.
+    """
+
+    reads_in_log = False
+    """Whether reads go through the log like all other requests."""
+    place = "entry"
+
+    def __init__(
+        self, replicas: Sequence[str], machine: type[Machine], options: Any, violated: Violated, agreed: AddState
+    ) -> None:
+        super().__init__(replicas, machine, options, violated, agreed)
+        self.state = machine()
+        self.clients = LastRequests()
+        self.results: dict[tuple[str, int], tuple[int, Any]] = {}
+        """By request: its place in the log, and its result."""
+        self.last_place = 0
+        """The last decided place: `state` is the state after it."""
+        self._snapshot_state = machine()
+        self._snapshot_clients = LastRequests()
+        self._snapshots = 0
+        """How many snapshots were compared."""
+        self._last_operations: deque[Operation] = deque(maxlen=_TRIED_OPERATIONS)
+        self._snapshot_place = 0
+        """The place of the last snapshot that was compared: both are as they must be there."""
+        self._since_snapshot: deque[tuple[int, str, int, Any, Any]] = deque()
+        """The requests that were executed after it: place, client, sequence, operation and result."""
+        self.acknowledged = 0
+        """The last place in the log of which a client was told."""
+        self._floors: dict[int, tuple[int, str]] = {}
+        """By token of a read: the last acknowledged place when it came."""
+        self._acknowledged_by = ""
+
+    def execute(self, place: int, client: str, sequence: int, operation: Any) -> None:
+        if self.clients.has_executed(client, sequence):
+            return
+        result = self.state.apply(operation)
+        self._compare_with_model(place, operation, result)
+        self.clients[client] = [sequence, result]
+        self.results[client, sequence] = (place, result)
+        self._since_snapshot.append((place, client, sequence, operation, result))
+        self._last_operations.append(operation)
+
+    def _compare_with_model(self, place: int, operation: Operation, result: Any, changes_state: bool = True) -> None:
+        why = self.model and self.model.problem(operation, result, changes_state=changes_state)
+        if why:
+            self.violated(
+                SERVICE,
+                f"{self.place} {place}: the state machine answers {words(operation)} with {words(result)}; {why}",
+            )
+
+    def finish_place(self, place: int) -> None:
+        self.last_place = place
+        if is_state_compared(place):
+            for state in self.states_at(place):
+                self.agreed(LOG, state)
+
+    def check_snapshot(self, replica: str, place: int, machine: Any, clients: Any) -> None:
+        """Check a snapshot of everything up to a decided place, unless a later one was checked before."""
+        if place < self._snapshot_place:
+            return
+        self._snapshot_place, later = place, self._since_snapshot
+        while later and later[0][0] <= place:
+            _, client, sequence, operation, result = later.popleft()
+            self._snapshot_state.apply(operation)
+            self._snapshot_clients[client] = [sequence, result]
+        lacks = None
+        if copy(self._snapshot_state.snapshot()) != machine:
+            lacks = "another state than"
+        elif copy(self._snapshot_clients) != clients:
+            lacks = "other last requests of clients than"
+        else:
+            self._snapshots += 1
+            if self._snapshots & (self._snapshots - 1) == 0:  # the 1st, 2nd, 4th, 8th, ...: reading one takes time
+                self._read_snapshot(replica, place, machine)
+        if lacks is not None:
+            self.violated(
+                SNAPSHOT,
+                f"the snapshot of {replica} after {self.place} {place} has {lacks} the log up to there",
+                replica,
+            )
+
+    def _read_snapshot(self, replica: str, place: int, snapshot: Any) -> None:
+        """Check that a machine that starts with the snapshot goes on like the one that it was made of."""
+        restored = self.machine()
+        restored.restore(snapshot)
+        operation = first_difference(self._snapshot_state, restored, self._last_operations)
+        if operation is not None:
+            one, other = (words(machine.execute(operation).result) for machine in (self._snapshot_state, restored))
+            self.violated(
+                SNAPSHOT,
+                f"a replica that starts with the snapshot of {replica} after {self.place} {place} answers "
+                f"{words(operation)} with {other}; the log up to there gives {one}",
+                replica,
+            )
+
+    def executed(self) -> Container[tuple[str, int]]:
+        return self.results
+
+    def states_at(self, place: int) -> Iterable[Agreed]:
+        """What each replica must report when it has applied the log up to this place."""
+        return ()
+
+    def on_request(self, replica: str, request: Request) -> None:
+        if not self.reads_in_log and self.machine.is_query(request.operation):
+            self._floors[request.token] = (self.acknowledged, self._acknowledged_by)
+
+    def on_answer(self, replica: str, request: Request, outcome: Outcome, position: int | None) -> None:
+        if outcome.type != "ok":
+            return
+        client, sequence = request.client, request.sequence
+        if not self.reads_in_log and self.machine.is_query(request.operation):
+            floor, by = self._floors.pop(request.token, (0, ""))
+            if position is not None and position < floor and self.trusts_reads():
+                self.violated(
+                    FRESH,
+                    f"{replica} answers a read of {client} from its state after {self.place} {position}, and {by} had "
+                    f"acknowledged {self.place} {floor} before the read came",
+                    by,
+                    replica,
+                )
+            elif position == self.last_place:
+                result = self.state.execute(request.operation).result
+                self._compare_with_model(position, request.operation, result, changes_state=False)
+                if result != outcome.result and copy(result) != outcome.result:
+                    sentence = f"{replica} answers a read of {client} with {words(outcome.result)}; after {self.place} "
+                    self.violated(ANSWERS, f"{sentence}{position} the log gives {words(result)}", replica)
+            return
+        known = self.results.get((client, sequence))
+        if known is None:
+            self.violated(
+                ANSWERS, f"{replica} acknowledges request {sequence} of {client}, which is not decided", replica
+            )
+            return
+        place, result = known
+        if place > self.acknowledged:
+            self.acknowledged, self._acknowledged_by = place, replica
+        if result != outcome.result and copy(result) != outcome.result:
+            self.violated(
+                ANSWERS,
+                f"{replica} answers request {sequence} of {client} with {words(outcome.result)}; executed in the order of "
+                f"the log it returns {words(result)}",
+                replica,
+            )
+
+    def trusts_reads(self) -> bool:
+        """Whether the assumptions hold under which reads are up to date."""
+        return True
+
+
+def words(value: Any, format: str = "") -> str:
+    return "nothing" if value is None else describe_value(value, format)

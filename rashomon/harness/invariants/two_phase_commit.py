@@ -1,0 +1,111 @@
+"""The lemmas of two-phase commit (Gray, "Notes on data base operating systems", 1978).
+
+one operation    a transaction's number names one operation, everywhere
+all prepared     a transaction is committed only when every replica has it on disk
+one decision     all replicas decide a transaction alike, and the one that said yes never goes on without the decision
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from typing import Any
+
+from rashomon.harness.invariants.invariants import AddState, Violated
+from rashomon.harness.invariants.replicated_log import LogLemmas, words
+from rashomon.node.machine import Machine
+from rashomon.node.observations import Agreed
+from rashomon.node.protocol import Message, Record
+from rashomon.node.protocols.two_phase_commit import ALL_PREPARED, ONE_OPERATION, ONE_OUTCOME, SAME_STATE
+
+ONCE = "a request is executed once"
+IN_DOUBT = "a replica that has voted goes on only with the decision"
+
+
+class TwoPhaseCommitLemmas(LogLemmas):
+    messages = frozenset({"vote", "decide"})
+    place = "transaction"
+
+    def __init__(
+        self, replicas: Sequence[str], machine: type[Machine], options: Any, violated: Violated, agreed: AddState
+    ) -> None:
+        super().__init__(replicas, machine, options, violated, agreed)
+        self.requests: dict[int, Any] = {}
+        self.decisions: dict[int, tuple[bool, str]] = {}
+        self.stored = dict.fromkeys(replicas, 0)
+        """By replica: the last transaction on its disk."""
+        self.open: dict[str, int | None] = dict.fromkeys(replicas)
+        """By replica: the transaction that it has prepared, and whose decision isn't on its disk."""
+
+    def on_start(self, replica: str, records: Sequence[Record]) -> None:
+        self.stored[replica], self.open[replica] = 0, None
+        for record in records:
+            self.on_record(replica, record)
+
+    def on_compact(self, replica: str, records: Sequence[Record]) -> None:
+        before = self.open[replica]
+        self.on_start(replica, records)
+        if before is not None and self.open[replica] != before and self.stored[replica] <= before:
+            sentence = f"{replica} had prepared transaction {before}, and its new journal lacks that"
+            self.violated(IN_DOUBT, sentence, replica)
+
+    def on_record(self, replica: str, record: Record) -> None:
+        match record["type"]:
+            case "state":
+                self.stored[replica] = record["number"]
+                self.check_snapshot(replica, record["last"], record["machine"], record["clients"])
+            case "prepared":
+                self._on_prepared(replica, record["number"], record["request"])
+            case "decision":
+                self.open[replica] = None
+                self._on_decision(replica, record["number"], record["commit"])
+
+    def _on_prepared(self, replica: str, number: int, request: Any) -> None:
+        undecided = self.open[replica]
+        if undecided not in (None, number):
+            sentence = f"{replica} prepares transaction {number}, and has no decision on {undecided}"
+            self.violated(IN_DOUBT, sentence, replica)
+        first = self.requests.setdefault(number, request)
+        if first != request:
+            sentence = (
+                f"transaction {number} is {words(first, 'request')}, and {replica} has {words(request, 'request')}"
+            )
+            self.violated(ONE_OPERATION, sentence, replica)
+        self.open[replica] = self.stored[replica] = number
+
+    def _on_decision(self, replica: str, number: int, commit: bool) -> None:
+        if number not in self.decisions:
+            self.decisions[number] = (commit, replica)
+            if not commit:
+                return
+            missing = next((name for name in self.replicas if self.stored[name] < number), None)
+            if missing is not None:
+                sentence = (
+                    f"{replica} commits transaction {number}, and {missing} has prepared up to {self.stored[missing]}"
+                )
+                self.violated(ALL_PREPARED, sentence, replica, missing)
+            client, sequence, operation = self.requests[number]
+            if self.clients.has_executed(client, sequence):
+                sentence = f"transaction {number} executes request {sequence} of {client}, which was executed before"
+                self.violated(ONCE, sentence, replica)
+            self.execute(number, client, sequence, operation)
+            self.finish_place(number)
+        elif self.decisions[number][0] != commit:
+            first, by = self.decisions[number]
+            outcomes = {True: "commit", False: "abort"}
+            sentence = f"transaction {number}: {by} has {outcomes[first]} and {replica} has {outcomes[commit]}"
+            self.violated(ONE_OUTCOME, sentence, by, replica)
+
+    def on_message(self, replica: str, peer: str, kind: str, message: Message) -> None:
+        number = message["number"]
+        if kind == "vote":
+            if self.stored[replica] < number:
+                sentence = f"{replica} votes for transaction {number}, which isn't on its disk"
+                self.violated(ALL_PREPARED, sentence, replica)
+        elif self.open[peer] == number:  # only then the answer matters: a late question is answered with anything
+            if number in self.decisions:
+                self._on_decision(replica, number, message["commit"])
+            else:
+                self.violated(ONE_OUTCOME, f"{replica} tells a decision on transaction {number} and has none", replica)
+
+    def states_at(self, place: int) -> Iterable[Agreed]:
+        yield Agreed(SAME_STATE, f"after transaction {place}", self.state.digest(), "state-digest")

@@ -1,0 +1,183 @@
+"""The simulated cluster as faults see it (`rashomon.faults.cluster.Cluster`). Everything takes effect at once.
+
+Measurements are real: a ping takes the way that messages take, and clocks and disks are read. Nothing is reported only
+because it was set.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Generator, Mapping
+from contextlib import suppress
+from typing import Any, Literal
+
+from rashomon.faults.cluster import (
+    CLIENT,
+    ClockReading,
+    ClusterError,
+    DeliveryStats,
+    DiskProbe,
+    DiskState,
+    Link,
+    MemberChange,
+    PacketFaults,
+    Ping,
+    ReplicaState,
+    WipeResult,
+)
+from rashomon.faults.targets import latest_members
+from rashomon.harness.simulator.event_loop import SECOND
+from rashomon.harness.simulator.network import VirtualNetwork
+from rashomon.harness.simulator.world import World
+from rashomon.harness.systems.death import Death
+from rashomon.harness.systems.member_changes import ASK_SECONDS, Ask, ask_until_confirmed, change_operation
+from rashomon.node.codec import copy
+from rashomon.node.protocol import Outcome
+
+
+class _Asking:
+    """Asks for a change of members while virtual time passes."""
+
+    def __init__(
+        self, world: World, change: MemberChange, questions: Generator[Ask, Outcome, None], timeout_seconds: float
+    ) -> None:
+        self._world = world
+        self._change = change
+        self._questions = questions
+        world.loop.call_later(round(timeout_seconds * SECOND), self._end)
+        self._ask(next(questions))
+
+    def _ask(self, question: Ask) -> None:
+        delay = round(question.delay_seconds * SECOND)
+        operation = change_operation(self._change.f, self._change.replica)
+        self._world.loop.call_later(
+            delay, self._world.ask_for_change, question.replica, operation, ASK_SECONDS, self._answer
+        )
+
+    def _answer(self, outcome: Outcome) -> None:
+        if self._change.outcome is None:
+            with suppress(StopIteration):
+                self._ask(self._questions.send(outcome))
+
+    def _end(self) -> None:
+        if self._change.outcome is None:
+            self._change.outcome = "failed"
+
+
+class SimulatedCluster:
+    """Lets faults act on the replicas and the network of a `World`."""
+
+    def __init__(self, world: World) -> None:
+        self.replicas: tuple[str, ...] = tuple(world.replicas)
+        self.network: VirtualNetwork = world.network
+        self.roles = world.protocol.roles
+        self.leader_role: str | None = world.protocol.leader_role
+        self._replicas = world.replicas
+        self._sync_ms = world.spec.simulation.sync_ms
+        self._reported_deaths = dict.fromkeys(self.replicas, 0)
+        self.changes_members: bool = world.protocol.changes_members
+        self.recognizes_repetitions: bool = world.protocol.recognizes_repetitions
+        self._world = world
+        self.known_members = world.spec.first_members
+        """The members when they were asked last."""
+
+    def state(self, replica: str) -> ReplicaState:
+        return self._replicas[replica].state
+
+    def status(self, replica: str) -> dict[str, Any] | None:
+        target = self._replicas[replica]
+        if target.protocol is None or target.paused:
+            return None
+        status: dict[str, Any] = copy(target.protocol.status())
+        status["host"] = {"role_seconds": (target.world.loop.now - target.role_since_ns) / SECOND}
+        return status
+
+    def ping(self, link: Link, timeout_seconds: float) -> Ping:
+        if link.source != CLIENT and (state := self.state(link.source)) != "up":
+            return Ping(link, "unprobed", 0.0, f"{link.source} is {state}")
+        return self.network.ping(link, timeout_seconds, self.state(link.target))
+
+    def kill(self, replica: str) -> None:
+        self._replicas[replica].kill()
+
+    def restart(self, replica: str) -> None:
+        target = self._replicas[replica]
+        if target.state != "down":
+            return
+        target.start()
+        if target.state == "down":
+            raise ClusterError(f"{replica} did not start: {target.deaths[-1].reason}")
+
+    def pause(self, replica: str) -> None:
+        self._replicas[replica].pause()
+
+    def resume(self, replica: str) -> None:
+        self._replicas[replica].resume()
+
+    def set_clock(self, replica: str, offset_seconds: float, rate: float) -> None:
+        target = self._replicas[replica]
+        if target.state != "up":
+            raise ClusterError(f"{replica} is {target.state}, so its clock can't be set")
+        target.set_clock(offset_seconds, rate)
+
+    def clock(self, replica: str) -> ClockReading | None:
+        target = self._replicas[replica]
+        if target.state != "up":
+            return None
+        return ClockReading(target.unskewed_seconds, target.clock.now())
+
+    def wipe(self, replica: str, unnoticed: bool = False) -> WipeResult:
+        target = self._replicas[replica]
+        before = target.disk.size_bytes
+        target.wipe(is_newcomer=self.changes_members and not unnoticed)
+        return WipeResult(before, target.disk.size_bytes)
+
+    def lose_unsynced(self, replica: str) -> None:
+        """Nothing is left to be done: a simulated disk loses it whenever the replica is killed."""
+
+    def part(self, replica: str) -> str:
+        return self._world.parts[replica]
+
+    def members(self) -> tuple[str, ...]:
+        if self.changes_members:
+            protocols = [target.protocol for target in self._replicas.values() if target.state == "up"]
+            members = latest_members((dict(protocol.status()) for protocol in protocols if protocol), self.leader_role)
+            if members is not None:
+                self.known_members = tuple(replica for replica in self.replicas if replica in members)
+        return self.known_members
+
+    def change_members(self, f: Literal["join", "leave"], replica: str, timeout_seconds: float) -> MemberChange:
+        if not self.changes_members:
+            raise ClusterError(f"the members of {self._world.protocol.name} can't change")
+        change = MemberChange(f, replica)
+        members = self.members()
+        others = [other for other in self.replicas if other not in members]
+        _Asking(self._world, change, ask_until_confirmed(change, [*members, *others]), timeout_seconds)
+        return change
+
+    @property
+    def baseline_packet_faults(self) -> PacketFaults:
+        return self.network.baseline_packet_faults
+
+    def set_packet_faults(self, changes: Mapping[Link, PacketFaults]) -> None:
+        self.network.set_packet_faults(changes)
+
+    def probe_delivery(self, link: Link, messages: int) -> DeliveryStats:
+        return self.network.probe_delivery(link, messages)
+
+    def packets_hit(self) -> None:
+        """A simulated network carries messages; the trace says what became of each."""
+
+    def set_disk(self, replica: str, disk: DiskState) -> None:
+        self._replicas[replica].disk.state = disk
+
+    def probe_disk(self, replica: str) -> DiskProbe:
+        disk = self._replicas[replica].disk
+        return DiskProbe(disk.outcome, (self._sync_ms + disk.state.slow_ms) / 1000)
+
+    def deaths(self) -> list[Death]:
+        """Return the replicas that died on their own since the last call."""
+        unreported = []
+        for name, replica in self._replicas.items():
+            unreported += replica.deaths[self._reported_deaths[name] :]
+            self._reported_deaths[name] = len(replica.deaths)
+        return unreported

@@ -1,0 +1,112 @@
+"""The last requests of a simulated run: a client that is alone has to get an answer, though nothing else happens.
+
+As long as many clients send requests, a protocol may forget to send a lost message again: the next request brings the others up
+to date. So when everything is healed and all clients have stopped, one more asks each replica in turn to change the state. At
+first half of the messages between replicas get lost, then the network is reliable:
+
+    client       change                        change (the same request)
+    messages     |-- half get lost --|------------- all arrive ------------------->|
+    seconds      0              0.05 to 1                                 `liveness_seconds`
+
+Every outcome is an answer, also `fail` and `info`. A replica may forget one request, but not also its repetition on a reliable
+network. The operations are not in the history: nobody reads afterwards.
+"""
+
+from __future__ import annotations
+
+import math
+import random
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+from rashomon.faults.randomness import rng_for
+from rashomon.harness.simulator.event_loop import SECOND
+from rashomon.harness.simulator.runtime import SimulatedRuntime
+from rashomon.harness.simulator.world import World
+from rashomon.harness.workloads.workload import Workload
+from rashomon.node.describe import describe_operation
+from rashomon.node.machine import Operation
+from rashomon.node.protocol import Outcome
+
+_LOST_SHARE = 0.5
+_LOSSY_SECONDS = (0.05, 1.0)
+_ATTEMPTS = 2
+_MOST_PLANNED = 200  # operations of the workload, among which are some that change the state
+
+
+class Unanswered(NamedTuple):
+    """A request that nobody has answered."""
+
+    sentence: str
+    time_ns: int
+    """When it was sent first."""
+
+
+def send_last_requests(
+    world: World, runtime: SimulatedRuntime, workload: Workload, process: int, replicas: Sequence[str]
+) -> Unanswered | None:
+    """Send a request to each replica, one after the other; return the first that gets no answer in time.
+
+    `process` is the number of the client, which no other has used.
+    """
+    rng = rng_for(world.seed, "last request")
+    changes = _changes(world, workload, process)
+    for number, (replica, change) in enumerate(zip(rng.sample(replicas, len(replicas)), changes, strict=False)):
+        request = _LastRequest(world, runtime, replica, f"p{process}", number, change)
+        if (unanswered := request.wait_for_answer(rng)) is not None:
+            return unanswered
+    return None
+
+
+def _changes(world: World, workload: Workload, process: int) -> Iterator[Operation]:
+    """Return the operations of the client that may change the state."""
+    planned = (workload.bind(workload.plan(process, number), {}) for number in range(_MOST_PLANNED))
+    return (operation for operation in planned if not world.is_query(operation))
+
+
+class _LastRequest:
+    def __init__(
+        self, world: World, runtime: SimulatedRuntime, replica: str, client: str, number: int, operation: Operation
+    ) -> None:
+        self._world = world
+        self._runtime = runtime
+        self._replica = replica
+        self._client = client
+        self._number = number
+        self._operation = operation
+        self._attempts = 0
+        self._is_answered = False
+        # Long enough for protocols that say after some seconds that the outcome is unknown.
+        self._timeout_seconds = world.spec.simulation.liveness_seconds / _ATTEMPTS
+
+    def wait_for_answer(self, rng: random.Random) -> Unanswered | None:
+        """Send the request; return what to say if it gets no answer."""
+        network, began_ns = self._world.network, self._world.time_ns
+        lost_before = network.counts()["lost"].copy()
+        lossy_seconds = math.exp(rng.uniform(*map(math.log, _LOSSY_SECONDS)))
+        network.lose_messages(_LOST_SHARE, "last request", self._number)
+        self._ask()
+        self._runtime.run_loop(lossy_seconds, lambda: self._is_answered, every_ms=1)
+        network.stop_baseline_faults()
+        lost = sorted((network.counts()["lost"] - lost_before).items())
+        seconds = _ATTEMPTS * self._timeout_seconds
+        if self._runtime.run_loop(seconds, lambda: self._is_answered, every_ms=10):
+            return None
+        sentence = (
+            f"a client that was alone got no answer from {self._replica} within {seconds:g} s to "
+            f"{describe_operation(self._operation)!r}, which it sent twice; messages between replicas got lost only in "
+            f"the first {lossy_seconds:.2f} s: {', '.join(f'{count} {kind!r}' for kind, count in lost) or 'none'}"
+        )
+        return Unanswered(sentence, began_ns)
+
+    def _ask(self) -> None:
+        self._attempts += 1
+        until = self._world.loop.now + round(self._timeout_seconds * SECOND)
+
+        def take(outcome: Outcome) -> None:
+            if self._world.loop.now < until:
+                self._is_answered = True
+            elif self._attempts < _ATTEMPTS:
+                self._ask()
+
+        self._world.send(self._replica, self._client, self._number, self._operation, take, self._timeout_seconds)

@@ -1,0 +1,572 @@
+"""The network of a simulated run: when each message arrives, how often, or why it is lost.
+
+Each link has two directions: requests flow from its source to its target, answers flow back. Messages between replicas are
+requests. What happens to a message depends on three things:
+
+    delay           `delay_ms`, the distance between `places`, and a random jitter. Messages keep their order, except for the
+                    share `overtaking`
+    condition       of the link, set by a fault (`rashomon.faults.cluster.Condition`). Cutting a link also loses the messages
+                    that are on their way
+    packet faults   the shares of lost, duplicated and late messages (`rashomon.faults.cluster.PacketFaults`): those of the
+                    run, and those that a fault adds
+
+Three more things happen only if the run asks for them. Messages of one type may be slower on one link than all others
+(`uneven_ms`), so that later messages of other types overtake them. Copies of old messages arrive when something begins at their
+receiver (`old_copies`): a new incarnation, a snapshot, an election. And old answers arrive once more when a replica asks
+something with a number or a text that it has used long before, as an id (`old_answers`):
+
+    n1->n2 ask {number: 7}     n2->n1 answer {number: 7}     ...     n1->n2 ask {number: 7}     the old answer
+
+The random numbers of a message follow from its name: its direction, its type (or its client) and its number among the messages
+of that type, such as `n1->n2 accept 3`. So a change of one message changes no random number of another.
+
+Overrides say what happens to single messages instead. Shrinking a run adds them. They may name a message by its time, which
+still fits when earlier messages are left out:
+
+    n1->n2 accept 3           the third `accept` from n1 to n2
+    n1->n2 accept @1.25       the first `accept` that is sent from 1.25 s on
+    n1->n2 accept @1.25+2     the third `accept` that is sent from 1.25 s on
+
+The value is a `Delivery`, for late and duplicated messages perhaps with milliseconds: `late 731.5`.
+"""
+
+from __future__ import annotations
+
+import math
+import random
+from collections import Counter, deque
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from itertools import pairwise
+from typing import Any, Literal, NamedTuple, get_args
+
+from rashomon.faults.cluster import (
+    CLEAR,
+    CLIENT,
+    NO_PACKET_FAULTS,
+    Condition,
+    DeliveryStats,
+    Link,
+    Mode,
+    NetworkError,
+    PacketFaults,
+    Ping,
+    all_links,
+)
+from rashomon.faults.randomness import random_share_for, rng_for
+from rashomon.harness.simulator.event_loop import MILLISECOND, SECOND, EventLoop
+from rashomon.harness.simulator.trace import Step, Trace
+from rashomon.harness.spec import SimulationSpec
+from rashomon.node.codec import decode
+
+Delivery = Literal["lost", "on time", "late", "duplicated"]
+DELIVERIES: tuple[Delivery, ...] = get_args(Delivery)
+DeliveryOverrides = Mapping[str, str]
+"""For names of messages, what happens to them."""
+
+Override = tuple[Delivery, int | None]
+"""A delivery, and how late the message or its copy is, in nanoseconds. None: as drawn."""
+
+_ENVELOPE_BYTES = 60  # HTTP headers and the like around a message on a real link
+_PING = "ping"
+_TEST_MESSAGE = "sounding"  # the type is part of the seed of `probe_delivery`, so it keeps its old name
+_PING_BYTES = {"requests": 130, "responses": 90}
+_MAX_QUEUE_NS = SECOND  # a message that would wait longer for a slow link is dropped, as in `rashomon.node.links`
+_MAX_JITTER = 20  # times the mean, for exponential jitter
+_MODE_CLEAR = Mode.CLEAR  # an enumeration looks its members up anew each time
+_MAX_OLD_COPIES = 8  # of one type for one receiver, that wait until something begins there
+_OLD_COPIES_AT_ONCE = (0, 1, 1, 2, 5)
+_OLD_COPY_DELAYS_MS = (0.001, 30.0)  # after the event
+_RARE_AFTER_NS = SECOND // 2  # a type of message that a link didn't carry for so long is rare
+_SAME_QUESTION_NS = SECOND // 2  # a number that is sent again within this time belongs to the same question
+_CUTTING = (Mode.RESET, Mode.DROP, Mode.REFUSE)
+
+Deliver = Callable[..., object]
+
+
+class _MessageType:
+    """All messages of one type in one direction."""
+
+    __slots__ = ("draw", "extra_ns", "latest", "sent", "sent_at")
+
+    def __init__(self, draw: Callable[[], float], extra_ns: int) -> None:
+        self.draw = draw
+        """Returns the next random number, from 0 up to 1."""
+        self.sent = 0
+        """How many were sent."""
+        self.sent_at = -_RARE_AFTER_NS
+        """When the last one was sent; only kept up to date if the run has old copies."""
+        self.extra_ns = extra_ns
+        """How much longer they take than other messages. If they do, they keep their order only among themselves."""
+        self.latest = 0
+        """As in `LinkDirection`, for messages that take longer."""
+
+
+class _OldCopy(NamedTuple):
+    """A copy of a message that has arrived, or is about to."""
+
+    direction: LinkDirection
+    kind: str
+    name: str
+    text: bytes
+    deliver: Deliver
+    arguments: tuple[Any, ...]
+    arrival: int
+    step: Step | None
+    """Of the trace, where the message was sent."""
+
+
+@dataclass(slots=True)
+class _Question:
+    """A message with a number, which a later message in the other direction has as well: its answer."""
+
+    sent_at: int
+    answer: _OldCopy | None
+
+
+class LinkDirection:
+    """One direction of a link."""
+
+    __slots__ = (
+        "condition", "delay_ns", "duplicated", "free_at", "late", "late_ns", "latest", "link",
+        "lost", "message_types", "name", "packet_faults", "reliable", "source", "stream", "target",
+    )  # fmt: skip
+
+    def __init__(self, link: Link, stream: Literal["requests", "responses"], settings: SimulationSpec) -> None:
+        self.link = link
+        self.delay_ns = round((settings.delay_ms + settings.distance_ms(link.source, link.target)) * MILLISECOND)
+        self.stream = stream
+        ends = (link.source, link.target) if stream == "requests" else (link.target, link.source)
+        self.source, self.target = ends
+        self.name = f"{self.source}->{self.target}"
+        self.condition = CLEAR
+        """The condition of the link if it affects this direction, else CLEAR."""
+        self.packet_faults = NO_PACKET_FAULTS
+        """Only those that faults have added. The fields below include the packet faults of the run."""
+        self.lost = self.duplicated = self.late = 0.0
+        self.late_ns = 0
+        self.reliable = True
+        """Whether there are no packet faults at all."""
+        self.message_types: dict[str, _MessageType] = {}
+        self.latest = 0
+        """When the last message that keeps its order arrives."""
+        self.free_at = 0
+        """When a slow link has passed everything that was sent so far."""
+
+
+class VirtualNetwork:
+    """All links of a cluster. Is a `rashomon.faults.cluster.Network`."""
+
+    def __init__(
+        self,
+        loop: EventLoop,
+        seed: int,
+        settings: SimulationSpec,
+        replicas: tuple[str, ...],
+        overrides: DeliveryOverrides | None = None,
+        trace: Trace | None = None,
+    ) -> None:
+        self.begun = False
+        self.began_ns = 0
+        """When the run began: times of the trace and of overrides count from here."""
+        self._loop = loop
+        self._seed = seed
+        self._seed_names: tuple[str | int, ...] = ()
+        """Add to the names of random sources of messages, once `lose_messages` was called."""
+        self._settings = settings
+        self._overrides = {name: _parse_override(text) for name, text in (overrides or {}).items()}
+        self._timed_overrides = _timed_overrides(self._overrides)
+        self._trace = trace
+        self._needs_names = trace is not None or bool(overrides) or settings.old_copies > 0 or settings.old_answers
+        """Whether messages need names even when nothing happens to them."""
+        self._affected: dict[str, Counter[str]] = {delivery: Counter() for delivery in ("lost", "late", "duplicated")}
+        self._conditions = dict.fromkeys(all_links(replicas), CLEAR)
+        self.requests = {link: LinkDirection(link, "requests", settings) for link in self._conditions}
+        self.responses = {link: LinkDirection(link, "responses", settings) for link in self._conditions}
+        self._jitter_ns = round(settings.jitter_ms * MILLISECOND)
+        self._exponential = settings.distribution == "exponential"
+        self._overtaking = settings.overtaking
+        self._uneven_ms = settings.uneven_ms
+        self._old_copies_share = settings.old_copies
+        self._old_copies: dict[str, dict[str, list[_OldCopy]]] = {replica: {} for replica in replicas}
+        """By receiver and type: as likely of a rare type as of a frequent one."""
+        self._old_copies_rng = rng_for(seed, "old copies")
+        self._has_old_answers = settings.old_answers
+        self._questions: dict[tuple[str, str, str, int | str], dict[str, _Question]] = {}
+        """By sender, receiver, and a field with a whole number or a text; then by type, the latest last."""
+        self._old_answers_rng = rng_for(seed, "old answers")
+        self.baseline_packet_faults = PacketFaults(settings.lost, settings.duplicated, settings.late, settings.late_ms)
+        for link in self._conditions:
+            self._set_packet_faults(link, NO_PACKET_FAULTS)
+
+    def counts(self) -> dict[str, Counter[str]]:
+        """Count messages between replicas by type: `sent`, and those that packet faults `lost`, made `late` or `duplicated`."""
+        sent: Counter[str] = Counter()
+        for link, direction in self.requests.items():
+            if link.source != CLIENT:
+                for kind, message_type in direction.message_types.items():
+                    if kind not in (_PING, _TEST_MESSAGE):
+                        sent[kind] += message_type.sent
+        return {"sent": sent, **self._affected}
+
+    # ---- for faults
+
+    def apply(self, changes: Mapping[Link, Condition]) -> None:
+        for link, condition in changes.items():
+            if link not in self._conditions:
+                raise NetworkError(f"there is no link {link}")
+            self._conditions[link] = condition
+            both = condition.streams == "both" or condition.mode in (Mode.RESET, Mode.REFUSE)
+            for direction in (self.requests[link], self.responses[link]):
+                direction.condition = condition if both or condition.streams == direction.stream else CLEAR
+
+    def conditions(self) -> dict[Link, Condition]:
+        return dict(self._conditions)
+
+    @property
+    def tainted(self) -> str | None:
+        return None
+
+    def set_packet_faults(self, changes: Mapping[Link, PacketFaults]) -> None:
+        for link, packet_faults in changes.items():
+            self._set_packet_faults(link, packet_faults)
+
+    def lose_messages(self, share: float, *reason: str | int) -> None:
+        """From now on, lose this share of the messages between replicas, until `stop_baseline_faults` is called.
+
+        Which ones follows from the seed and `reason`, not from what was sent before. So they are the same in a shorter run.
+        """
+        self._seed_names = reason
+        self.baseline_packet_faults = PacketFaults(lost=share)
+        for link, direction in self.requests.items():
+            if link.source != CLIENT:
+                for kind, message_type in direction.message_types.items():
+                    self._draw_anew(direction, kind, message_type)
+                self._set_packet_faults(link, direction.packet_faults)
+
+    def stop_baseline_faults(self) -> None:
+        """Let only faults lose, duplicate or delay messages from now on: no protocol promises progress on a lossy network."""
+        self.baseline_packet_faults = PacketFaults(late_ms=self.baseline_packet_faults.late_ms)
+        self._old_copies_share = 0.0
+        self._has_old_answers = False
+        for copies in self._old_copies.values():
+            copies.clear()
+        for link, direction in self.requests.items():
+            self._set_packet_faults(link, direction.packet_faults)
+
+    def _set_packet_faults(self, link: Link, packet_faults: PacketFaults) -> None:
+        baseline = self.baseline_packet_faults
+        for direction in (self.requests[link], self.responses[link]):
+            direction.packet_faults = packet_faults
+            direction.lost = _probability_of_either(baseline.lost, packet_faults.lost)
+            direction.duplicated = _probability_of_either(baseline.duplicated, packet_faults.duplicated)
+            direction.late = _probability_of_either(baseline.late, packet_faults.late)
+            direction.reliable = not (direction.lost or direction.duplicated or direction.late)
+            baseline_late_ms = baseline.late_ms if baseline.late or self._overrides else 0
+            direction.late_ns = max(baseline_late_ms, packet_faults.late_ms) * MILLISECOND
+
+    def probe_delivery(self, link: Link, messages: int) -> DeliveryStats:
+        """See `rashomon.faults.cluster.Cluster.probe_delivery`."""
+        direction = self.requests[link]
+        draw = (direction.message_types.get(_TEST_MESSAGE) or self._add_type(direction, _TEST_MESSAGE)).draw
+        deliveries = Counter(self._delivery(direction, draw(), draw()) for _ in range(messages))
+        return DeliveryStats(messages, deliveries["lost"], deliveries["duplicated"], deliveries["late"])
+
+    def ping(self, link: Link, timeout_seconds: float, target: Literal["up", "down", "paused"]) -> Ping:
+        """Return the result of a request over the link and its answer. `target` is the state of the link's target.
+
+        Packet faults don't affect it: a connection sends lost packets again.
+        """
+        taken = 0
+        for direction in (self.requests[link], self.responses[link]):
+            pings = direction.message_types.get(_PING) or self._add_type(direction, _PING)
+            pings.sent += 1
+            taken += direction.delay_ns + int(self._jitter_ns * pings.draw())
+            mode = direction.condition.mode
+            if mode is Mode.REFUSE:
+                return Ping(link, "refused", taken / SECOND)
+            if mode is Mode.RESET:
+                return Ping(link, "closed", taken / SECOND, "Connection reset by peer")
+            if mode is Mode.DROP:
+                return Ping(link, "timeout", timeout_seconds)
+            if target == "down":
+                return Ping(link, "closed", taken / SECOND, f"{link.target} is down")
+            taken += _condition_delay(direction.condition, _PING_BYTES[direction.stream])
+        if target == "paused" or taken / SECOND > timeout_seconds:
+            return Ping(link, "timeout", timeout_seconds)
+        return Ping(link, "ok", taken / SECOND)
+
+    # ---- sending messages
+
+    def send(self, direction: LinkDirection, kind: str, text: bytes, deliver: Deliver, *arguments: Any) -> Mode:
+        """Send a message; each time that it arrives, `deliver` is called with the arguments and the text.
+
+        Returns the mode of the link, of which the sender notices refused and reset connections at once.
+        """
+        message_type = direction.message_types.get(kind) or self._add_type(direction, kind)
+        message_type.sent += 1
+        draw = message_type.draw
+        # Always four random numbers, so that those of later messages don't depend on what happens to this one.
+        place, mishap, lateness, order = draw(), draw(), draw(), draw()
+        if self._exponential:
+            jitter = -math.log(1.0 - place)
+            delay = direction.delay_ns + int(self._jitter_ns * (jitter if jitter < _MAX_JITTER else _MAX_JITTER))
+        else:
+            delay = direction.delay_ns + int(self._jitter_ns * place)
+        delay += message_type.extra_ns
+        delivery: Delivery = "on time" if direction.reliable else self._delivery(direction, mishap, lateness)
+        if self._needs_names or delivery != "on time" or direction.condition is not CLEAR:
+            return self._send_named(direction, kind, message_type, text, delay, delivery, order, deliver, arguments)
+        loop = self._loop
+        arrival = loop.now + delay
+        if order >= self._overtaking:
+            queue = message_type if message_type.extra_ns else direction
+            if arrival < queue.latest:
+                arrival = queue.latest
+            else:
+                queue.latest = arrival
+        loop.call_at(arrival, self._arrive, direction, deliver, arguments, text)
+        return _MODE_CLEAR
+
+    def _send_named(
+        self,
+        direction: LinkDirection,
+        kind: str,
+        message_type: _MessageType,
+        text: bytes,
+        delay: int,
+        delivery: Delivery,
+        order: float,
+        deliver: Deliver,
+        arguments: tuple[Any, ...],
+    ) -> Mode:
+        """The slower part of `send`, for messages that are lost, delayed, duplicated or traced."""
+        name = f"{direction.name} {kind} {message_type.sent}"
+        late_ns = None
+        if self._overrides:
+            delivery, late_ns = self._override(direction, kind, name) or (delivery, None)
+        if late_ns is None and delivery in ("late", "duplicated"):
+            most_ns = direction.late_ns or self.baseline_packet_faults.late_ms * MILLISECOND
+            late_ns = round(most_ns * random_share_for(self._seed, "late" if delivery == "late" else "twice", name))
+        if delivery != "on time" and direction.link.source != CLIENT:
+            self._affected[delivery][kind] += 1
+        if self._trace is not None:
+            self._trace_message(direction, "send", name, text, delivery, late_ns)
+        mode, condition_delay = direction.condition.mode, self._queued_delay(direction, len(text) + _ENVELOPE_BYTES)
+        if delivery == "lost" or condition_delay is None:
+            condition = f"the link's condition: {direction.condition}"
+            self._trace_loss(direction, name, "it was lost on the way" if delivery == "lost" else condition)
+            return mode
+        arrival, late_ns = self._loop.now + delay + condition_delay, late_ns or 0
+        if delivery == "late":
+            arrival += late_ns
+        elif order >= self._overtaking:
+            queue = message_type if message_type.extra_ns else direction
+            arrival = queue.latest = max(arrival, queue.latest)
+        self._loop.call_at(arrival, self._arrive_named, direction, name, text, deliver, arguments)
+        if self._old_copies_share and self.begun and direction.link.source != CLIENT:
+            if message_type.sent_at + _RARE_AFTER_NS < self._loop.now:
+                self._loop.call_at(arrival, self.deliver_old_copies, direction.target)
+            message_type.sent_at = self._loop.now
+            if delivery == "on time" and self._old_copies_rng.random() < self._old_copies_share:
+                step = None if self._trace is None else self._trace.steps[-1]
+                self._keep_copy(_OldCopy(direction, kind, name, text, deliver, arguments, arrival, step))
+        if self._has_old_answers and self.begun and direction.link.source != CLIENT and delivery == "on time":
+            step = None if self._trace is None else self._trace.steps[-1]
+            self._compare_numbers(_OldCopy(direction, kind, name, text, deliver, arguments, arrival, step))
+        if delivery == "duplicated":
+            self._loop.call_at(arrival + late_ns, self._arrive_named, direction, name, text, deliver, arguments)
+        return mode
+
+    def _keep_copy(self, copy: _OldCopy) -> None:
+        """Keep copies of all ages."""
+        copies = self._old_copies[copy.direction.target].setdefault(copy.kind, [])
+        if len(copies) == _MAX_OLD_COPIES:
+            copies.pop(self._old_copies_rng.randrange(_MAX_OLD_COPIES))
+        copies.append(copy)
+
+    def deliver_old_copies(self, replica: str) -> None:
+        """Something begins at the replica: deliver some old messages once more, if the run asks for that."""
+        by_type, rng = self._old_copies[replica], self._old_copies_rng
+        for _ in range(rng.choice(_OLD_COPIES_AT_ONCE) if by_type else 0):
+            copies = by_type[rng.choice(list(by_type))]
+            if not copies:
+                continue
+            self._deliver_again(copies.pop(rng.randrange(len(copies))), rng)
+
+    def _deliver_again(self, copy: _OldCopy, rng: random.Random) -> None:
+        low, high = map(math.log, _OLD_COPY_DELAYS_MS)
+        again = self._loop.now + round(math.exp(rng.uniform(low, high)) * MILLISECOND)
+        if again <= copy.arrival:
+            return
+        self._affected["duplicated"][copy.kind] += 1
+        if copy.step is not None:
+            copy.step.update(fate="duplicated", late_ns=again - copy.arrival)
+        self._loop.call_at(
+            again, self._arrive_named, copy.direction, copy.name, copy.text, copy.deliver, copy.arguments
+        )
+
+    def _compare_numbers(self, message: _OldCopy) -> None:
+        """Note the ids in a message: it may ask something, and it may answer what its receiver has asked.
+
+        Any whole number or text may be an id. If the message asks something with an id of long ago, the old answer arrives once
+        more.
+        """
+        content, now = decode(message.text), self._loop.now
+        source, target = message.direction.source, message.direction.target
+        for field, value in content.items() if isinstance(content, dict) else ():
+            if type(value) not in (int, str) or field == "type":
+                continue
+            asked = self._questions.get((target, source, field, value))
+            if asked:
+                next(reversed(asked.values())).answer = message
+            questions = self._questions.setdefault((source, target, field, value), {})
+            earlier = questions.pop(message.kind, None)
+            if earlier and earlier.answer and now - earlier.sent_at > _SAME_QUESTION_NS:
+                self._deliver_again(earlier.answer, self._old_answers_rng)
+                earlier = None
+            questions[message.kind] = _Question(now, earlier.answer if earlier else None)
+
+    def _override(self, direction: LinkDirection, kind: str, name: str) -> Override | None:
+        timed = self._timed_overrides.get(f"{direction.name} {kind}")
+        if timed and self.begun and timed[0].from_ns <= self._loop.now - self.began_ns:
+            timed[0].passed += 1
+            if timed[0].passed > timed[0].skip:
+                return timed.popleft().override
+        return self._overrides.get(name)
+
+    def _delivery(self, direction: LinkDirection, mishap: float, lateness: float) -> Delivery:
+        if mishap < direction.lost:
+            return "lost"
+        if mishap >= 1.0 - direction.duplicated:
+            return "duplicated"
+        return "late" if lateness < direction.late else "on time"
+
+    def _queued_delay(self, direction: LinkDirection, size: int) -> int | None:
+        """Return how much longer a message takes because of the link's condition; None if it is lost."""
+        condition, now = direction.condition, self._loop.now
+        if condition is CLEAR:
+            return 0
+        if condition.mode in _CUTTING:
+            return None
+        if condition.mode is not Mode.SLOW:
+            return _condition_delay(condition, size)
+        free_at = max(now, direction.free_at) + _condition_delay(condition, size)
+        if free_at - now > _MAX_QUEUE_NS:
+            return None
+        direction.free_at = free_at
+        return free_at - now
+
+    def _arrive(self, direction: LinkDirection, deliver: Deliver, arguments: tuple[Any, ...], text: bytes) -> None:
+        if direction.condition is CLEAR or direction.condition.mode not in _CUTTING:
+            deliver(*arguments, text)
+
+    def _arrive_named(
+        self, direction: LinkDirection, name: str, text: bytes, deliver: Deliver, arguments: tuple[Any, ...]
+    ) -> None:
+        if direction.condition is not CLEAR and direction.condition.mode in _CUTTING:
+            self._trace_loss(direction, name, f"the link was cut meanwhile ({direction.condition})")
+            return
+        if self._trace is not None:
+            self._trace_message(direction, "deliver", name, text)
+        deliver(*arguments, text)
+
+    def _add_type(self, direction: LinkDirection, kind: str) -> _MessageType:
+        draw = self._draw_of(direction, kind)
+        extra_ns = 0
+        if self._uneven_ms and direction.link.source != CLIENT and kind not in (_PING, _TEST_MESSAGE):
+            share = random_share_for(self._seed, "uneven", direction.name, kind)
+            extra_ns = round(self._uneven_ms * max(0.0, 2.0 * share - 1.0) * MILLISECOND)  # none for half of them
+        message_type = direction.message_types[kind] = _MessageType(draw, extra_ns)
+        return message_type
+
+    def _draw_anew(self, direction: LinkDirection, kind: str, message_type: _MessageType) -> None:
+        """Begin a new random source with the next message: most types have none, and making a source takes time."""
+        begun: Callable[[], float] | None = None
+
+        def draw() -> float:
+            nonlocal begun
+            if begun is None:
+                begun = message_type.draw = self._draw_of(direction, kind)
+            return begun()
+
+        message_type.draw = draw
+
+    def _draw_of(self, direction: LinkDirection, kind: str) -> Callable[[], float]:
+        return rng_for(self._seed, "message", direction.name, kind, *self._seed_names).random
+
+    def _trace_loss(self, direction: LinkDirection, name: str, why: str) -> None:
+        if self._trace is not None:
+            time_ns = self._loop.now - self.began_ns
+            self._trace.add(time_ns, "lost", direction.source, peer=direction.target, key=name, why=why)
+
+    def _trace_message(
+        self,
+        direction: LinkDirection,
+        what: str,
+        name: str,
+        text: bytes,
+        delivery: Delivery = "on time",
+        late_ns: int | None = None,
+    ) -> None:
+        assert self._trace is not None
+        more: dict[str, Any] = {} if delivery == "on time" else {"fate": delivery}
+        if late_ns is not None:
+            more["late_ns"] = late_ns
+        replica, peer = direction.source, direction.target
+        if what == "deliver":
+            replica, peer = peer, replica
+        time_ns = self._loop.now - self.began_ns
+        self._trace.add(time_ns, what, replica, peer=peer, key=name, message=decode(text), **more)
+
+
+def _parse_override(text: str) -> Override:
+    """Read `lost` or `late 731.5`."""
+    for delivery in DELIVERIES:
+        if text.startswith(delivery):
+            milliseconds = text.removeprefix(delivery)
+            return delivery, round(float(milliseconds) * MILLISECOND) if milliseconds else None
+    raise ValueError(f"{text!r} is no fate of a message: {', '.join(DELIVERIES)}")
+
+
+@dataclass
+class _TimedOverride:
+    """The override of a message that is named by its time: sent from `from_ns` on, after `skip` others of its type."""
+
+    from_ns: int
+    skip: int
+    override: Override
+    passed: int = 0
+    """How many have been sent since then."""
+
+
+def _timed_overrides(overrides: Mapping[str, Override]) -> dict[str, deque[_TimedOverride]]:
+    """Return the overrides of messages that are named by their time, in the order of time, for each direction and type."""
+    found: dict[str, list[_TimedOverride]] = {}
+    for name, override in overrides.items():
+        kind, _, which = name.rpartition(" ")
+        if which.startswith("@"):
+            seconds, _, skip = which[1:].partition("+")
+            found.setdefault(kind, []).append(_TimedOverride(round(float(seconds) * SECOND), int(skip or 0), override))
+    return {kind: deque(_sort_by_time(several)) for kind, several in found.items()}
+
+
+def _sort_by_time(overrides: list[_TimedOverride]) -> list[_TimedOverride]:
+    """Sorted by time and number. Only the first one counts messages, so the `skip` of the next starts where it ends."""
+    ordered = sorted(overrides, key=lambda timed: (timed.from_ns, timed.skip))
+    for earlier, later in reversed(list(pairwise(ordered))):
+        if earlier.from_ns == later.from_ns:
+            later.skip = max(0, later.skip - earlier.skip - 1)
+    return ordered
+
+
+def _probability_of_either(one: float, other: float) -> float:
+    """Return the probability that at least one of two independent events happens."""
+    return one + other - one * other
+
+
+def _condition_delay(condition: Condition, size: int) -> int:
+    """Return how much longer a message takes on an idle link in this condition (nanoseconds)."""
+    if condition.mode is Mode.SLOW:
+        return size * SECOND // condition.rate_bytes_per_second
+    return condition.latency_ms * MILLISECOND

@@ -1,0 +1,603 @@
+"""One replica of a simulated cluster: runs a protocol as `rashomon.node.runtime` does, with the same guarantees.
+
+A replica works in turns:
+
+    handle timers and messages  ->  sync the journal  ->  send messages and answers
+    (takes no virtual time)         (takes a while; messages that arrive wait for the next turn)
+
+A kill during the sync loses the messages and answers of the turn, and its records. As on a real disk, some or all of the
+records may be written nevertheless.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from rashomon.faults.cluster import CLIENT, Link, ReplicaState
+from rashomon.faults.randomness import random_share_for, rng_for
+from rashomon.harness.invariants.checker import RECOVERED, Act
+from rashomon.harness.simulator.clock import VirtualClock
+from rashomon.harness.simulator.disk import SyncFailed, VirtualDisk
+from rashomon.harness.simulator.event_loop import MILLISECOND, SECOND
+from rashomon.harness.simulator.isolated_copy import answer_from_old_messages, answers_alone
+from rashomon.harness.systems.death import Death
+from rashomon.node.codec import copy, decode, encode
+from rashomon.node.describe import describe_operation, describe_value
+from rashomon.node.machine import Operation
+from rashomon.node.protocol import Io, Message, Outcome, Protocol, Record, Request
+from rashomon.node.protocols.client_table import ClientTable
+from rashomon.node.runtime import ADMINISTRATOR, MAILBOX_LIMIT, TURN_LIMIT, is_change, rng_for_incarnation
+
+if TYPE_CHECKING:
+    from rashomon.harness.simulator.world import World
+
+CLOSED = "connection closed before the answer"
+
+_OK = encode({"type": "ok"})[:-1]  # how the text of such an outcome begins
+
+READ_FROM_NEWS = "a read is answered only from what was learned after it came"
+
+_LAST_MESSAGES = 30
+_NEVER = float("inf")
+
+OnOutcome = Callable[[Outcome], None]
+
+
+class WaitingClient(NamedTuple):
+    """A client that waits for the answer to its request."""
+
+    client: str
+    on_outcome: OnOutcome
+
+
+class ReplicaIo(Io):
+    """The `Io` of a protocol, from one start of the replica to its end. Everything is encoded at once."""
+
+    def __init__(self, replica: SimulatedReplica) -> None:
+        self.id = replica.id
+        self.peers = replica.peers
+        self.parts = replica.world.parts
+        if replica.is_newcomer:
+            self.first_members = ()
+        self.random = rng_for_incarnation(replica.world.spec.seed, replica.id, replica.incarnation)
+        self._replica = replica
+        self.now = replica.clock.now  # type: ignore[method-assign]  # called so often that one call less is noticeable
+
+    def now(self) -> float:
+        return self._replica.clock.now()
+
+    def send(self, peer: str, message: Message) -> None:
+        if peer not in self.peers:
+            raise ValueError(f"{self.id} has no peer {peer!r} to send to")
+        replica, kind, text = self._replica, str(message.get("type", "message")), encode(message)
+        replica.outgoing.append((peer, kind, text))
+        if kind in replica.judged_messages:
+            replica.acts.append(("send", peer, text, kind))
+
+    def append(self, record: Record) -> None:
+        replica = self._replica
+        text = replica.disk.append(record)
+        if replica.judges_records:
+            replica.acts.append(("append", "", text, None))
+        if replica.world.on_replica_event is not None:
+            replica.world.on_replica_event("append", str(record.get("type", "record")), self.id, self.id)
+        if replica.trace is not None:
+            replica.add_step("append", record=record)
+
+    def compact(self, records: Sequence[Record]) -> None:
+        texts = self._replica.disk.compact(records)
+        if self._replica.judges_records:
+            self._replica.acts.append(("compact", "", texts, None))
+        self._replica.world.network.deliver_old_copies(self.id)
+        if self._replica.trace is not None:
+            self._replica.add_step("compact", records=list(records))
+
+    def reply(self, request: Request, outcome: Outcome) -> None:
+        replica = self._replica
+        replica.answers.append((request, encode_outcome(outcome)))
+        if is_change(request):
+            return
+        position = None if replica.protocol is None else replica.protocol.position()
+        replica.acts.append(("reply", "", request, (outcome, position)))
+
+    def set_timer(self, name: str, seconds: float) -> None:
+        self._replica.set_timer(name, seconds)
+
+    def cancel_timer(self, name: str) -> None:
+        self._replica.timers.pop(name, None)
+
+    def log(self, text: str) -> None:
+        self._replica.log(text)
+
+
+class SilentIo(ReplicaIo):
+    """The `Io` of a protocol that only reads its journal: nothing that it does has an effect."""
+
+    def send(self, peer: str, message: Message) -> None: ...
+
+    def append(self, record: Record) -> None: ...
+
+    def compact(self, records: Sequence[Record]) -> None: ...
+
+    def reply(self, request: Request, outcome: Outcome) -> None: ...
+
+    def set_timer(self, name: str, seconds: float) -> None: ...
+
+    def cancel_timer(self, name: str) -> None: ...
+
+    def log(self, text: str) -> None: ...
+
+
+class SimulatedReplica:
+    """A protocol while it is up, its disk, its clock, and the messages that wait for it."""
+
+    def __init__(self, world: World, name: str, peers: tuple[str, ...]) -> None:
+        self.world = world
+        self.id = name
+        self.peers = peers
+        self.trace = world.trace
+        self.disk = VirtualDisk()
+        self.clock = VirtualClock(world.loop)
+        self.protocol: Protocol | None = None
+        """None while the replica is down."""
+        self.incarnation = 0
+        """How many times the replica was started."""
+        self.is_newcomer = False
+        """Whether it has lost its disk, in a cluster whose members can change: then it counts only when it has joined."""
+        self.paused = False
+        self.handled = 0
+        """How many messages and timers the replica has handled."""
+        self.log_lines: list[tuple[int, str]] = []
+        """Each with its virtual time, of which the setup is a part."""
+        self.role: tuple[str, str | None, str | int | None] | None = None
+        """The role, leader and term that the protocol last reported."""
+        self.role_since_ns = 0
+        """Since when they are these, in virtual time."""
+        self._has_logged = False
+        """Whether the protocol has logged anything in this turn, as it does when its role changes."""
+        self.deaths: list[Death] = []
+        """Every time that it exited on its own."""
+        self.outgoing: list[tuple[str, str, bytes]] = []
+        """Messages of this turn: peer, type, text."""
+        self.answers: list[tuple[Request, bytes]] = []
+        """Answers of this turn, as JSON text."""
+        self.acts: list[Act] = []
+        """What the replica has done in this turn, as far as its lemmas judge it."""
+        self._compactions = 0
+        """How many times the journal was replaced, at the last sync."""
+        self.judges_records = world.judge.judges_records
+        self.judged_messages = world.judge.messages
+        self._judged_answers = world.judge.lemmas.answers
+        self.timers: dict[str, tuple[float, int, str]] = {}
+        """By name: when the timer expires by the replica's clock, its number, which no earlier timer has, and its name."""
+        self._timer_number = 0
+        self._next_due = _NEVER
+        """No timer expires before this, by the replica's clock."""
+        self._heard_at: dict[str, float] = {}
+        """When this incarnation last handled a message of each peer, by the replica's clock."""
+        self._started_at = 0.0
+        self._earlier_lives_seconds = 0.0
+        self._turn_began = 0.0
+        """What `elapsed_seconds` was when the present turn began."""
+        self._mailbox: deque[tuple[str | None, Any, float]] = deque()
+        """Messages with their senders, and when they were sent by the clock of this replica; requests of clients with None."""
+        self._last_messages: deque[tuple[str, bytes]] = deque(maxlen=_LAST_MESSAGES)
+        """The last ones that were handled, with their senders. A network may deliver them again."""
+        self._waiting_clients: dict[int, WaitingClient] = {}
+        self._syncing = False
+        self._synced_while_paused = False
+        self._sync_times = rng_for(world.seed, "sync", name)
+        self._links = {peer: world.network.requests[Link(name, peer)] for peer in peers}
+        self.client_requests = world.network.requests[Link(CLIENT, name)]
+        self._client_answers = world.network.responses[Link(CLIENT, name)]
+
+    # ---- for faults
+
+    @property
+    def state(self) -> ReplicaState:
+        if self.protocol is None:
+            return "down"
+        return "paused" if self.paused else "up"
+
+    def start(self) -> None:
+        """Start with what is on the disk."""
+        self.incarnation += 1
+        self._next_due = _NEVER
+        self._heard_at.clear()
+        elapsed_seconds = self.elapsed_seconds()
+        self.clock.restart(*self._natural_skew())
+        self._started_at = self.clock.now()
+        self._earlier_lives_seconds = elapsed_seconds - self._started_at
+        self._turn_began = elapsed_seconds
+        self.world.judge.lemmas.on_clock(self.id, False, self.clock.rate)
+        self.add_step("start", incarnation=self.incarnation)
+        self.log(f"starts (life {self.incarnation})")
+        if self.judges_records:
+            self.world.judge.start(self.world.time_ns, self.id, self.disk.records())
+        records = self.disk.records()
+        try:
+            self.protocol = self.world.make_protocol(ReplicaIo(self))
+            self.protocol.recover(records)
+            if self.world.judge.remembers(self.id):
+                status, clients = self.protocol.status(), partial(_clients_of, self.protocol)
+                self.world.judge.recovered(self.world.time_ns, self.id, status, clients)
+        except Exception as error:
+            self._crash(error)
+            return
+        self.world.network.deliver_old_copies(self.id)
+        self._end_turn()
+
+    def kill(self, why: str | None = None) -> None:
+        """End the replica at once. `why` is given if it exits on its own."""
+        if self.protocol is None:
+            return
+        is_durable = not self._syncing and not self.disk.dirty and why is None
+        status = self.protocol.status() if is_durable else None
+        self.world.judge.stopped(self.id, status, partial(_clients_of, self.protocol))
+        if self._syncing:
+            self._tear_sync()
+        self.add_step("die" if why else "kill", incarnation=self.incarnation, **({"why": why} if why else {}))
+        self.disk.tear(0.0)
+        self.protocol = None
+        self.paused = self._syncing = self._synced_while_paused = False
+        for pending in (self.outgoing, self.answers, self.acts, self.timers, self._mailbox):
+            pending.clear()
+        clients, self._waiting_clients = self._waiting_clients, {}
+        for client in clients.values():
+            self.world.loop.call_later(MILLISECOND, client.on_outcome, Outcome.info(CLOSED))
+        self.world.invariants.killed(self.id)
+
+    def _tear_sync(self) -> None:
+        """Decide what a kill during a sync leaves on the disk: nothing, some records, or all and some of the output."""
+        share = random_share_for(self.world.seed, "torn write", self.id, self.incarnation)
+        if share < 1 / 3:
+            return
+        if share < 2 / 3:
+            self.disk.tear(random_share_for(self.world.seed, "torn write at", self.id, self.incarnation))
+            return
+        self.disk.tear(1.0)
+        assert self.protocol is not None
+        self.world.judge_turn(self.id, [act for act in self.acts if act[0] != "reply"], self._turn_began)
+        self.world.observe(self.id, self.protocol.observe())
+        sent = random_share_for(self.world.seed, "torn output", self.id, self.incarnation)
+        self._send_output(self.outgoing[: int(sent * (len(self.outgoing) + 1))], [])
+
+    def _crash(self, error: Exception) -> None:
+        """End the replica because a handler of the protocol raised an exception."""
+        self._exit(Death(self.id, f"a handler of the protocol raised {type(error).__name__}: {error}"))
+
+    def _exit(self, death: Death) -> None:
+        self.log(death.reason)
+        if self.protocol is None:  # it never started
+            self.timers.clear()
+        self.kill(death.reason)
+        self.deaths.append(death)
+
+    def pause(self) -> None:
+        if self.protocol is not None and not self.paused:
+            self.paused = True
+            self.add_step("pause")
+
+    def resume(self) -> None:
+        if not self.paused:
+            return
+        self.paused = False
+        self.add_step("resume")
+        if self._synced_while_paused:
+            self._synced_while_paused = False
+            self._finish_sync()
+        elif not self._syncing:
+            self._take_turn()
+
+    def wipe(self, is_newcomer: bool = False) -> None:
+        self.kill()
+        self.disk.wipe()
+        self.is_newcomer = is_newcomer
+        self.world.judge.wiped(self.world.time_ns, self.id, self.is_newcomer)
+        self.add_step("wipe")
+
+    @property
+    def unskewed_seconds(self) -> float:
+        """What the clock would show now if no fault had ever changed it."""
+        return self.world.loop.now / SECOND + self._natural_skew()[0]
+
+    def _natural_skew(self) -> tuple[float, float]:
+        """Return the present offset and rate of the clock if no fault had ever changed it."""
+        offset, drift = self.world.natural_skew(self.id)
+        return offset + self.world.loop.now / SECOND * (drift - 1.0), drift
+
+    def set_clock(self, offset_seconds: float, rate: float) -> None:
+        offset, drift = self._natural_skew()
+        self.clock.set(offset + offset_seconds, drift * rate)
+        self.world.judge.lemmas.on_clock(self.id, bool(offset_seconds), drift * rate)
+        self.add_step("clock", offset_seconds=offset_seconds, rate=rate)
+        for timer in self.timers.values():
+            self._schedule_timer(*timer)
+
+    def silence(self, peer: str) -> float:
+        """Return for how many seconds the replica, which is up, hasn't heard the peer, by its own clock."""
+        return self.clock.now() - self._heard_at.get(peer, self._started_at)
+
+    def elapsed_seconds(self) -> float:
+        """Return how many seconds have passed on the replica's clock, in all its lives: a restart doesn't set this back."""
+        return self.clock.now() + self._earlier_lives_seconds
+
+    def answers_alone(self, operation: Any, at: float) -> bool:
+        """Whether the replica would answer this query when `elapsed_seconds` is `at`, if nobody reached it until then."""
+        if self.protocol is None:
+            return False
+        timers = {name: due for due, _, name in self.timers.values()}
+        return answers_alone(self.protocol, self.clock, timers, operation, at - self._earlier_lives_seconds)
+
+    # ---- messages and requests
+
+    def receive_message(self, sender: str, sent_at: float, text: bytes) -> None:
+        """Take a message of a peer. `sent_at` is what `elapsed_seconds` of this replica was when the message was sent.
+
+        Only types of messages that lemmas judge when they arrive have it.
+        """
+        if self.protocol is None or len(self._mailbox) >= MAILBOX_LIMIT:
+            return
+        self._mailbox.append((sender, text, sent_at))
+        if not (self._syncing or self.paused):
+            self._take_turn()
+
+    def receive_request(self, client: str, sequence: int, token: int, on_outcome: OnOutcome, text: bytes) -> None:
+        """Take a request of a client. `token` identifies it."""
+        if self.protocol is None:
+            self.world.loop.call_later(MILLISECOND // 2, on_outcome, Outcome.info(CLOSED))
+            return
+        request = Request(client, sequence, decode(text), token)
+        if self.trace is not None:
+            self.add_step("request", client=client, sequence=sequence, operation=request.operation)
+        self._waiting_clients[token] = WaitingClient(client, on_outcome)
+        self.world.judge.request(self.id, request)
+        if self.world.is_read_tried(request.operation):
+            self._try_read(request.operation)
+        if problem := self.world.machine_problem(request.operation):
+            self._send_output([], [(request, encode_outcome(Outcome.fail(problem)))])
+        elif len(self._mailbox) >= MAILBOX_LIMIT:
+            self._send_output([], [(request, encode_outcome(Outcome.fail("the mailbox is full")))])
+        else:
+            self._mailbox.append((None, request, 0.0))
+            if not (self._syncing or self.paused):
+                self._take_turn()
+
+    def receive_change(self, token: int, operation: Operation, on_outcome: OnOutcome) -> None:
+        """Take a request that a replica joins or leaves. `token`, below 0, identifies it."""
+        if self.protocol is None or len(self._mailbox) >= MAILBOX_LIMIT:
+            on_outcome(Outcome.info(CLOSED))
+            return
+        self.add_step("change", operation=operation)
+        self._waiting_clients[token] = WaitingClient(ADMINISTRATOR, on_outcome)
+        self._mailbox.append((None, Request(ADMINISTRATOR, -token, operation, token), 0.0))
+        if not (self._syncing or self.paused):
+            self._take_turn()
+
+    def _try_read(self, query: Operation) -> None:
+        """Check that old messages aren't enough to answer a query: the others may have changed the state since."""
+        assert self.protocol is not None
+        if self.protocol.status().get("members") == [self.id]:
+            return  # the only member needs nobody's agreement
+        world, seconds = self.world, self.world.spec.simulation.liveness_seconds
+        timers = {name: due for due, _, name in self.timers.values()}
+        messages = [(sender, decode(text)) for sender, text in self._last_messages]
+        changes = [change for change in world.last_changes if change["key"] == query["key"]]
+        answer = answer_from_old_messages(self.protocol, self.clock, timers, query, seconds, messages, changes)
+        if answer is not None:
+            sentence = (
+                f"{self.id} would answer {describe_operation(query)} with {describe_value(answer.result)} also if it heard "
+                f"nothing new for {seconds:g} s; by then the others may have changed that without it"
+            )
+            world.invariants.add_violation(READ_FROM_NEWS, sentence, world.time_ns, self.id)
+
+    def forget(self, token: int) -> None:
+        """Forget a request whose client has stopped waiting."""
+        self._waiting_clients.pop(token, None)
+
+    # ---- timers
+
+    def set_timer(self, name: str, seconds: float) -> None:
+        self._timer_number += 1
+        due = self.clock.now() + max(0.0, seconds)
+        timer = self.timers[name] = (due, self._timer_number, name)
+        if due < self._next_due:
+            self._next_due = due
+        self._schedule_timer(*timer)
+
+    def _schedule_timer(self, due: float, number: int, name: str) -> None:
+        self.world.loop.call_later(self.clock.true_ns_until(due), self._on_timer, name, number, self.incarnation)
+
+    def _on_timer(self, name: str, number: int, incarnation: int) -> None:
+        timer = self.timers.get(name)
+        if timer is None or timer[1] != number or incarnation != self.incarnation:
+            return
+        if self.clock.now() < timer[0]:  # the clock was changed meanwhile
+            self._schedule_timer(*timer)
+        elif not (self._syncing or self.paused):
+            self._take_turn()
+
+    # ---- turns
+
+    def _take_turn(self) -> None:
+        """Handle the timers and messages that wait. An exception in a handler ends the replica."""
+        protocol, mailbox = self.protocol, self._mailbox
+        if protocol is None:
+            return
+        try:
+            now = self.clock.now()
+            self._turn_began = now + self._earlier_lives_seconds
+            if self._next_due <= now:
+                self._handle_timers(protocol)
+            count = min(TURN_LIMIT, len(mailbox))
+            self.handled += count
+            for _ in range(count):
+                sender, content, sent_at = mailbox.popleft()
+                if sender is None:
+                    (protocol.on_change if is_change(content) else protocol.on_request)(content)
+                else:
+                    self._heard_at[sender] = now
+                    message = decode(content)
+                    self._last_messages.append((sender, content))
+                    if message.get("type") in self._judged_answers:
+                        self.world.judge.receive(self.id, sender, message, sent_at)
+                    if self.world.on_replica_event is not None:
+                        self.world.on_replica_event("deliver", str(message.get("type", "message")), self.id, sender)
+                    protocol.on_message(sender, message)
+        except Exception as error:
+            self._crash(error)
+            return
+        self._end_turn()
+
+    def _handle_timers(self, protocol: Protocol) -> None:
+        """Handle expired timers, the earliest first. A handler may set timers that expire at once, so the number is limited."""
+        now = self.clock.now()
+        for _ in range(TURN_LIMIT):
+            if self._next_due > now:
+                return
+            if not self.timers:
+                self._next_due = _NEVER
+                return
+            due, _, name = min(self.timers.values())
+            self._next_due = due
+            if due > now:
+                return
+            del self.timers[name]
+            self.handled += 1
+            if self.trace is not None:
+                self.add_step("timer", name=name)
+            protocol.on_timer(name)
+
+    def _end_turn(self) -> None:
+        """Sync the journal if anything was appended, and only then send the output of the turn."""
+        if not self.disk.dirty:
+            self._release_output()
+            return
+        self._syncing = True
+        sync_ms = self.world.spec.simulation.sync_ms * self._sync_times.uniform(0.5, 1.5) + self.disk.state.slow_ms
+        self.world.loop.call_later(round(sync_ms * MILLISECOND), self._on_synced, self.incarnation)
+
+    def _on_synced(self, incarnation: int) -> None:
+        if incarnation != self.incarnation or self.protocol is None:
+            return
+        if self.paused:
+            self._synced_while_paused = True
+        else:
+            self._finish_sync()
+
+    def _finish_sync(self) -> None:
+        try:
+            self.disk.sync()
+        except SyncFailed as failure:
+            self._syncing = False
+            self.disk.tear(random_share_for(self.world.seed, "failed sync", self.id, self.incarnation))
+            self._exit(Death(self.id, str(failure), by_fault=True))
+            return
+        if self.trace is not None:
+            self.add_step("sync")
+        self._syncing = False
+        if self.disk.compactions != self._compactions:
+            self._compactions = count = self.disk.compactions
+            if count & (count - 1) == 0:  # the 1st, 2nd, 4th, 8th, ...: reading a journal takes time
+                self._judge_compaction()
+        self._release_output()
+
+    def _judge_compaction(self) -> None:
+        """Check that a replica that starts with the new journal is in the state of this one."""
+        assert self.protocol is not None
+        judge, time_ns = self.world.judge, self.world.time_ns
+        try:
+            reader = self.world.make_protocol(SilentIo(self), is_judged=False)
+            reader.recover(self.disk.records())
+            status = reader.status()
+        except Exception as error:
+            sentence = f"{self.id} can't start from its new journal: {type(error).__name__}: {error}"
+            self.world.invariants.add_violation(RECOVERED, sentence, time_ns, self.id)
+            return
+        judge.stopped(self.id, self.protocol.status(), partial(_clients_of, self.protocol))
+        if judge.remembers(self.id):
+            judge.recovered(time_ns, self.id, status, partial(_clients_of, reader))
+
+    def _release_output(self) -> None:
+        """The turn is durable: check its invariants, send its output, and take the next turn if anything waits."""
+        assert self.protocol is not None
+        if self._has_logged:
+            self._has_logged = False
+            status = self.protocol.status()
+            if (role := (status["role"], status["leader"], status["term"])) != self.role:
+                self.role, self.role_since_ns = role, self.world.loop.now
+        if self.acts:
+            acts, self.acts = self.acts, []
+            self.world.judge_turn(self.id, acts, self._turn_began)
+        if observations := self.protocol.observe():
+            self.world.observe(self.id, observations)
+        if self.outgoing or self.answers:
+            outgoing, self.outgoing = self.outgoing, []
+            answers, self.answers = self.answers, []
+            self._send_output(outgoing, answers)
+        if self._mailbox or self._next_due <= self.clock.now():
+            # As an event of its own: a protocol whose timers always expire at once would never return from here.
+            self.world.loop.call_later(0, self._take_turn_if_free, self.incarnation)
+
+    def _take_turn_if_free(self, incarnation: int) -> None:
+        if incarnation == self.incarnation and not (self._syncing or self.paused):
+            self._take_turn()
+
+    def _send_output(
+        self, outgoing: Sequence[tuple[str, str, bytes]], answers: Sequence[tuple[Request, bytes]]
+    ) -> None:
+        world = self.world
+        send, replicas = world.network.send, world.replicas
+        for peer, kind, text in outgoing:
+            receiver = replicas[peer]
+            sent_at = receiver.elapsed_seconds() if kind in self._judged_answers else 0.0
+            send(self._links[peer], kind, text, receiver.receive_message, self.id, sent_at)
+            if world.on_replica_event is not None:
+                world.on_replica_event("send", kind, self.id, peer)
+        for request, text in answers:
+            if is_change(request):
+                if (asking := self._waiting_clients.pop(request.token, None)) is not None:
+                    world.loop.call_later(MILLISECOND // 2, _deliver_answer, asking.on_outcome, text)
+                continue
+            if text.startswith(_OK):
+                world.invariants.acknowledged(self.id, request)
+            if self.trace is not None:
+                self.add_step("reply", client=request.client, sequence=request.sequence, outcome=decode(text))
+            waiting = self._waiting_clients.pop(request.token, None)
+            if waiting is not None:
+                send(self._client_answers, waiting.client, text, _deliver_answer, waiting.on_outcome)
+            elif text.startswith(_OK):
+                world.note_late_success(request.token)
+
+    # ---- log and trace
+
+    def log(self, text: str) -> None:
+        self.log_lines.append((self.world.loop.now, text))
+        self.add_step("log", text=text)
+        self._has_logged = True
+
+    def add_step(self, what: str, **more: Any) -> None:
+        """Add a step to the trace, if there is one."""
+        if self.trace is not None:
+            self.trace.add(self.world.time_ns, what, self.id, **copy(more))
+
+
+def _clients_of(protocol: Protocol) -> Any:
+    """Return a copy of the protocol's client table; None if it has none of the usual kind."""
+    clients = getattr(protocol, "clients", None)
+    return copy(clients) if isinstance(clients, ClientTable) else None
+
+
+def encode_outcome(outcome: Outcome) -> bytes:
+    """Return an outcome as JSON text, as replicas answer it."""
+    if outcome.type == "ok":
+        return encode({"type": "ok", "result": outcome.result})
+    return encode({"type": outcome.type, "error": outcome.error, "leader": outcome.leader})
+
+
+def _deliver_answer(on_outcome: OnOutcome, text: bytes) -> None:
+    answer = decode(text)
+    on_outcome(Outcome(answer["type"], answer.get("result"), answer.get("error"), answer.get("leader")))

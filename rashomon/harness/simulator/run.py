@@ -1,0 +1,433 @@
+"""Runs a spec on a simulated cluster, in virtual time.
+
+    result = simulate(spec)
+    again = simulate(spec, trace=True)    # the same run, event by event, with every step of it
+
+What happens follows from the spec alone: no file, thread, clock or random number from outside has a part in it. The phases
+are those of every run (`rashomon.harness.engine.phases`), with a test of liveness after the healing: a majority, drawn by the
+seed, has to go on answering while the other replicas are down.
+"""
+
+from __future__ import annotations
+
+import gc
+import json
+import threading
+from collections import Counter
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
+from itertools import pairwise
+from pathlib import Path
+from typing import Any
+
+from rashomon.faults.cluster import CLIENT, Condition, Mode
+from rashomon.faults.parallel import sequentially
+from rashomon.faults.randomness import rng_for
+from rashomon.faults.schedule import PlannedInjection
+from rashomon.harness.checkers.invariants import BROKEN_INVARIANT, INVARIANTS_KEPT
+from rashomon.harness.checkers.liveness import PROGRESS, STALLED, observation
+from rashomon.harness.engine.monitor import SAMPLE_SECONDS, Sample, monitor_replicas
+from rashomon.harness.engine.phases import Phases, Progress
+from rashomon.harness.errors import RunFailed
+from rashomon.harness.history.events import HARNESS, Event
+from rashomon.harness.invariants.invariants import CATCHES_UP
+from rashomon.harness.invariants.observations import InvariantViolation
+from rashomon.harness.simulator.cluster import SimulatedCluster
+from rashomon.harness.simulator.event_loop import SECOND, TooManyEvents
+from rashomon.harness.simulator.last_request import send_last_requests
+from rashomon.harness.simulator.runtime import SimulatedRuntime, Stopped
+from rashomon.harness.simulator.trace import Step, Trace
+from rashomon.harness.simulator.triggers import Triggers
+from rashomon.harness.simulator.world import World
+from rashomon.harness.spec import RunSpec
+from rashomon.harness.workloads import make_workload
+from rashomon.harness.workloads.pacing import first_unused_process
+from rashomon.node.protocol import SERVER, SPARE
+
+MAX_SETUP_SECONDS = 20.0  # of virtual time, until the cluster has a leader
+LIVENESS_GRACE_SECONDS = 1.0
+"""Operations prove progress if they were sent so long after the other replicas were killed."""
+
+
+_IMPAIRED = {"isolated": "could reach nobody", "deaf": "heard nobody", "mute": "were heard by nobody"}
+"""What is said of replicas, by `SimulationSpec.minority`."""
+
+
+@dataclass(frozen=True)
+class Stalled:
+    """A liveness violation: no operation succeeded though a majority was up and connected."""
+
+    sentence: str
+    """`no progress for 60 s with n1, n2, n3 connected`"""
+    time_ns: int
+    """When the wait began."""
+    replicas: tuple[str, ...]
+
+
+@dataclass
+class SimulationResult:
+    """Everything that a simulated run leaves. Times are nanoseconds of virtual time since the run began."""
+
+    events: list[Event]
+    """The history."""
+    statuses: list[Sample]
+    """As in `statuses.jsonl`."""
+    invariant_violations: list[InvariantViolation]
+    detector_wrong: str | None
+    """When the failure detector first took a live replica for dead; None if it never did, or the protocol has none."""
+    stalled: Stalled | None
+    trace: list[Step] | None
+    """Every step, if asked for."""
+    logs: dict[str, list[str]]
+    """The lines that each replica has logged."""
+    coverage: dict[str, Counter[str]]
+    """How often things happened: messages `sent`, `lost`, `late` and `duplicated` by type; of `replicas`: lives, deaths of
+    their own, messages and timers handled; `elections`: changes of the leader."""
+    injections: list[PlannedInjection]
+    virtual_seconds: float
+    """The whole duration, setup included."""
+    loop_events: int
+    seconds: dict[str, float | None]
+    """The duration of `setup`, `work` and `recovery`, as in results.json."""
+
+
+def simulate(
+    spec: RunSpec,
+    *,
+    trace: bool = False,
+    stop_at_violation: bool = False,
+    statuses: bool = True,
+    sample_seconds: float = SAMPLE_SECONDS,
+    until_ns: int | None = None,
+    progress: Progress | None = None,
+    interrupt: threading.Event | None = None,
+) -> SimulationResult:
+    """Run the spec on a simulated cluster.
+
+    `trace` records every step. Without `statuses` a run is a little faster. The run ends early at the first violation of an
+    invariant with `stop_at_violation`, at the time `until_ns`, or when `interrupt` is set. None of these options changes
+    anything else about the run.
+
+    Raises `BadInput` for what can't be simulated, and `RunFailed` if the cluster doesn't come up.
+    """
+    with sequentially(), _rare_garbage_collection():
+        # Without a variable, so that the simulation is garbage as soon as it has returned.
+        return _Simulation(spec, trace, stop_at_violation, progress, interrupt, statuses, sample_seconds).run(until_ns)
+
+
+@contextmanager
+def _rare_garbage_collection() -> Iterator[None]:
+    """Collect garbage rarely within the block: most objects of a simulation live until its end."""
+    before = gc.get_threshold()
+    gc.set_threshold(100_000, 20, 100)
+    try:
+        yield
+    finally:
+        gc.set_threshold(*before)
+
+
+class _History:
+    """The history of a simulated run, in memory; see `rashomon.harness.history.events.HistoryWriter`."""
+
+    error: str | None = None
+
+    def __init__(self, world: World) -> None:
+        self.events: list[Event] = []
+        self._world = world
+
+    def now(self) -> int:
+        return self._world.time_ns if self._world.begun else 0
+
+    def append(self, event: Event) -> Event:
+        stamped = {"index": len(self.events), "time": self.now(), **event}
+        self.events.append(stamped)
+        return stamped
+
+    def note(self, text: str) -> Event:
+        return self.append({"type": "info", "process": HARNESS, "f": "note", "value": text})
+
+    def recorded(self) -> list[Event]:
+        return self.events
+
+    def note_observation(self, f: str, text: str, replicas: Sequence[str] = (), **more: Any) -> None:
+        """Append what only a simulation can see; see `rashomon.harness.checkers.invariants`."""
+        self.append({**observation(f, text, replicas), **more})
+
+
+class _Simulation:
+    def __init__(
+        self,
+        spec: RunSpec,
+        trace: bool,
+        stop_at_violation: bool,
+        progress: Progress | None,
+        interrupt: threading.Event | None,
+        statuses: bool,
+        sample_seconds: float,
+    ) -> None:
+        self.spec = spec
+        self.world = World(spec, trace=Trace() if trace else None, stop_at_violation=stop_at_violation)
+        self.world.on_violation = self._on_violation
+        self.cluster = SimulatedCluster(self.world)
+        self.history = _History(self.world)
+        self.runtime = SimulatedRuntime(self.world.loop, self.world.send, interrupt)
+        self.samples: list[Sample] = []
+        self.stalled: Stalled | None = None
+        self.setup_seconds: float | None = None
+        monitoring = monitor_replicas(
+            self.cluster, self.history, self.samples.extend if statuses else None, sample_seconds
+        )
+        self.workload = make_workload(spec)
+        self.phases = Phases(
+            spec,
+            self.workload,
+            self.cluster,
+            self.history,
+            self.runtime,
+            monitoring,
+            progress,
+            after_healing=self._test_liveness,
+        )
+        self.triggers = Triggers(
+            spec.nemesis.streams if spec.scenario is None else (), spec.duration_seconds, spec.seed
+        )
+
+    def run(self, until_ns: int | None) -> SimulationResult:
+        world, loop = self.world, self.world.loop
+        try:
+            self._set_up()
+            if until_ns is not None:
+                loop.call_later(until_ns, loop.stop)
+            if self.triggers:
+                world.on_replica_event = self._on_replica_event
+            self.phases.run()
+            self._wait_for_laggards()
+            self._test_last_requests()
+            world.end_run()
+            self.history.note_observation(INVARIANTS_KEPT, world.invariants.summary(self.spec.system.name))
+        except Stopped:
+            pass
+        except TooManyEvents as error:
+            raise RunFailed(str(error)) from error
+        return SimulationResult(
+            events=self.history.events,
+            statuses=self.samples,
+            invariant_violations=list(world.invariants.violations),
+            detector_wrong=world.invariants.detector_wrong,
+            stalled=self.stalled,
+            trace=None if world.trace is None else list(world.trace.steps),
+            logs={name: self._log(replica.log_lines) for name, replica in world.replicas.items()},
+            coverage=self._coverage(),
+            injections=self.phases.nemesis.plan,
+            virtual_seconds=loop.now / SECOND,
+            loop_events=loop.events,
+            seconds={"setup": self.setup_seconds, **self.phases.seconds},
+        )
+
+    def _log(self, lines: Iterable[tuple[int, str]]) -> list[str]:
+        """Return the lines with their times on the clock of the history: below 0 during the setup."""
+        return [f"{(time - self.world.began_ns) / SECOND:.6f} {text}" for time, text in lines]
+
+    def _set_up(self) -> None:
+        """Start all replicas, and wait until one leads if the protocol has leaders."""
+        for replica in self.world.replicas.values():
+            replica.start()
+        if not self.runtime.run_loop(MAX_SETUP_SECONDS, self._is_healthy, every_ms=20):
+            deaths = "; ".join(death.sentence for death in self.cluster.deaths())
+            why = deaths or f"no replica became {self.cluster.leader_role}"
+            raise RunFailed(f"the simulated cluster was not healthy within {MAX_SETUP_SECONDS:g} s: {why}")
+        self.setup_seconds = self.runtime.now()
+        self.world.begin()
+
+    def _is_healthy(self) -> bool:
+        statuses = [self.cluster.status(replica) for replica in self.cluster.replicas]
+        leader_role = self.cluster.leader_role
+        return None not in statuses and leader_role in (None, *(status["role"] for status in statuses if status))
+
+    def _on_replica_event(self, what: str, kind: str, replica: str, peer: str) -> None:
+        """Inject the faults that this event triggers."""
+        if not self.triggers.has_any_for(what, kind):
+            return
+        nemesis = self.phases.nemesis
+        for planned in self.triggers.injections_for(
+            what, kind, replica, peer, self.world.time_ns, len(nemesis.plan) + 1
+        ):
+            nemesis.inject_now(planned)
+
+    def _on_violation(self, violation: InvariantViolation) -> None:
+        early = {} if self.world.begun else {"early": True}
+        self.history.note_observation(
+            BROKEN_INVARIANT, violation.sentence, violation.replicas, invariant=violation.invariant, **early
+        )
+
+    def _wait_for_laggards(self) -> None:
+        """Check that every replica catches up, now that everything is healed and no client asks for anything."""
+        seconds = self.spec.simulation.liveness_seconds
+        if not (seconds and self.world.judge.lemmas.catches_up):
+            return
+
+        members = self.cluster.members()
+
+        def positions() -> dict[str, int | None]:
+            replicas = self.world.replicas
+            up = {name: replicas[name].protocol for name in members if replicas[name].state == "up"}
+            return {name: protocol.position() for name, protocol in up.items() if protocol is not None}
+
+        def are_equal() -> bool:
+            return len(set(positions().values())) <= 1
+
+        if self.runtime.run_loop(seconds / 2, are_equal, every_ms=10):
+            return
+        before = positions()
+        if self.runtime.run_loop(seconds / 2, are_equal, every_ms=10):
+            return
+        # A leader may still be working off the requests of clients that have given up: those that follow it are not stuck.
+        after = positions()
+        furthest = max(position or 0 for position in after.values())
+        if any(position == before.get(name) and position != furthest for name, position in after.items()):
+            applied = ", ".join(f"{name} {position}" for name, position in after.items())
+            sentence = (
+                f"{seconds:g} s after everything was healed replicas have applied different parts of the log: {applied}"
+            )
+            self.world.invariants.add_violation(CATCHES_UP, sentence, self.world.time_ns)
+
+    def _test_last_requests(self) -> None:
+        """Measure whether a client that is alone gets answers, unless it is known already that clients get none."""
+        settings, clients = self.spec.simulation, self.spec.clients
+        has_recovered = self.phases.seconds["recovery"] is not None or self.spec.scenario is not None
+        if not (settings.last_requests and settings.liveness_seconds and has_recovered) or self.stalled is not None:
+            return
+        used = [event["process"] for event in self.history.events if isinstance(event["process"], int)]
+        process = first_unused_process(max(used, default=0) + 1, clients.concurrency)
+        replicas = self.cluster.members() if clients.replica is None else (clients.replica,)
+        unanswered = send_last_requests(self.world, self.runtime, self.workload, process, replicas)
+        if unanswered is not None:
+            self.stalled = Stalled(unanswered.sentence, unanswered.time_ns, tuple(replicas))
+            self.history.note_observation(STALLED, unanswered.sentence, replicas)
+
+    def _test_liveness(self) -> None:
+        """Measure whether the replicas that the protocol needs answer in time while the others are dead or cut off."""
+        limit_seconds = self.spec.simulation.liveness_seconds
+        if limit_seconds and self.cluster.changes_members:
+            # The last change may be known to a single member, and the others can't go by it if that is killed.
+            self.runtime.run_loop(limit_seconds, self._agree_about_members, every_ms=10)
+        replicas = self.cluster.members()
+        if not limit_seconds:
+            self.history.note_observation(PROGRESS, "not asked for")
+            return
+        if len(replicas) < 3:
+            count = "1 replica" if len(replicas) == 1 else f"{len(replicas)} replicas"
+            self.history.note_observation(PROGRESS, f"not asked for: of {count} none may fail")
+            return
+        if self.spec.scenario is not None and not self.spec.scenario.operations:
+            self.history.note_observation(PROGRESS, "not asked for: the scenario has no operations")
+            return
+        if self.spec.clients.replica is not None:
+            self.history.note_observation(PROGRESS, f"not asked for: all clients use {self.spec.clients.replica}")
+            return
+        drawn = self._draw_needed(replicas)
+        left = tuple(replica for replica in replicas if replica in drawn)
+        began = self.history.now()
+        self.world.network.stop_baseline_faults()
+        minority, others = self.spec.simulation.minority, [replica for replica in replicas if replica not in drawn]
+        self._impair(others, minority)
+        self.world.watch_for_late_successes()
+        meanwhile = "" if minority == "killed" or not others else f" while {', '.join(others)} {_IMPAIRED[minority]}"
+        # Not at once: a replica may have helped with an operation just before it was killed.
+        grace_ns = round(LIVENESS_GRACE_SECONDS * SECOND)
+        half_time = began + round(limit_seconds * SECOND / 2)
+        if self.phases.wait_for_recovery(began + grace_ns, limit_seconds) is not None:
+            seconds = (self.history.now() - began) / SECOND
+            self.history.note_observation(
+                PROGRESS, f"{', '.join(left)} alone answered after {seconds:.2f} s{meanwhile}", left
+            )
+        elif self._was_asked(left, half_time):
+            sentence = f"no progress for {limit_seconds:g} s with {', '.join(left)} connected{meanwhile}"
+            self.stalled = Stalled(sentence, began, left)
+            self.history.append(observation(STALLED, sentence, left, self._doubt_about_stall(half_time)))
+
+    def _doubt_about_stall(self, since_ns: int) -> str | None:
+        """Return why the protocol may not be to blame that no client has seen a success since then, or None."""
+        if self.world.late_success_ns is None or self.world.late_success_ns < since_ns:
+            return None
+        seconds = self.spec.clients.timeout_seconds
+        return (
+            f"operations succeeded, but took longer than clients wait ({seconds:g} s): raise `clients.timeout_seconds`"
+        )
+
+    def _agree_about_members(self) -> bool:
+        """Whether all members name the same ones."""
+        members = set(self.cluster.members())
+        return all(members == set((self.cluster.status(member) or {}).get("members", ())) for member in members)
+
+    def _draw_needed(self, replicas: Sequence[str]) -> Collection[str]:
+        """Choose replicas with which the protocol has to make progress: all of them, or a majority of each part."""
+        if self.world.needs_all:
+            return replicas
+        rng, members = rng_for(self.spec.seed, "liveness"), dict[str, list[str]]()
+        for replica in replicas:
+            part = self.spec.part_of[replica]
+            members.setdefault(SERVER if part == SPARE else part, []).append(replica)  # a spare one has joined
+        return [replica for names in members.values() for replica in rng.sample(names, len(names) // 2 + 1)]
+
+    def _impair(self, replicas: Collection[str], how: str) -> None:
+        """Kill replicas, or cut their links. Healing everything ends both."""
+        if how == "killed":
+            for replica in replicas:
+                self.cluster.kill(replica)
+            return
+        drop = Condition(Mode.DROP)
+        network = self.world.network
+        hears_nobody, is_unheard = how in ("deaf", "isolated"), how in ("mute", "isolated")
+        network.apply(
+            {
+                link: drop
+                for link in network.conditions()
+                if (link.target in replicas and (hears_nobody or link.source == CLIENT))
+                or (link.source in replicas and is_unheard)
+            }
+        )
+
+    def _was_asked(self, replicas: Sequence[str], since_ns: int) -> bool:
+        """Return whether each replica was sent an operation since then. In a scenario there may be no operation to answer."""
+        if self.spec.scenario is None and self.spec.clients.use_all(len(self.cluster.known_members)):
+            return True
+        operations = (event for event in self.history.events if isinstance(event["process"], int))
+        return set(replicas) <= {event["replica"] for event in operations if event["time"] >= since_ns}
+
+    def _coverage(self) -> dict[str, Counter[str]]:
+        replicas = self.world.replicas.values()
+        counts = Counter(
+            lives=sum(replica.incarnation for replica in replicas),
+            deaths=sum(len(replica.deaths) for replica in replicas),
+            handled=sum(replica.handled for replica in replicas),
+        )
+        leaders = [
+            sample["replica"] for sample in self.samples if sample["role"] == self.cluster.leader_role is not None
+        ]
+        elections = sum(leader != before for before, leader in pairwise(leaders))
+        return {**self.world.network.counts(), "replicas": counts, "elections": Counter(seen=elections)}
+
+
+_encode = json.JSONEncoder(separators=(",", ":")).encode
+
+
+def write_result(folder: Path, result: SimulationResult) -> None:
+    """Write history, statuses and logs, as a run on real replicas leaves them."""
+    _write_lines(folder / "history.jsonl", result.events)
+    _write_lines(folder / "statuses.jsonl", result.statuses)
+    logs = folder / "logs"
+    logs.mkdir(exist_ok=True)
+    for replica, lines in result.logs.items():
+        (logs / f"{replica}.log").write_text("".join(f"{line}\n" for line in lines), "utf-8")
+
+
+def write_trace(folder: Path, steps: Iterable[Step]) -> None:
+    """Write `trace.jsonl`; see `rashomon.harness.simulator.trace`."""
+    _write_lines(folder / "trace.jsonl", steps)
+
+
+def _write_lines(path: Path, values: Iterable[Any]) -> None:
+    with path.open("w", encoding="utf-8") as file:
+        file.writelines(f"{_encode(value)}\n" for value in values)

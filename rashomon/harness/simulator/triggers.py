@@ -1,0 +1,79 @@
+"""Triggered faults: injected when a replica sends, receives or persists something, instead of at a time.
+
+A bug may need its fault between two messages, say after a vote was sent and before the next one is requested. At random times
+that is rare. Which events trigger a fault (`rashomon.harness.spec.Trigger`) follows from the run and its seed alone. In the
+scenario of the run the same faults are injected at their times, like any others.
+"""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Iterator, Sequence
+
+from rashomon.faults.schedule import PlannedInjection, named_streams, subseed
+from rashomon.harness.simulator.event_loop import MILLISECOND, SECOND
+from rashomon.harness.spec import FaultChoice, FaultStream, Trigger
+
+
+class Triggers:
+    """All streams of a nemesis that have a trigger."""
+
+    def __init__(self, streams: Sequence[FaultStream], duration_seconds: float, seed: int) -> None:
+        self._streams = [
+            _TriggeredStream(name, stream.trigger, stream.choices, round(duration_seconds * SECOND), seed)
+            for name, stream in named_streams(streams)
+            if stream.trigger is not None
+        ]
+        self._events = {(stream.trigger.event, stream.trigger.kind) for stream in streams if stream.trigger is not None}
+
+    def __bool__(self) -> bool:
+        """Return whether any stream has a trigger."""
+        return bool(self._streams)
+
+    def has_any_for(self, event: str, kind: str) -> bool:
+        """Return whether an event of a replica may trigger an injection. Replicas have thousands of events that never do."""
+        return (event, kind) in self._events or (event, "") in self._events
+
+    def injections_for(
+        self, event: str, kind: str, replica: str, peer: str, now_ns: int, number: int
+    ) -> Iterator[PlannedInjection]:
+        """Yield the injections that this event of a replica triggers, numbered from `number` on."""
+        for stream in self._streams:
+            if stream.matches(event, kind):
+                planned = stream.inject(replica, peer, now_ns, number)
+                if planned is not None:
+                    number += 1
+                    yield planned
+
+
+class _TriggeredStream:
+    def __init__(self, name: str, trigger: Trigger, choices: Sequence[FaultChoice], end_ns: int, seed: int) -> None:
+        self._name = name
+        self._trigger = trigger
+        self._choices = choices
+        self._weights = [choice.weight for choice in choices]
+        self._end_ns = end_ns
+        self._seed = seed
+        self._rng = random.Random(subseed(seed, name, "moments"))
+        self._injected = 0
+        self._next_at_ns = 0
+        """Until then events trigger nothing: the last fault and its cooldown last."""
+
+    def matches(self, event: str, kind: str) -> bool:
+        return event == self._trigger.event and self._trigger.kind in ("", kind)
+
+    def inject(self, replica: str, peer: str, now_ns: int, number: int) -> PlannedInjection | None:
+        """Return the injection, or None if this event triggers none."""
+        trigger = self._trigger
+        at_ns = now_ns + round(trigger.after_ms * MILLISECOND)
+        if now_ns < self._next_at_ns or at_ns >= self._end_ns or self._rng.random() >= trigger.share:
+            return None
+        choice = self._rng.choices(self._choices, self._weights)[0]
+        options = dict(choice.options)
+        if trigger.hits != "target":
+            options["target"] = replica if trigger.hits == "replica" else peer
+        until_ns = min(at_ns + round(choice.for_seconds * SECOND), self._end_ns)
+        self._next_at_ns = until_ns + round(trigger.cooldown_seconds * SECOND)
+        self._injected += 1
+        own_seed = subseed(self._seed, self._name, "injection", self._injected)
+        return PlannedInjection(at_ns / SECOND, until_ns / SECOND, choice.fault, options, number, own_seed)

@@ -1,0 +1,1 @@
+"""Measurements for teaching and comparison: the cost of operations, availability, and transaction interleavings."""

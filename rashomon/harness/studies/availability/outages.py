@@ -1,0 +1,279 @@
+"""Measures for how long a simulated cluster answers no write while its replicas are killed and restarted.
+
+A client writes once a second, and five times a second just after a kill, a restart or an outage. While it has no answer it
+sends further writes, to all replicas. An outage lasts from the first of these writes to the first `ok`.
+
+One cluster goes through all spans, so its leader and its logs are those that earlier failures have left. Once it is steady,
+the rest of a span is left out: the next kill or restart comes earlier.
+
+    real time    kill |xx-----.....................| restart |x-----..........| kill     x  no answer
+    simulated    kill |xx-----| restart |x-----| kill                                    .  left out
+
+Left out time counts as an outage if the cluster didn't answer before it.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Any, NamedTuple
+
+from rashomon.harness.errors import BadInput, RunFailed
+from rashomon.harness.history.operations import TRANSACTION
+from rashomon.harness.simulator.event_loop import MILLISECOND, SECOND, TooManyEvents
+from rashomon.harness.simulator.world import World
+from rashomon.harness.spec import Named, RunSpec, SimulationSpec, SystemSpec
+from rashomon.harness.studies.availability.failures import Failures, Span
+from rashomon.node.machine import Operation
+from rashomon.node.machines import MACHINES
+from rashomon.node.protocol import Outcome, Status
+from rashomon.node.protocols import PROTOCOLS
+
+CAUSES = {
+    "detection": "until the other replicas have noticed a failure, and go on without that replica",
+    "lease": "they have noticed it, and wait until its lease ends",
+    "replay": "a standby executes its log",
+    "repair": "nothing goes on until a replica is back",
+    "other": "a replica rejoins, or the client looks for the leader",
+}
+
+Lost = dict[str, float]
+"""Seconds without an answer, by cause."""
+
+_WRITES = {  # by state machine: the function, and a workload that has the machine's model
+    "kv": ("write", "register"),
+    "transactions": (TRANSACTION, "rw-register"),
+    "write-once": ("write", "write-once"),
+}
+_SHORTEST_OUTAGE_NS = (
+    150 * MILLISECOND
+)  # time for several writes: `quorum` leaves some unanswered while it answers others
+_STEADY_NS = 2 * SECOND  # after so long with answers, or
+_BLOCKED_NS = 10 * SECOND  # so long without any, nothing changes until the next kill or restart
+_RETRY_NS = 20 * MILLISECOND  # after a refusal
+_PATIENCE_NS = 250 * MILLISECOND  # with a replica that doesn't answer
+_BACKOFF_AFTER_NS = 2 * SECOND  # in a longer outage these two grow: simulating a write takes time
+
+
+class Measured(NamedTuple):
+    """What happened in a span."""
+
+    lost: Lost
+    steady_after_seconds: float | None
+    """From when on nothing changed; None if the span ended before."""
+    is_blocked: bool
+    """Whether it ended in a long outage."""
+
+
+@dataclass(frozen=True)
+class Variant:
+    """A protocol with options: one row of the table."""
+
+    title: str
+    protocol: str
+    options: Mapping[str, Any] = field(default_factory=dict)
+    cycle_seconds: int = 3
+    """Only multiples of this are left out, so that a failure meets heartbeats and checkpoints as it would otherwise."""
+
+
+def measure(
+    variant: Variant, failures: Failures, spans: Iterable[Span], replay_seconds: float, whole: bool = False
+) -> list[Measured]:
+    """Simulate the spans, one after the other. With `whole` nothing is left out.
+
+    Executing takes no virtual time. So a standby that takes over counts as silent for `replay_seconds` for each update that it
+    had to replay.
+
+    Raises `BadInput` if the protocol takes no writes, and `RunFailed` if it doesn't start, or a replica dies on its own.
+    """
+    try:
+        cluster = _Cluster(variant, failures.replicas, failures.seed, replay_seconds, whole)
+        cluster.start()
+        return [cluster.go_through(span) for span in spans]
+    except TooManyEvents as error:
+        raise RunFailed(str(error)) from error
+
+
+def machine_for(protocol: str) -> str:
+    """Return a state machine of which the protocol replicates writes. Raises `BadInput` if there is none."""
+    for machine, (function, _) in _WRITES.items():
+        if PROTOCOLS[protocol].unsupported_reason(MACHINES[machine], [function]) is None:
+            return machine
+    raise BadInput(f"{protocol} takes no writes that can be timed: let it replicate one of {', '.join(_WRITES)}")
+
+
+class _Cluster:
+    """A simulated cluster and its client."""
+
+    def __init__(self, variant: Variant, replicas: int, seed: int, replay_seconds: float, whole: bool) -> None:
+        self._machine = machine_for(variant.protocol)
+        spec = RunSpec(
+            campaign="availability",
+            case=variant.title,
+            seed=seed,
+            cluster="simulated",
+            replicas=replicas,
+            system=SystemSpec(name=variant.protocol, options=dict(variant.options)),
+            machine=self._machine,
+            workload=Named(name=_WRITES[self._machine][1]),
+            simulation=SimulationSpec(liveness_seconds=0.0),
+        )
+        self._world = World(spec)
+        self._world.invariants.void_reason = "only the times of answers matter"
+        self._loop = self._world.loop
+        self._cycle_ns = None if whole else variant.cycle_seconds * SECOND
+        self._replay_ns = round(replay_seconds * SECOND)
+        self._end = 0
+        """When the present span ends."""
+        self._steady_at: int | None = None
+        self._statuses: dict[str, Status] = {}
+        """Of the replicas that are up, when they were last asked."""
+        self._replaying: tuple[str, int] | None = None
+        """The standby that took over last, and when its replay ends."""
+        self._writes = 0
+        self._free_clients: list[str] = []
+        """Names without an open request: a protocol expects one at a time of each client."""
+        self._asked = spec.replica_names[0]
+        """The replica that answered last."""
+        self._open: dict[str, tuple[int, int]] = {}
+        """By replica: the number of its last write, and when that was sent, if it has no outcome yet."""
+        self._first_awaited = 0
+        """The number of the first write whose `ok` ends the present wait."""
+        self._answered_at: int | None = None
+
+    def start(self) -> None:
+        for replica in self._world.replicas.values():
+            replica.start()
+        self._world.begin()
+        if self._pass(_BLOCKED_NS / SECOND, after_kill=False).is_blocked:
+            raise RunFailed(f"it answers no write although nothing has failed, with {len(self._statuses)} replicas")
+
+    def go_through(self, span: Span) -> Measured:
+        replica = self._world.replicas[span.replica]
+        if not span.is_kill:
+            replica.start()
+        else:
+            replica.kill()
+            if self._replaying is not None and self._replaying[0] == replica.id:
+                self._replaying = None
+        return self._pass(span.seconds, span.is_kill)
+
+    def _pass(self, seconds: float, after_kill: bool) -> Measured:
+        """Let time pass while the client writes."""
+        loop, began, lost = self._loop, self._loop.now, defaultdict[str, float](float)
+        self._end, self._steady_at = began + round(seconds * SECOND), None
+        self._statuses = self._read_statuses()
+        steady_from, is_blocked = began + _STEADY_NS, False
+        while loop.now < self._end:
+            loop.events = 0  # their limit is meant for short runs
+            outage = self._write(after_kill)
+            if sum(outage.values()) >= _SHORTEST_OUTAGE_NS:
+                for cause, nanoseconds in outage.items():
+                    lost[cause] += nanoseconds / SECOND
+                if is_blocked := self._answered_at is None and sum(outage.values()) >= _BLOCKED_NS:
+                    break
+                steady_from, self._steady_at = loop.now + _STEADY_NS, None
+            interval = SECOND // 5
+            if loop.now >= steady_from:
+                self._steady_at = self._steady_at or loop.now
+                self._leave_out()
+                interval = SECOND
+            loop.run(min(self._end, (loop.now // interval + 1) * interval))
+        for replica in self._world.replicas.values():
+            if replica.deaths:
+                raise RunFailed(replica.deaths[0].sentence)
+        return Measured(dict(lost), None if self._steady_at is None else (self._steady_at - began) / SECOND, is_blocked)
+
+    def _leave_out(self) -> int:
+        """The cluster is steady: shorten the span, and return by how many nanoseconds."""
+        if self._cycle_ns is None:
+            return 0
+        left_out = (self._end - self._loop.now) // self._cycle_ns * self._cycle_ns
+        self._end -= left_out
+        return left_out
+
+    def _write(self, after_kill: bool) -> dict[str, int]:
+        """Send writes until one succeeds or the span ends. Return the nanoseconds until then, by cause."""
+        loop, began, waited = self._loop, self._loop.now, defaultdict[str, int](int)
+        self._forget_writes()
+        while self._is_waiting():
+            before = loop.now
+            if self._replaying is not None and before < self._replaying[1]:
+                loop.run(min(self._end, self._replaying[1]))
+                waited["replay"] += loop.now - before
+                self._forget_writes()
+                if loop.now == self._end:
+                    return waited
+                continue
+            backoff = max(1.0, (before - began) / _BACKOFF_AFTER_NS) ** 2
+            patience = min(SECOND, _PATIENCE_NS * backoff) if before - began >= _SHORTEST_OUTAGE_NS else 0
+            for replica in self._statuses if before > began else [self._asked]:
+                if replica not in self._open or before - self._open[replica][1] >= patience:
+                    self._send(replica)
+            loop.run(min(self._end, before + min(SECOND, round(_RETRY_NS * backoff))))
+            if self._answered_at is not None and before == began:
+                return waited
+            waits_for_lease = any(_detail(status, "waits_for_lease") for status in self._statuses.values())
+            waited["lease" if waits_for_lease else "other"] += (self._answered_at or loop.now) - before
+            if self._follow_roles() and after_kill:
+                waited["detection"] += waited.pop("other", 0)
+            if self._answered_at is None and loop.now - began >= _BLOCKED_NS:
+                self._steady_at = loop.now if (self._steady_at or 0) <= began else self._steady_at
+                waited["other"] += self._leave_out()
+        if self._answered_at is None and len(self._statuses) < len(self._world.replicas):
+            return {"repair": sum(waited.values())}
+        return waited
+
+    def _is_waiting(self) -> bool:
+        return self._answered_at is None and self._loop.now < self._end
+
+    def _forget_writes(self) -> None:
+        """From now on only the `ok` of a new write shows that the cluster answers."""
+        self._first_awaited, self._answered_at = self._writes + 1, None
+        self._open.clear()
+
+    def _follow_roles(self) -> bool:
+        """Read all statuses, and begin a replay if a standby has taken over. Return whether any replica has reacted."""
+        before, self._statuses = self._statuses, self._read_statuses()
+        leader_role, has_reacted = self._world.protocol.leader_role, False
+        for name, status in self._statuses.items():
+            has_reacted |= _view(status) != _view(before[name])
+            if status["role"] == leader_role != before[name]["role"] and (
+                updates := _detail(before[name], "to_replay")
+            ):
+                self._replaying = name, self._loop.now + updates * self._replay_ns
+                self._answered_at = None
+        return has_reacted
+
+    def _read_statuses(self) -> dict[str, Status]:
+        return {name: replica.protocol.status() for name, replica in self._world.replicas.items() if replica.protocol}
+
+    def _send(self, replica: str) -> None:
+        number = self._writes = self._writes + 1
+        self._open[replica] = number, self._loop.now
+        client = self._free_clients.pop() if self._free_clients else f"p{number}"
+        on_outcome = partial(self._on_outcome, replica, client, number)
+        self._world.send(replica, client, number, self._operation(number), on_outcome)
+
+    def _on_outcome(self, replica: str, client: str, number: int, outcome: Outcome) -> None:
+        self._free_clients.append(client)
+        if replica in self._open and self._open[replica][0] == number:
+            del self._open[replica]
+        if outcome.type == "ok" and number >= self._first_awaited and self._answered_at is None:
+            self._answered_at, self._asked = self._loop.now, replica
+
+    def _operation(self, number: int) -> Operation:
+        if self._machine == "transactions":  # two keys that `partitioned` has in different groups
+            return {"f": TRANSACTION, "key": "", "value": [["w", "a", number], ["w", "b", number]]}
+        return {"f": "write", "key": f"k{number}" if self._machine == "write-once" else "k", "value": number}
+
+
+def _detail(status: Status, name: str) -> Any:
+    return status.get("details", {}).get(name)
+
+
+def _view(status: Status) -> tuple[Any, ...]:
+    """What changes when a replica reacts to a failure."""
+    return status["role"], status["leader"], status["term"], _detail(status, "waits_for_lease")

@@ -1,0 +1,26 @@
+"""Systems by name. `kinds.py` has the clusters on which they run."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from rashomon.harness.spec import is_described
+from rashomon.harness.systems.described import described_system
+from rashomon.harness.systems.shipped_replicas import ShippedReplicas
+from rashomon.harness.systems.system import System
+from rashomon.node.protocols import PROTOCOLS
+
+
+def make_system(
+    name: str, options: Mapping[str, Any] | None = None, machine: str = "kv", bugs: Sequence[str] = ()
+) -> System:
+    """Return the system of that name: a shipped protocol; `package.module:Class`, a `Protocol` or a `System`; or a YAML file.
+
+    Raises `rashomon.node.registry.UnknownName`, or pydantic's `ValidationError` for bad options.
+    """
+    kind = described_system(name) if is_described(name) else PROTOCOLS[name]
+    if isinstance(kind, type) and issubclass(kind, System):
+        system: System = kind(kind.Options.model_validate(options or {}))
+        return system
+    return ShippedReplicas(name, options, machine, bugs)

@@ -1,0 +1,130 @@
+"""The client of a system whose operations are described as HTTP requests, so that it needs no class of its own.
+
+`options` is what the description says under `http`, a `HttpDescription` of `rashomon.harness.systems.described`, with
+the options of the system as `options`. The process that runs this file imports only the standard library.
+"""
+
+import json
+import os
+import re
+import select
+from http.client import HTTPConnection, HTTPException
+from typing import Any
+from urllib.parse import quote
+
+_WORD = re.compile(r"\$\{(\w+)\}|\$(\w+)|\{(\w+)\}")
+
+
+class NotDone(Exception):
+    """The operation certainly did nothing: the answer's status says so, or nothing was sent."""
+
+
+class HttpOperations:
+    not_done = (NotDone,)
+    options: dict[str, Any]
+
+    def connect(self, host: str, timeout: float) -> None:
+        self.connection = HTTPConnection(host, self.options["port"], timeout=timeout)
+        try:
+            self.connection.connect()
+        except ConnectionRefusedError as error:
+            raise ConnectionRefusedError(f"nothing listens at port {self.options['port']}") from error
+
+    def close(self) -> None:
+        self.connection.close()
+
+    def role(self) -> Any:
+        """Return the role, if the description says how to ask for it. Else any answer shows that the replica is up."""
+        if "role" in self.options["operations"]:
+            try:
+                return self.request("role", {})
+            except (RuntimeError, NotDone) as error:
+                if found := re.match(r"status (\d+)", str(error)):
+                    raise RuntimeError(
+                        f"`role` got {found[0]}, which is not in its `results`: let them say what it means, as in "
+                        f"`results: {{{found[1]}: follower}}`, or mend the request{str(error)[found.end() :]}"
+                    ) from error
+                raise
+        self.connection.request("GET", "/", headers=self.headers({}, self.options["options"]))
+        try:
+            self.connection.getresponse().read()
+        except HTTPException as error:
+            raise ConnectionError(
+                "GET / has no answer: any status would do, or describe the operation `role`"
+            ) from error
+        return None
+
+    def __getattr__(self, function: str) -> Any:
+        if function not in self.__dict__.get("options", {}).get("operations", {}):
+            raise AttributeError(function)
+
+        def call(key: str, *values: Any) -> Any:
+            names = ("old", "new") if len(values) == 2 else ("value",)
+            return self.request(function, {"key": key, **dict(zip(names, values, strict=False))})
+
+        return call
+
+    def request(self, function: str, arguments: dict[str, Any]) -> Any:
+        operation = self.options["operations"][function]
+        values = {**self.options["options"], **arguments}
+        method, _, path = operation["request"].partition(" ")
+        for name, value in values.items():
+            # An option may be a part of the path or of the query, such as `stale&wait=5s`.
+            path = path.replace(f"{{{name}}}", quote(_text(value), safe="" if name in arguments else "/?&=:,;+%"))
+        body = None if operation["body"] is None else json.dumps(_fill(operation["body"], values))
+        headers = self.headers(operation["headers"], values)
+        self.connect_if_closed()
+        self.connection.request(method, path, body, headers)
+        response = self.connection.getresponse()
+        text = response.read()
+        if str(response.status) in operation["results"]:
+            return operation["results"][str(response.status)]
+        if response.status in self.options["not_done"]:
+            raise NotDone(f"status {response.status}")
+        if response.status >= 300:
+            # The harness replaces passwords in it, and then shortens it more: so none is cut in the middle.
+            raise RuntimeError(f"status {response.status}: {text[:2000].decode('utf-8', 'replace')}")
+        result: Any = json.loads(text) if operation["result"] is not None else None
+        for part in (operation["result"] or "").split("."):
+            result = result[part] if part else result
+        return result
+
+    def headers(self, own: dict[str, str], values: dict[str, Any]) -> dict[str, bytes]:
+        """Return the headers of a request, with the values of environment variables, options and arguments."""
+
+        def replace(word: re.Match[str]) -> str:
+            variable, name = word[1] or word[2], word[3]
+            return os.environ[variable] if variable else _text(values[name]) if name in values else word[0]
+
+        stated = {**self.options["headers"], **own}
+        if "content-type" not in map(str.lower, stated):
+            stated["Content-Type"] = "application/json"
+        return {name: _WORD.sub(replace, text).encode() for name, text in stated.items()}
+
+    def connect_if_closed(self) -> None:
+        """Connect anew if the service has closed the idle connection, as it may at any time, or has sent something unasked."""
+        if self.connection.sock is not None:
+            poll = select.poll()
+            poll.register(self.connection.sock, select.POLLIN)
+            if not poll.poll(0):
+                return
+            self.connection.close()
+        try:
+            self.connection.connect()
+        except OSError as error:
+            raise NotDone(f"cannot connect: {type(error).__name__}: {error}") from error
+
+
+def _text(value: Any) -> str:
+    return value if isinstance(value, str) else json.dumps(value)
+
+
+def _fill(body: Any, values: dict[str, Any]) -> Any:
+    """Replace each string in the body that is `{key}`, `{value}`, ... or the name of an option by the value itself."""
+    if isinstance(body, dict):
+        return {name: _fill(part, values) for name, part in body.items()}
+    if isinstance(body, list):
+        return [_fill(part, values) for part in body]
+    if isinstance(body, str) and body[1:-1] in values and body == f"{{{body[1:-1]}}}":
+        return values[body[1:-1]]
+    return body

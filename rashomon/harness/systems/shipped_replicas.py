@@ -1,0 +1,247 @@
+"""The shipped replicas (`rashomon.node`) as a system: every protocol with every state machine, over the control port.
+
+The control port and its requests are described in docs/http.md. The harness reaches it directly, never through a proxy.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import socket
+import sys
+import time
+from collections.abc import Iterable, Mapping, Sequence
+from pathlib import Path
+from typing import Any, ClassVar, Literal
+
+import requests
+
+import rashomon
+from rashomon.faults.cluster import ClockReading, ClusterError, Link, Ping, WipeResult
+from rashomon.faults.parallel import in_parallel
+from rashomon.harness.systems.client import Client, Connect
+from rashomon.harness.systems.shipped_client import HttpClient, OnceAdapter
+from rashomon.harness.systems.system import PING_SECONDS, Place, System, http_ping
+from rashomon.node.links import TOKEN_HEADER
+from rashomon.node.machine import Machine
+from rashomon.node.protocol import Outcome, Protocol
+from rashomon.node.protocols import PROTOCOLS
+from rashomon.node.registry import UnknownName
+from rashomon.node.runtime import EXIT_BAD_INPUT, EXIT_CORRUPT, EXIT_JOURNAL_FAILED
+
+PROJECT = Path(rashomon.__file__).resolve().parents[1]
+"""The folder that has the package `rashomon`."""
+_CALL_SECONDS = 10.0
+
+
+class ShippedReplicas(System):
+    """Replicas that run one of the shipped protocols, or a `Protocol` of the user's own."""
+
+    clusters: ClassVar[tuple[str, ...]] = ("local", "docker", "simulated")
+    takes_odd_values: ClassVar[bool] = True
+    has_clocks: ClassVar[bool] = True
+    records_syncs: ClassVar[bool] = True
+    harmless_exit_codes: ClassVar[Mapping[int, str]] = {
+        EXIT_BAD_INPUT: "it could not use its port or its folder",
+        EXIT_CORRUPT: "its journal was damaged from outside",
+        EXIT_JOURNAL_FAILED: "its disk failed",
+    }
+    begin_run_erases: ClassVar[bool] = True
+    most_stored_bytes = (
+        512 * 1024**2
+    )  # the journal becomes a snapshot again and again, and `rashomon.node.acts` has a limit
+
+    def __init__(
+        self, protocol: str, options: Mapping[str, Any] | None = None, machine: str = "kv", bugs: Sequence[str] = ()
+    ) -> None:
+        """`bugs` are seeded bugs (`rashomon.node.bugs`) of every replica. Raises `UnknownName`."""
+        self.protocol: type[Protocol] = PROTOCOLS[protocol]
+        if not (isinstance(self.protocol, type) and issubclass(self.protocol, Protocol)):
+            raise UnknownName(f"{protocol!r} is neither a Protocol nor a System")
+        self.Options = self.protocol.Options
+        self.roles, self.leader_role = self.protocol.roles, self.protocol.leader_role
+        self.changes_members = self.protocol.changes_members
+        self.known_parts = self.protocol.known_parts
+        self.recognizes_repetitions = self.protocol.recognizes_repetitions
+        self.name = protocol
+        self._settings = {
+            "protocol": protocol,
+            "options": dict(options or {}),
+            "bugs": list(bugs),
+            "machine": machine,
+        }
+        self.writes_acts = False
+        """Whether each replica writes what it does to a file, see `rashomon.node.acts`. To be set before a run begins."""
+        self._begun: dict[str, dict[str, Any]] = {}
+        """What each replica of the present run was provisioned with."""
+        self._run: str | None = None
+
+    @property
+    def has_own_client(self) -> bool:
+        return False
+
+    @property
+    def title_for_people(self) -> str:
+        return self.name
+
+    def unsupported_reason(self, machine: type[Machine], functions: Iterable[str] = ()) -> str | None:
+        return self.protocol.unsupported_reason(machine, functions)
+
+    def isolation_level(self, options: Mapping[str, Any]) -> str:
+        is_strict = self.protocol.consistency.startswith(("linearizable", "strictly serializable"))
+        return "strict-serializable" if is_strict else ""
+
+    def command(self, place: Place) -> Sequence[str]:
+        ports = ["--port", str(place.port), "--control-port", str(place.control_port)]
+        where = ["--id", place.replica, "--host", place.host, *ports, "--data", str(place.folder)]
+        return [
+            sys.executable,
+            "-m",
+            "rashomon.node",
+            *where,
+            "--record-syncs",
+            *(["--exit-with-stdin"] if place.ends_with_stdin else []),
+        ]
+
+    def environment(self, place: Place) -> Mapping[str, str]:
+        return {"RASHOMON_TOKEN": place.token, "PYTHONPATH": python_path()}
+
+    def client(self) -> Client:
+        return self.client_over(socket.create_connection)
+
+    def client_over(self, connect: Connect) -> Client:
+        if self._run is None:
+            raise ClusterError("the replicas have no run yet, so they serve no clients")
+        return HttpClient(self._run, connect)
+
+    def ping(self, address: str, timeout_seconds: float) -> None:
+        http_ping(address, "/ping", timeout_seconds)
+
+    def is_ready(self, place: Place) -> bool:
+        """A replica that was restarted is ready when it has read from its disk to which run it belongs."""
+        if self._run is not None:
+            return (self.status(place) or {}).get("run") == self._run
+        try:
+            return _send(place, "GET", "/ping", PING_SECONDS).ok
+        except requests.RequestException:
+            return False
+
+    def status(self, place: Place) -> dict[str, Any] | None:
+        """See `rashomon.node.protocol.Status`."""
+        try:
+            answer = _send(place, "GET", "/status", PING_SECONDS)
+            value = answer.json() if answer.ok else None
+        except (requests.RequestException, ValueError):
+            return None
+        return value if isinstance(value, dict) else None
+
+    def begin_run(self, places: Sequence[Place], run: str, seed: int, timeout_seconds: float) -> None:
+        """Erase each replica, and start protocol and state machine on it."""
+        self._run = None
+        everyone = [place.replica for place in places]
+        for place in places:
+            peers = {peer: f"http://{address}" for peer, address in place.peers.items()}
+            self._begun[place.replica] = {
+                **self._settings,
+                "acts": self.writes_acts,
+                "run": run,
+                "seed": seed,
+                "replicas": everyone,
+                "peers": peers,
+                **({"parts": dict(self.parts)} if self.parts else {}),
+            }
+        in_parallel(lambda place: self._provision(place, timeout_seconds), places)
+        self._run = run
+
+    def erase(self, place: Place) -> WipeResult:
+        """Let the replica erase its data, as for a new run. It goes on in the present run.
+
+        If members can change it is a newcomer: it has forgotten what it promised, so it must join before it counts.
+        """
+        before = self._journal_bytes(place)
+        if self.changes_members:
+            self._begun[place.replica]["newcomer"] = True
+        self._provision(place, _CALL_SECONDS)
+        after = self._journal_bytes(place)
+        if after is None:
+            raise ClusterError(f"{place.replica} did not tell what its journal holds after it was wiped: see its log")
+        return WipeResult(before, after)
+
+    def ping_peer(self, place: Place, peer: str, timeout_seconds: float) -> Ping:
+        link = Link(place.replica, peer)
+        began = time.monotonic()
+        body = {"peer": peer, "timeout_seconds": timeout_seconds}
+        try:
+            answer = self._post(place, "ping", body, timeout_seconds + PING_SECONDS)
+            value = answer.json()
+            return Ping(link, value["outcome"], float(value["seconds"]), str(value.get("detail", "")))
+        except (ClusterError, ValueError, KeyError, TypeError) as error:
+            return Ping(link, "unprobed", time.monotonic() - began, f"{place.replica} could not be asked: {error}")
+
+    def set_clock(self, place: Place, offset_seconds: float, rate: float) -> None:
+        self._post(place, "clock", {"offset_seconds": offset_seconds, "rate": rate}, _CALL_SECONDS)
+
+    def clock(self, place: Place) -> ClockReading | None:
+        asked = time.monotonic()
+        status = self.status(place) or {}
+        answered = time.monotonic()
+        shown = status.get("host", {}).get("clock_seconds")
+        return None if shown is None else ClockReading((asked + answered) / 2, float(shown), answered - asked)
+
+    def change_members(
+        self, place: Place, f: Literal["join", "leave"], other: Place, timeout_seconds: float
+    ) -> Outcome:
+        body = {"f": f, "replica": other.replica, "timeout_seconds": timeout_seconds}
+        try:
+            answer = self._post(place, "members", body, timeout_seconds + PING_SECONDS).json()
+            return Outcome(answer["type"], answer.get("result"), answer.get("error"), answer.get("leader"))
+        except (ClusterError, ValueError, KeyError, TypeError) as error:
+            return Outcome.info(str(error))
+
+    def _provision(self, place: Place, timeout_seconds: float) -> None:
+        self._post(place, "provision", self._begun[place.replica], max(1.0, timeout_seconds))
+
+    def _journal_bytes(self, place: Place) -> int | None:
+        size = (self.status(place) or {}).get("host", {}).get("journal_bytes")
+        return size if isinstance(size, int) else None
+
+    def _post(self, place: Place, path: str, body: Mapping[str, Any], timeout_seconds: float) -> requests.Response:
+        """Send a request to the control port. Raises `ClusterError`, with the replica's reason if it refuses."""
+        try:
+            answer = _send(place, "POST", f"/control/{path}", timeout_seconds, body)
+        except requests.RequestException as error:
+            raise ClusterError(f"{place.replica} did not answer /control/{path}: {plain_reason(error)}") from error
+        if not answer.ok:
+            raise ClusterError(f"{place.replica} refused /control/{path}: {_refusal(answer)}")
+        return answer
+
+
+def python_path() -> str:
+    """Return a PYTHONPATH with which replicas can import all that the harness can, such as a user's own protocol."""
+    return os.pathsep.join(dict.fromkeys(path or str(Path.cwd()) for path in (*sys.path, str(PROJECT))))
+
+
+def plain_reason(error: BaseException) -> str:
+    """Return the innermost cause of an error, such as `Connection refused`, without the layers that HTTP clients add."""
+    while error.__cause__ or error.__context__:
+        error = error.__cause__ or error.__context__ or error
+    return (error.strerror if isinstance(error, OSError) else None) or str(error) or type(error).__name__
+
+
+def _send(
+    place: Place, method: str, path: str, timeout_seconds: float, body: Mapping[str, Any] | None = None
+) -> requests.Response:
+    """Send a request to the control port. Raises `requests.RequestException` if there is no answer."""
+    with requests.Session() as session:
+        session.trust_env = False
+        session.mount("http://", OnceAdapter(place.connect))
+        url = f"http://{place.host}:{place.control_port}{path}"
+        return session.request(method, url, headers={TOKEN_HEADER: place.token}, json=body, timeout=timeout_seconds)
+
+
+def _refusal(answer: requests.Response) -> str:
+    with contextlib.suppress(ValueError, AttributeError):
+        error = answer.json().get("error")
+        if error:
+            return str(error)
+    return f"status {answer.status_code}"

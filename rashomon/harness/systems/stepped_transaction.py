@@ -1,0 +1,79 @@
+"""A transaction of a described system whose steps are executed one at a time, when the harness says so.
+
+    writer = SteppedTransaction(system, "n1", {"isolation": "serializable"}, timeout_seconds=10)
+    writer.wait(0.3)            # True: the next step can be given
+    writer.give(["w", "x", 5])
+    writer.wait(0.3)            # True: it has been executed; False: not yet, as when another transaction holds a lock
+    writer.end("commit")
+    writer.wait(0.3)
+    writer.outcome              # ok, with the steps and what was read; fail; info; None as long as the transaction is open
+
+The client's class takes the steps from an iterator, in `programs/clients.py`. It asks for the next one when it has executed
+those before.
+"""
+
+from __future__ import annotations
+
+import json
+import select
+from collections.abc import Mapping, Sequence
+from typing import Any, Literal
+
+from rashomon.harness.checkers.client_errors import ENDED
+from rashomon.harness.systems.described import DescribedClient, DescribedSystem
+from rashomon.node.protocol import Outcome
+
+
+class SteppedTransaction(DescribedClient):
+    """Its methods raise `OSError` if the client can't connect, or if its process has ended."""
+
+    def __init__(
+        self, system: DescribedSystem, address: str, options: Mapping[str, Any], timeout_seconds: float
+    ) -> None:
+        assert system.socket_path is not None, "the cluster must be up"
+        super().__init__(system.socket_path, system.key_prefix)
+        self.outcome: Outcome | None = None
+        self._is_working = False
+        self._may_be_committed = False
+        self._reach_process(2 * timeout_seconds)
+        answer = self._ask({"connect": [address, timeout_seconds], "options": {**options}})
+        if "ok" not in answer:
+            self.close()
+            raise ConnectionError(next(iter(answer.values())))
+        self._send({"transaction": "by turns"})
+
+    def is_open(self) -> bool:
+        return self.outcome is None
+
+    def give(self, step: Sequence[Any]) -> None:
+        """Let the class execute one more step. To be called when `wait` has returned True."""
+        f, key, value = step
+        self._send({"step": [f, key and self._key_prefix + key, value]})
+
+    def end(self, how: Literal["commit", "rollback"]) -> None:
+        """Let the class commit, or raise an error where it takes the next step."""
+        self._may_be_committed = how == "commit"
+        self._send({"end": how})
+
+    def wait(self, seconds: float) -> bool:
+        """Wait until the last step has been executed, or the transaction has ended. Return False if that takes longer."""
+        if not self._is_working:
+            return True
+        if not select.select([self._socket], [], [], seconds)[0]:
+            return False
+        line = self._stream.readline()
+        if not line:
+            raise ConnectionError(ENDED)
+        self._is_working = False
+        answer = json.loads(line)
+        if "ok" in answer:
+            self.outcome = Outcome.ok(answer["ok"])
+        elif "next" not in answer:
+            is_certain = "fail" in answer or not self._may_be_committed
+            self.outcome = (Outcome.fail if is_certain else Outcome.info)(next(iter(answer.values())))
+        return True
+
+    def _send(self, message: Mapping[str, Any]) -> None:
+        self._stream.write(json.dumps(message).encode() + b"\n")
+        self._stream.flush()
+        self._is_working = True

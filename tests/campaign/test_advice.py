@@ -1,0 +1,70 @@
+"""Errors in campaigns and descriptions give advice that the system at hand can follow."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from rashomon.harness.campaign.load import load_campaign
+from rashomon.harness.errors import BadInput
+from rashomon.harness.spec import RunSpec
+from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.systems.system import Place
+
+HTTP = 'http: {port: 80, operations: {read: {request: "GET /{key}", result: ""}, write: {request: "PUT /{key}/{value}"}}}\n'
+
+
+def load(folder: Path, faults: str = "none", description: str = "run: ls\n") -> RunSpec:
+    (folder / "mine.yaml").write_text(HTTP + description)
+    (folder / "campaign.yaml").write_text(f"systems: mine.yaml\nfaults: {faults}\n")
+    return load_campaign(folder / "campaign.yaml")[0]
+
+
+@pytest.mark.parametrize(
+    ("faults", "advice"),
+    [
+        ("disk-full", "the nearest are pause and `kill: {power: true}`"),
+        ("disk-slow", "the nearest are pause and `kill: {power: true}`"),
+        ("message-loss", "use the fault partition, latency or reset"),
+        ("{wipe: {unnoticed: true}}", "leave out `unnoticed`"),
+        ("replace", "the methods `members()`, `join(name)` and `leave(name)`"),
+        ("upgrade", "choose the version by `$START`"),
+        ("rolling-restart", "use `kill`"),
+        ("{any: {mix: [kill, pause], weight: 2}}", "`weight` belongs to a fault inside `mix`"),
+        ("{any: {mix: [kill, pause], for_seconds: 0}}", "for_seconds 0: input should be greater than 0"),
+    ],
+)
+def test_a_fault_that_a_described_system_can_not_have(tmp_path: Path, faults: str, advice: str) -> None:
+    with pytest.raises(BadInput, match=r"campaign\.yaml:2: ") as error:
+        load(tmp_path, faults)
+    assert advice in str(error.value) and "cluster: simulated" not in str(error.value)
+
+
+def test_for_seconds_next_to_a_mix_is_the_default_of_its_faults(tmp_path: Path) -> None:
+    case = load(tmp_path, "{any: {mix: [kill, pause: {for_seconds: 3}], for_seconds: 1}}")
+    assert [choice.for_seconds for choice in case.nemesis.streams[0].choices] == [1, 3]
+
+
+@pytest.mark.parametrize(
+    ("description", "sentence"),
+    [
+        ("run:\n", "mine.yaml:2: `run` is empty: write the shell script"),
+        ('run: ""\n', ": `run` is empty: a system has one of"),
+        ("", ": `run` is missing: a system has one of"),
+        ("run: [a, b]\n", "mine.yaml:2: `run` is a shell script, or several by name"),
+        ("run:\n  server:\n", "mine.yaml:3: the program 'server' of `run` needs a name and a shell script"),
+    ],
+)
+def test_a_description_without_a_script(tmp_path: Path, description: str, sentence: str) -> None:
+    with pytest.raises(BadInput) as error:
+        load(tmp_path, description=description)
+    assert sentence in str(error.value) and "{'" not in str(error.value)
+
+
+def test_a_python_that_the_user_can_not_reach(tmp_path: Path) -> None:
+    case = load(tmp_path, description="run: exec $PYTHON -m http.server\nuser: nobody\npython: /closed/bin/python\n")
+    system, place = make_system(case.system.name), Place("n1", "127.0.0.1", 80, 81)
+    hint = system.hint_for_death(place, 126, "sh: 1: exec: /closed/bin/python: Permission denied")
+    assert "the user nobody may not run $PYTHON, which leads to /closed/bin/python" in hint
+    assert system.hint_for_death(place, 1, "data/log: Permission denied") == ""

@@ -1,0 +1,195 @@
+"""`expect: {violation: lost write}`: how it is read, and what it accepts in runs, reports and explorations."""
+
+from __future__ import annotations
+
+import json
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+
+from rashomon.harness.campaign.expectation import anomalies_of, anomaly_name
+from rashomon.harness.campaign.load import SHIPPED, load_campaign, parse_campaign
+from rashomon.harness.checkers.result import CheckResult, Finding
+from rashomon.harness.cli import explore_real, shrink
+from rashomon.harness.cli import run as run_command
+from rashomon.harness.errors import BadInput
+from rashomon.harness.explore.exploration import Budget, Exploration
+from rashomon.harness.explore.real.search import Outcome, Search, SearchState
+from rashomon.harness.explore.real.subject import subjects_of
+from rashomon.harness.explore.simulate_and_check import FindingKind, RunFinding, RunResult, explore_run
+from rashomon.harness.explore.summary import exit_code
+from rashomon.harness.report import make_report, write_index
+from rashomon.harness.runs.replay import read_spec
+from rashomon.harness.runs.results import RunRecord, write_results
+from rashomon.harness.spec import RunSpec
+
+LOST, STALE, INVARIANT = "lost write", "stale read", "a slot holds one decree"
+
+
+def cases_of(expect: str, **keys: Any) -> list[RunSpec]:
+    campaign = {"systems": "raft", "cluster": "simulated", "minimum_operations": 0, "expect": yaml.safe_load(expect)}
+    return parse_campaign({**campaign, **keys}, Path("campaign.yaml"))
+
+
+def checker_of(anomaly: str) -> str:
+    return "invariants" if anomaly == INVARIANT else "linearizable"
+
+
+def results_of(case: RunSpec, folder: Path, found: list[str]) -> dict[str, Any]:
+    checks = [CheckResult(checker_of(name), "violation", "", [Finding(checker_of(name), name, "so")]) for name in found]
+    return RunRecord(case, folder, datetime.now(UTC), checks=[CheckResult("faults", "valid", ""), *checks]).results()
+
+
+@pytest.mark.parametrize(
+    ("expect", "found", "code", "mismatch"),
+    [
+        ("violation", [STALE], 0, None),
+        ("{violation: lost write}", [LOST], 0, None),
+        ("{violation: lost write}", [], 1, None),
+        ("{violation: lost write}", [STALE], 1, "expected lost write, but found stale read"),
+        ("{violation: lost write}", [LOST, STALE], 1, "expected lost write, but also found stale read"),
+        ("{violation: lost write}", [LOST, INVARIANT], 0, None),
+        ("{violation: lost write}", [LOST, "lists differ"], 0, None),
+        ("{violation: lost write}", ["lists differ"], 1, "expected lost write, but found lists differ"),
+        ("{violation: lists differ}", [LOST, "lists differ"], 1, "expected lists differ, but also found lost write"),
+        ("{violation: lost write}", [INVARIANT], 1, "expected lost write, but found broken invariant"),
+        ("{violation: broken invariant}", [INVARIANT], 0, None),
+        ("{violation: [lost write, stale read]}", [STALE], 0, None),
+        ("{violation: [lost write, stale read]}", [LOST, STALE], 0, None),
+        ("{violation: lost write, tolerate: stale read}", [LOST, STALE], 0, None),
+        ("{violation: lost write, tolerate: stale read}", [STALE], 1, "expected lost write, but found stale read"),
+    ],
+)
+def test_a_run_and_its_reports(tmp_path: Path, expect: str, found: list[str], code: int, mismatch: str | None) -> None:
+    folder = tmp_path / "run"
+    folder.mkdir()
+    results = results_of(cases_of(expect)[0], folder, found)
+    assert (run_command.exit_code([results]), results["mismatch"], results["expect"]) == (code, mismatch, "violation")
+    write_results(folder, results)
+    pages = [make_report(folder)[0].read_text(), write_index(tmp_path).read_text(), (folder / "junit.xml").read_text()]
+    assert f'failures="{code}"' in pages[2]
+    assert all((mismatch or "") in page for page in pages)
+
+
+@pytest.mark.parametrize(
+    ("expect", "sentence"),
+    [
+        ("{violation: lost wirte}", "unknown anomaly 'lost wirte': did you mean 'lost write'?"),
+        ("{violation: lost write, tolerate: [stale-read]}", "did you mean 'stale read'?"),
+        ("lost write", "write `expect: {violation: lost write}`"),
+        ("{violation: []}", "`violation` takes the name of an anomaly"),
+        ("{violation: }", "`violation` takes the name of an anomaly"),
+        ("{violation: [[5]]}", "`violation` takes the name of an anomaly"),
+        ("{valid: lost write}", "only a violation has anomalies"),
+        ("{violations: lost write}", "did you mean 'violation'?"),
+        ("{tolerate: lost write}", "`expect` lacks `violation`"),
+        ("[violation]", "write valid, violation or unknown"),
+    ],
+)
+def test_a_mistake_is_rejected_with_its_line(tmp_path: Path, expect: str, sentence: str) -> None:
+    (tmp_path / "bad.yaml").write_text(f"systems: raft\nexpect: {expect}\n")
+    with pytest.raises(BadInput, match=r"bad\.yaml:2: ") as error:
+        load_campaign(tmp_path / "bad.yaml")
+    assert sentence in str(error.value)
+
+
+def test_a_user_s_checker_chooses_its_own_names(tmp_path: Path) -> None:
+    checks = {"checkers": ["tests.runs.test_client_bugs:AlwaysAnswers"]}
+    assert results_of(cases_of("{violation: unanswered}", checks=checks)[0], tmp_path, ["unanswered"])["as_expected"]
+    (case,) = cases_of("{violation: answers}", checks=checks)
+    without_findings = RunRecord(case, tmp_path, datetime.now(UTC), checks=[CheckResult("answers", "violation", "")])
+    assert without_findings.results()["as_expected"]
+
+
+@pytest.mark.parametrize(("key", "name"), [("x", LOST), ("y", STALE)])
+def test_a_stale_read_of_a_key_whose_writes_are_gone_is_a_lost_write(key: str, name: str) -> None:
+    finding = Finding("linearizable", STALE, "so", key)
+    assert anomalies_of([CheckResult("linearizable", "violation", "", [finding], {"gone": {"by_key": {"x": 1}}})]) == [
+        name
+    ]
+
+
+def test_an_explored_run_names_its_anomalies() -> None:
+    system = {"multi-paxos": {"bugs": ["replies-before-commit"]}}
+    (case,) = cases_of("{violation: broken invariant}", systems=system, duration_seconds=2)
+    assert "broken invariant" in explore_run(case, 1).anomalies
+
+
+def test_anomalies_are_stored_only_if_they_are_named(tmp_path: Path) -> None:
+    assert "anomalies" not in cases_of("violation")[0].as_yaml()
+    (case,) = cases_of("{violation: lost write, tolerate: stale read}")
+    case.save(tmp_path / "run.yaml")
+    stored = read_spec(tmp_path)
+    assert (stored.expect, stored.expected_anomalies, stored.tolerated_anomalies) == ("violation", (LOST,), (STALE,))
+
+
+SEARCHES = [
+    ("{violation: lost write, tolerate: stale read}", 3, 0),
+    ("{violation: lost write}", 2, 1),
+    ("{violation: [stale read, lost write]}", 2, 0),
+    ("violation", 1, 0),
+]
+"""What is expected, how many seeds of `FOUND_BY_SEED` a search tries, and its exit code."""
+FOUND_BY_SEED = {1: [INVARIANT], 2: [STALE], 3: [LOST, STALE], 4: []}
+
+
+@pytest.mark.parametrize(("expect", "tried", "code"), SEARCHES)
+def test_until_violation_passes_over_what_is_only_tolerated(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, expect: str, tried: int, code: int
+) -> None:
+    seeds = []
+
+    def run(case: RunSpec, folder: Path, *_: Any, **__: Any) -> dict[str, Any]:
+        seeds.append(case.seed)
+        results: dict[str, Any] = json.loads(json.dumps(results_of(case, folder, FOUND_BY_SEED[case.seed])))
+        return results
+
+    monkeypatch.setattr(run_command, "run", run)
+    cases = cases_of(expect, seeds=[*FOUND_BY_SEED], until_violation=True)
+    assert (run_command.run_campaign(cases, tmp_path, threading.Event()), len(seeds)) == (code, tried)
+
+
+def found_by_seed(case: RunSpec, seed: int) -> RunResult:
+    kinds = [FindingKind(checker_of(name), name) for name in FOUND_BY_SEED[seed]]
+    return RunResult(
+        tuple(RunFinding(kind, "so") for kind in kinds), anomalies=tuple(anomaly_name(*kind) for kind in kinds)
+    )
+
+
+@pytest.mark.parametrize(("expect", "tried", "code"), SEARCHES)
+def test_explore_does_the_same(expect: str, tried: int, code: int) -> None:
+    with ThreadPoolExecutor(1) as executor:
+        exploration = Exploration(cases_of(expect), Budget(4), jobs=1, run_function=found_by_seed, executor=executor)
+        exploration.run(threading.Event(), lambda *_: None, lambda: None)
+    assert (exit_code(exploration), exploration.total_runs) == (code, tried)
+    if code == 0:
+        assert f"seed {tried}: " in exploration.cases[0].reason
+
+
+def test_shrink_keeps_the_expected_anomaly() -> None:
+    findings = found_by_seed(cases_of("violation")[0], 3).findings
+    assert shrink._choose_kind(findings, Path(), None, ()).anomaly == LOST
+    assert shrink._choose_kind(findings, Path(), None, [STALE]).anomaly == STALE
+
+
+def test_every_known_bug_names_its_anomaly() -> None:
+    cases = load_campaign(SHIPPED / "known-bugs.yaml")
+    assert [case.case for case in cases if case.expect == "violation" and not case.expected_anomalies] == []
+
+
+@pytest.mark.parametrize(("later", "code"), [([LOST], 0), ([STALE], 1)])
+def test_explore_on_real_replicas_counts_the_anomalies_of_repetitions(
+    tmp_path: Path, later: list[str], code: int
+) -> None:
+    (tmp_path / "campaign.yaml").write_text("systems: redis\nexpect: {violation: lost write}\n")
+    search = Search(subjects_of(tmp_path / "campaign.yaml", lambda _: True), SearchState(fingerprint="", seed=1))
+    for anomalies in ([LOST], later):
+        trial = search.shape(0) if not search.state.runs else search.next_trial()
+        assert trial is not None
+        search.record(trial, Outcome("violation", "so", "folder", anomalies))
+    assert explore_real._exit_code(search, False, False) == code

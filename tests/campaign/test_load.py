@@ -1,0 +1,376 @@
+"""Campaign files: the cases that they define, and the sentence for each mistake in them."""
+
+from __future__ import annotations
+
+import re
+import textwrap
+import time
+from contextlib import nullcontext
+from pathlib import Path
+
+import pytest
+
+from rashomon.harness.campaign import load as campaign
+from rashomon.harness.campaign import validate as judge_case
+from rashomon.harness.campaign.load import Overrides, load_campaign
+from rashomon.harness.errors import BadInput
+from rashomon.harness.runs.replay import read_spec
+from rashomon.harness.spec import RunSpec
+from rashomon.harness.systems.by_name import make_system
+from tests.support import ROOT
+
+SHIPPED = sorted((ROOT / "campaigns").glob("*.yaml"))
+
+
+def load(tmp_path: Path, text: str, overrides: Overrides | None = None) -> list[RunSpec]:
+    file = tmp_path / "trial.yaml"
+    file.write_text(textwrap.dedent(text))
+    return load_campaign(file, overrides)
+
+
+@pytest.mark.parametrize("path", SHIPPED, ids=lambda path: path.stem)
+def test_cases_of_shipped_campaigns_can_be_saved_and_loaded(path: Path, tmp_path: Path) -> None:
+    specs = load_campaign(path)
+    assert specs
+    for spec in specs:
+        assert spec.campaign == path.stem
+        spec.save(tmp_path / "run.yaml")
+        assert read_spec(tmp_path).model_copy(update={"code": {}}) == spec
+
+
+def test_the_campaigns_of_the_manual_exist() -> None:
+    assert {path.stem for path in SHIPPED} >= {"quickstart", "primary-backup", "multi-paxos", "smoke"}
+
+
+def test_one_line_is_a_campaign(tmp_path: Path) -> None:
+    (spec,) = load(tmp_path, "systems: multi-paxos")
+    assert spec.campaign == "trial"
+    assert spec.system.name == "multi-paxos"
+    assert spec.workload.name == "register"
+    assert spec.machine == "kv"
+    assert spec.nemesis.name == "none"
+    assert spec.expect == "valid"
+
+
+def test_axes_multiply_in_the_order_of_the_file(tmp_path: Path) -> None:
+    specs = load(
+        tmp_path,
+        """
+        systems: [multi-paxos, primary-backup: {replication: async}]
+        faults: [none, partition]
+        seeds: [3, 4]
+        """,
+    )
+    cases = [(spec.system.name, spec.nemesis.name, spec.seed) for spec in specs]
+    assert cases[:4] == [
+        ("multi-paxos", "none", 3),
+        ("multi-paxos", "none", 4),
+        ("multi-paxos", "partition", 3),
+        ("multi-paxos", "partition", 4),
+    ]
+    assert len(cases) == 8
+    assert len({spec.case for spec in specs}) == 8
+
+
+def test_defaults_are_filled_in(tmp_path: Path) -> None:
+    (spec,) = load(tmp_path, "{systems: primary-backup, faults: kill}")
+    assert spec.system.options["replication"] == "sync"
+    assert "target" in spec.nemesis.streams[0].choices[0].options
+
+
+def test_clients_of_a_described_system_stay_with_their_replicas_and_keys(tmp_path: Path) -> None:
+    described, stated, shipped = load(
+        tmp_path,
+        """
+        cases:
+          - systems: etcd
+          - {systems: etcd, workloads: {register: {shared_keys: false}}, clients: {mode: leader}}
+          - systems: raft
+        """,
+    )
+    assert (described.clients.mode, described.workload.options["shared_keys"]) == ("pinned", True)
+    assert (stated.clients.mode, stated.workload.options["shared_keys"]) == ("leader", False)
+    assert (shipped.clients.mode, shipped.workload.options["shared_keys"]) == ("leader", False)
+
+
+def test_cases_inherit_keys_from_the_top_of_the_file(tmp_path: Path) -> None:
+    first, second = load(
+        tmp_path,
+        """
+        replicas: 3
+        systems: multi-paxos
+        cases:
+          - {faults: partition}
+          - {systems: primary-backup, replicas: 4, expect: violation}
+        """,
+    )
+    assert (first.system.name, first.replicas, first.nemesis.name) == ("multi-paxos", 3, "partition")
+    assert (second.system.name, second.replicas, second.expect) == ("primary-backup", 4, "violation")
+
+
+def test_the_names_of_cases_tell_how_their_clients_differ(tmp_path: Path) -> None:
+    specs = load(
+        tmp_path,
+        """
+        systems: raft
+        faults: kill
+        cases:
+          - clients: {concurrency: 5}
+          - clients: {concurrency: 5, mode: n2}
+          - clients: {concurrency: 5, mode: n2}
+          - seeds: 2
+        """,
+    )
+    assert [spec.case for spec in specs] == [
+        "raft, register, kill, clients(mode=leader), seed 1",
+        "raft, register, kill, clients(mode=n2), seed 1",
+        "raft, register, kill, clients(mode=n2), seed 1 (2)",
+        "raft, register, kill, seed 2",
+    ]
+
+
+def test_clients_that_can_not_follow_a_leader_are_told_once(tmp_path: Path, caplog) -> None:  # type: ignore[no-untyped-def]
+    operations = '{read: {request: "GET /{key}", result: ""}, write: {request: "PUT /{key}", body: "{value}"}}'
+    (tmp_path / "store.yaml").write_text(f"run: exec store\nhttp: {{port: 80, operations: {operations}}}\n")
+    load(tmp_path, "{systems: [etcd, store.yaml], clients: {mode: leader}, faults: [none, kill]}")
+    (record,) = caplog.records
+    assert "`mode: leader` can't be kept, since store has no `leader_role`" in record.message
+    caplog.clear()
+    load(tmp_path, "{systems: [etcd, store.yaml]}")
+    assert not caplog.records
+
+
+def test_readers_are_not_shown_where_every_other_client_only_reads(tmp_path: Path) -> None:
+    described, shipped = load(tmp_path, "{systems: [etcd, raft]}")
+    assert described.workload.options["shared_keys"] and "readers" not in described.workload.options
+    assert shipped.workload.options["readers"] == 0.0
+
+
+def test_schedules(tmp_path: Path) -> None:
+    side, mixed, fixed = load(
+        tmp_path,
+        """
+        systems: multi-paxos
+        faults:
+          - everything: [partition, kill: {target: leader, every_seconds: 9, for_seconds: 2}]
+          - random: {mix: [partition, kill: {weight: 3}], every_seconds: 4}
+          - pause: {at_seconds: [1, 5.5]}
+        """,
+    )
+    assert [stream.choices[0].fault for stream in side.nemesis.streams] == ["partition", "kill"]
+    assert side.nemesis.streams[0].first_seconds < side.nemesis.streams[1].first_seconds
+    assert side.nemesis.streams[1].every_seconds == 9
+    assert side.nemesis.streams[1].choices[0].for_seconds == 2
+    (mix,) = mixed.nemesis.streams
+    assert [(choice.fault, choice.weight) for choice in mix.choices] == [("partition", 1), ("kill", 3)]
+    assert fixed.nemesis.streams[0].at_seconds == [1, 5.5]
+    assert fixed.nemesis.streams[0].every_seconds is None
+
+
+def test_same_fault_with_other_options_gets_another_name(tmp_path: Path) -> None:
+    specs = load(
+        tmp_path,
+        """
+        systems: multi-paxos
+        faults: [partition: {shape: ring}, partition: {shape: halves}]
+        """,
+    )
+    assert [spec.nemesis.name for spec in specs] == ["partition(shape=ring)", "partition(shape=halves)"]
+
+
+def test_the_command_line_overrides_the_file(tmp_path: Path) -> None:
+    overrides = Overrides(cluster="docker", seed=9, duration_seconds=3, replicas=3)
+    (spec,) = load(tmp_path, "{systems: multi-paxos, seeds: [1, 2], cases: [{replicas: 5}]}", overrides)
+    assert (spec.cluster, spec.seed, spec.duration_seconds, spec.replicas) == ("docker", 9, 3, 3)
+
+
+OLD_WORDS = [
+    ("replicas: 3\nprotocols: raft", 2, "`protocols` is now `systems`"),
+    ("systems: raft\ncells:\n  - {faults: kill}", 2, "`cells` is now `cases`"),
+    ("systems: raft\nscript: {operations: []}", 2, "`script` is now `scenario`"),
+    ("systems:\n  - raft: {flaws: [sync-skipped]}", 2, "`flaws` is now `bugs`"),
+    ("systems:\n  - primary-backup:\n      acknowledge: none", 3, "`acknowledge` is now `replication`"),
+    (
+        "systems:\n  - raft\n  - primary-backup: {suspect_seconds: 1}",
+        3,
+        "`suspect_seconds` is now `failure_timeout_seconds`",
+    ),
+    ("systems: paxos\nworkloads: [once]", 2, "`once` is now `write-once`"),
+    ("systems: paxos\nmachine: register\nworkloads: write-once", 2, "`register` is now `write-once`"),
+    ("systems: causal\nworkloads: crossing", 2, "`crossing` is now `causal`"),
+    ("systems: raft\nclients: {processes: 3}", 2, "`processes` is now `concurrency`"),
+    ("systems: raft\nchecks: {checkers: [totals]}", 2, "`totals` is now `queue`"),
+    ("systems: raft\nexplore: {weather: false}", 2, "`weather` is now `network`"),
+    ("systems: raft\nexplore: {triggers: {partition: [siege]}}", 2, "`siege` is now `isolate-leader`"),
+]
+
+
+@pytest.mark.parametrize(("text", "line", "sentence"), OLD_WORDS, ids=[sentence for _, _, sentence in OLD_WORDS])
+def test_an_old_word_is_taken_for_the_new_one_which_is_named(tmp_path: Path, caplog, text, line, sentence) -> None:  # type: ignore[no-untyped-def]
+    old, new = re.findall(r"`(.+?)`", sentence)
+    if old == "acknowledge":  # its values have changed, too
+        with pytest.raises(BadInput, match=sentence):
+            load(tmp_path, text)
+        return
+    assert load(tmp_path, text) == load(tmp_path, text.replace(old, new))
+    assert f".yaml:{line}: {sentence}" in caplog.text
+
+
+def test_an_old_word_that_may_mean_two_things_is_refused(tmp_path: Path) -> None:
+    with pytest.raises(BadInput, match="`once` is now `write-once`"):
+        load(tmp_path, "{name: once, systems: paxos, workloads: [once]}")
+
+
+def test_replicas_have_parts(tmp_path: Path) -> None:
+    (spec,) = load(
+        tmp_path, "{systems: tests.support.changing_members:ChangingMembers, replicas: {server: 3, spare: 2}}"
+    )
+    assert (spec.replicas, spec.parts, spec.first_members) == (5, {"server": 3, "spare": 2}, ("n1", "n2", "n3"))
+    assert list(spec.part_of.values()) == ["server"] * 3 + ["spare"] * 2
+    for text in ("replicas: 3", "replicas: {server: 3}"):
+        (plain,) = load(tmp_path, f"{{systems: raft, {text}}}")
+        assert (plain.replicas, plain.first_members) == (3, ("n1", "n2", "n3"))
+        assert "parts" not in plain.as_yaml(), "so older versions can read it"
+
+
+BAD = [
+    ("systems: [multi-paxso]", 1, "unknown system 'multi-paxso': did you mean 'multi-paxos'?"),
+    ("\nsystems:\n  - primary-backup:\n      replication: most", 4, "replication"),
+    ("systems:\n  - primary-backup: {replicaton: sync}", 2, "did you mean 'replication'?"),
+    ("replcias: 3\nsystems: multi-paxos", 1, "did you mean 'replicas'?"),
+    ("systems: multi-paxos\nreplicas: many", 2, "replicas 'many'"),
+    ("systems: multi-paxos\nreplicas: 0", 2, "replicas 0"),
+    ("systems: multi-paxos\nreplicas: '5'", 2, "replicas '5': input should be a valid integer: remove the quotes"),
+    ("systems: multi-paxos\nreplicas: [3, 2]", 2, "`replicas` is a number, or a number for each part"),
+    ("systems: multi-paxos\nreplicas: {}", 2, "nobody is a member at the start"),
+    ("systems: multi-paxos\nreplicas: {spare: 2}", 2, "nobody is a member at the start"),
+    ("systems: multi-paxos\nreplicas:\n  server: 3\n  cache: 0", 4, "part 'cache' has 0 replicas"),
+    ("systems: multi-paxos\nreplicas: {server: many}", 2, "part 'server' has \"many\" replicas"),
+    (
+        "systems: multi-paxos\nreplicas: {group 1: 20, group 2: 6}",
+        2,
+        "26 replicas are too many: there can be 25 in all",
+    ),
+    ("systems: multi-paxos\nreplicas: {leader: 1, server: 2}", 2, "faults have a target of that name"),
+    ("systems: multi-paxos\nreplicas: {Server!: 1}", 2, "'Server!' can't be a part"),
+    ("systems: paxos\nworkloads: write-once\nreplicas: {server: 3, spare: 1}", 3, "the members of paxos can't change"),
+    ("systems: multi-paxos\nduration_seconds: '5 s'", 2, "duration_seconds '5 s': input should be a valid number"),
+    ("systems: multi-paxos\ndescription:", 2, "description has no value"),
+    ("systems: multi-paxos\nname:\xa0a", 2, "is a no-break space (U+00A0)"),
+    ("name:\xa0a\nsystems: multi-paxos", 1, "is a no-break space (U+00A0): type"),
+    ("systems: multi-paxos\nname:\xa0a: b", 2, "the space after a colon is a no-break space (U+00A0)"),
+    ("```yaml\nsystems: multi-paxos\n```", 1, "if this is the ``` of Markdown, remove the line"),
+    ("systems: multi-paxos\nfaults: [partiton]", 2, "did you mean 'partition'?"),
+    ("systems: multi-paxos\nfaults:\n  - partition: {shpae: ring}", 3, "did you mean 'shape'?"),
+    ("systems: multi-paxos\nfaults:\n  - partition: {shape: round}", 3, "shape 'round'"),
+    ("systems: multi-paxos\nfaults:\n  - kill: {target: n9}", 3, "did you mean"),
+    ("systems: multi-paxos\nfaults:\n  - kill: {every_seconds: -1}", 3, "every_seconds -1"),
+    ("systems: multi-paxos\nfaults:\n  - kill: {every_seconds: 3, at_seconds: [1]}", 3, "exclude each other"),
+    ("systems: multi-paxos\nfaults:\n  - all: []", 3, "lists no fault"),
+    ("systems: multi-paxos\nfaults:\n  - all: 7", 3, "'all'"),
+    ("systems: multi-paxos\nfaults: 3", 2, "a nemesis is"),
+    ("systems: multi-paxos\nexpect: fine", 2, "expect 'fine'"),
+    ("systems: multi-paxos\nuntil_violation: true", 2, "needs `expect: violation`"),
+    ("systems: multi-paxos\nseeds: [1, x]", 2, "seed 'x'"),
+    ("systems: multi-paxos\nworkloads: regster", 2, "did you mean 'register'?"),
+    ("systems: multi-paxos\nmachine: vk", 2, "did you mean 'kv'?"),
+    ("systems: multi-paxos\nclients: {concurency: 3}", 2, "did you mean 'concurrency'?"),
+    ("systems: multi-paxos\nclients: {mode: leadr}", 2, "unknown mode of clients: 'leadr': did you mean 'leader'?"),
+    ("systems: multi-paxos\nclients: {mode: n6}", 2, "unknown replica 'n6'"),
+    ("systems: multi-paxos\nclients: {mode: 2}", 2, "mode 2: input should be a valid string"),
+    ("systems: multi-paxos\nchecks: {checkers: [linearisable]}", 2, "did you mean 'linearizable'?"),
+    ("systems: multi-paxos\ncases:\n  - {expct: valid}", 3, "did you mean 'expect'?"),
+    ("systems: multi-paxos\nsystems: multi-paxos", 2, "given twice"),
+    ("systems: []", 1, "no systems"),
+    ("faults: kill", 1, "no systems"),
+    ("- just\n- a list", 1, "a campaign is a mapping"),
+    ("", 1, "a campaign is a mapping"),
+    ("systems: [multi-paxos\nfaults: kill", 2, "not valid YAML"),
+    ("systems: !!python/object:os.system x", 1, "not valid YAML"),
+    ("systems: multi-paxos\nname: a\0b", 2, "not valid YAML: special characters"),
+    ("systems: multi-paxos\nduration_seconds: 2001-13-01", 2, "can't be read: month"),
+    ("systems: multi-paxos\nreplicas: " + "9" * 5000, 2, "can't be read"),
+    ("systems: multi-paxos\n3: x", 2, "a key must be a plain word"),
+    ("systems: multi-paxos\nname: latest", 2, "give the campaign another `name`"),
+    ("systems: multi-paxos\nduration_seconds: .nan", 2, "duration_seconds nan"),
+    ("systems: multi-paxos\nfaults:\n  - kill: {for_seconds: .inf}", 3, "for_seconds inf"),
+    ("systems: multi-paxos\nfaults:\n  - kill: {at_seconds: [1, .nan]}", 3, "item 2 nan"),
+    ("systems: multi-paxos\nfaults:\n  - kill: {at_seconds: [-1]}", 3, "item 1 -1"),
+    ("systems: multi-paxos\nfaults:\n  - kill: {at_seconds: []}", 3, "needs a schedule"),
+    ("systems: multi-paxos\nduration: 5", 2, "unknown key 'duration': did you mean 'duration_seconds'?"),
+    ("systems: multi-paxos\nfaults:\n  - kill: {every_seconds: 0.000000001}", 3, "every_seconds 1e-09"),
+    ("systems: multi-paxos\nclients: {rate_per_second: .inf}", 2, "rate_per_second inf"),
+    ("systems: multi-paxos\nclients: 3", 2, "should be a mapping"),
+    ("systems: multi-paxos\nreplicas: 10\ncluster: docker", 2, "the docker cluster has 9 replicas, not 10"),
+    ("systems: paxos", 1, "paxos can't replicate 'kv', only 'write-once': each key is one decision"),
+    ("systems: paxos", 1, "try the workload 'write-once'"),
+    ("workloads: queue\nsystems:\n  - raft\n  - quorum", 4, "quorum can't replicate 'queue', only 'kv'"),
+    ("systems: quorum", 1, "quorum has no 'cas' of 'kv', only 'read' and 'write': whatever depends on what is there"),
+    ("systems: multi-paxos\nmachine: kvv", 2, "unknown machine 'kvv': did you mean 'kv'?"),
+    ("systems: raft\nworkloads: pathlib:Path", 2, "derive the class from rashomon.Workload"),
+    ("systems: raft\nchecks: {checkers: [pathlib:Path]}", 2, "derive the class from rashomon.Checker"),
+    ("systems: raft\nmachine: pathlib:Path", 2, "derive the class from rashomon.Machine"),
+    ("systems: raft\nchecks: {checkers: ['rashomon:Checker']}", 2, "'rashomon:Checker' can't be used: it lacks check"),
+]
+
+
+@pytest.mark.parametrize(("text", "line", "part"), BAD, ids=[part[:30] for _, _, part in BAD])
+def test_a_mistake_is_one_sentence_with_its_line(tmp_path: Path, text: str, line: int, part: str) -> None:
+    file = tmp_path / "bad.yaml"
+    file.write_text(text)
+    with pytest.raises(BadInput) as raised:
+        load_campaign(file)
+    sentence = str(raised.value)
+    assert sentence.startswith(f"{file}:{line}: "), sentence
+    assert part in sentence
+    assert "\n" not in sentence
+    assert raised.value.exit_code == 3
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        f"seeds: {list(range(200_000))}",
+        f"faults: [none, kill]\nseeds: {list(range(6_000))}",
+        f"seeds: {list(range(6_000))}\ncases: [{{faults: none}}, {{faults: kill}}]",
+    ],
+    ids=["seeds", "product", "cases"],
+)
+def test_too_many_cases_are_refused_at_once(tmp_path: Path, text: str) -> None:
+    (tmp_path / "many.yaml").write_text(f"systems: raft\n{text}\n")
+    before = time.process_time()
+    with pytest.raises(BadInput, match=r"many.yaml:\d: .*more than 10,000"):
+        load_campaign(tmp_path / "many.yaml")
+    print(f"{time.process_time() - before:.1f} s")
+
+
+def test_the_system_of_many_cases_is_made_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    made: list[str] = []
+    monkeypatch.setattr(judge_case, "make_system", lambda name: made.append(name) or make_system(name))
+    specs = load(tmp_path, f"{{systems: raft, faults: [none, kill], seeds: {list(range(1000))}}}")
+    assert len(specs) == 2000
+    assert [specs[999].seed, specs[1000].seed, specs[1000].case] == [999, 0, "raft, register, kill, seed 0"]
+    assert made == ["raft"]
+
+
+def test_a_description_is_recognized_by_any_of_its_keys(tmp_path: Path) -> None:
+    with pytest.raises(BadInput, match=r"trial.yaml:2: this file describes a system"):
+        load(tmp_path, "leader_role: leader\nrun: exec store")
+
+
+def test_a_system_is_no_campaign() -> None:
+    for name in ("etcd", "paxos", "raft"):
+        is_campaign_too = (SHIPPED[0].parent / f"{name}.yaml").exists()
+        with nullcontext() if is_campaign_too else pytest.raises(BadInput, match=f"{name} is a system"):
+            assert campaign.find_campaign(Path(name)).stem == name
+
+
+def test_files_that_cannot_be_read(tmp_path: Path) -> None:
+    with pytest.raises(BadInput, match="there is no such file"):
+        load_campaign(tmp_path / "none.yaml")
+    with pytest.raises(BadInput, match="is a folder"):
+        load_campaign(tmp_path)
+    binary = tmp_path / "binary.yaml"
+    binary.write_bytes(b"\xff\xfe\x00")
+    with pytest.raises(BadInput, match="not text in UTF-8"):
+        load_campaign(binary)

@@ -1,0 +1,153 @@
+"""No operation succeeds after the healing: a system that hangs is accused, unless the machine was too slow for its clients."""
+
+from __future__ import annotations
+
+import re
+import signal
+import socket
+import threading
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from rashomon.faults.cluster import CLIENT, Condition, Link, Mode
+from rashomon.faults.toxiproxy import ProxyAddress, ToxiproxyNetwork
+from rashomon.harness.checkers.checker import Limits
+from rashomon.harness.clusters.children import Children
+from rashomon.harness.clusters.cluster import Cluster
+from rashomon.harness.clusters.hosts.processes import Processes
+from rashomon.harness.clusters.networks.proxies import Proxies
+from rashomon.harness.runs.recheck import check_run
+from rashomon.harness.runs.run import NoProgress, run
+from tests.support.dictionary import Dictionary
+from tests.support.fake_service import FakeClusterWithService
+from tests.support.proxy import ProxyProcess, free_port
+from tests.support.specs import spec_of
+
+CLIENT_SECONDS = 1.0  # a machine that is busy with other tests delays threads by some 100 ms
+
+
+def run_that_hangs(
+    folder: Path,
+    when_it_hangs: Callable[[FakeClusterWithService], object],
+    kind: type[FakeClusterWithService] = FakeClusterWithService,
+    **changes: Any,
+) -> dict[str, Any]:
+    """Return the results of a run whose replicas answer nobody once everything is healed."""
+    cluster = kind(3)
+
+    class Hangs(NoProgress):
+        def phase(self, name: str) -> None:
+            if name == "recovering":
+                cluster.service.modes.update(dict.fromkeys(cluster.replicas, "hang before"))
+                when_it_hangs(cluster)
+
+    spec = spec_of(
+        clients={"concurrency": 6, "rate_per_second": 300, "timeout_seconds": CLIENT_SECONDS},
+        recovery_seconds=1.5,
+        minimum_operations=0,
+        **changes,
+    )
+    return run(spec, folder, Hangs(), threading.Event(), lambda kind, replicas, system: cluster)
+
+
+def verdict_of_stored_run(folder: Path) -> str:
+    (liveness,) = (check for check in check_run(folder / "history.jsonl", Limits()) if check.checker == "liveness")
+    return liveness.verdict
+
+
+def test_a_service_that_hangs_on_a_quick_machine_is_a_violation(tmp_path: Path) -> None:
+    results = run_that_hangs(tmp_path, lambda cluster: None)
+    assert results["verdict"] == "violation"
+    assert results["reason"].startswith("No operation succeeded within 1.5 s after everything was healed; each of ")
+    assert "ended with: no answer within 1 s; the harness's own pings took" in results["reason"]
+    assert "what was acknowledged can't be read: 0 of " in results["reason"]
+    assert verdict_of_stored_run(tmp_path) == "violation"
+
+
+@pytest.mark.parametrize(("silent", "verdict"), [(["n1"], "unknown"), (["n1", "n2", "n3"], "violation")])
+def test_clients_may_have_missed_a_leader_that_did_not_tell_its_role(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, silent: list[str], verdict: str
+) -> None:
+    monkeypatch.setattr("rashomon.harness.runs.run._must_follow_leader", lambda spec, cluster: True)
+    results = run_that_hangs(tmp_path, lambda cluster: cluster.silent.update(silent))
+    assert results["verdict"] == verdict
+    assert ("the leader, which may be n1, whose role is unknown" in results["reason"]) == (verdict == "unknown")
+
+
+def test_a_standstill_on_a_machine_that_was_measured_to_be_too_slow_is_unknown(tmp_path: Path) -> None:
+    def slow_down(cluster: FakeClusterWithService) -> None:
+        cluster.hooks["ping"] = lambda link: time.sleep(CLIENT_SECONDS + 0.1)
+
+    results = run_that_hangs(tmp_path, slow_down)
+    assert results["verdict"] == "unknown"
+    assert re.search(
+        r"which proves nothing: a ping that only the harness itself had to answer took \d\.\d s, and clients wait 1 s: "
+        "use a quieter machine, or raise `clients.timeout_seconds`",
+        results["reason"],
+    )
+    assert verdict_of_stored_run(tmp_path) == "unknown"
+
+
+def test_a_standstill_behind_a_link_that_lets_nothing_through_is_unknown(tmp_path: Path) -> None:
+    def refuse(cluster: FakeClusterWithService) -> None:
+        cluster.network.actual[Link(CLIENT, "n2")] = Condition(Mode.REFUSE)
+
+    results = run_that_hangs(tmp_path, refuse)
+    assert results["verdict"] == "unknown"
+    assert "the healed link client->n2 let no ping through (refused)" in results["reason"]
+
+
+class NeverReady(FakeClusterWithService):
+    """A replica that is restarted runs, and is waited for in vain."""
+
+    def restart(self, replica: str) -> None:
+        was_down = self.states[replica] == "down"
+        super().restart(replica)
+        if was_down:
+            time.sleep(1.0)
+
+
+def test_replicas_that_run_after_a_kill_and_cannot_be_used_have_no_excuse(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("rashomon.harness.engine.phases.HEALING_SECONDS", 0.2)
+    kill = {"fault": "kill", "options": {"target": "all"}, "for_seconds": 5.0}
+    nemesis = {"name": "kill", "streams": [{"choices": [kill], "at_seconds": [0.1]}]}
+    results = run_that_hangs(tmp_path, lambda cluster: None, NeverReady, nemesis=nemesis, duration_seconds=2.0)
+    assert "cleared by force: kill 1" in (tmp_path / "history.jsonl").read_text()
+    assert results["verdict"] == "violation"
+    assert "No operation succeeded within 1.5 s after everything was healed" in results["reason"]
+
+
+def test_proxies_answer_for_replicas_that_hang() -> None:
+    """Over proxies, replicas answer the usual pings."""
+    link = Link(CLIENT, "n1")
+    with ProxyProcess() as proxies, socket.create_server(("127.0.0.1", 0)) as silent:
+        listen, upstream = f"127.0.0.1:{free_port()}", f"127.0.0.1:{silent.getsockname()[1]}"
+        network = ToxiproxyNetwork("127.0.0.1", proxies.port, {link: ProxyAddress(listen, upstream)})
+        network.create()
+        children = Children(system := Dictionary(), 1)
+        links = Proxies(["n1"], children)
+        links._links, links._ports = network, {str(link): int(listen.rpartition(":")[2])}
+        cluster = Cluster(Processes(children), links, system, 1)
+        try:
+            assert cluster.ping(link, 0.2).outcome == "timeout"
+            assert cluster.ping_without_replica(link, 0.2).outcome == "ok"
+            proxies.process.send_signal(signal.SIGSTOP)
+            threading.Timer(0.5, proxies.process.send_signal, [signal.SIGCONT]).start()
+            assert cluster.ping_without_replica(link, 0.2).seconds > 0.4, "it shows how slow the proxies are"
+        finally:
+            network.detach()
+
+
+def test_a_follower_that_does_not_respond_is_named_though_clients_use_only_the_leader(tmp_path, monkeypatch) -> None:
+    monkeypatch.setattr("rashomon.harness.runs.run._must_follow_leader", lambda spec, cluster: True)
+    cluster = FakeClusterWithService(3)
+    cluster.silent.add("n3")
+    spec = spec_of(patient_final_reads=True, minimum_operations=1)
+    results = run(spec, tmp_path, NoProgress(), threading.Event(), lambda kind, replicas, system: cluster)
+    assert (results["verdict"], results["silent_replicas"]) == ("valid", ["n3"])

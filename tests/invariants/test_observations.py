@@ -1,0 +1,150 @@
+"""The checker of invariants: for each kind of observation, what is allowed, and the sentence for a violation."""
+
+from __future__ import annotations
+
+import pytest
+
+from rashomon.harness.invariants.observations import InvariantChecker, InvariantViolation
+from rashomon.node.observations import (
+    Agreed,
+    BecomesLeader,
+    Excludes,
+    Exclusive,
+    IsMember,
+    NeverDecreases,
+    Observation,
+)
+from rashomon.node.protocol import Request
+
+LAW = "an invariant"
+
+
+def tell(checker: InvariantChecker, *told: tuple[str, Observation]) -> InvariantChecker:
+    for time_ns, (replica, claim) in enumerate(told):
+        checker.observe(time_ns, replica, [claim])
+    return checker
+
+
+def acknowledge(checker: InvariantChecker, replica: str, client: str, sequence: int, f: str = "write") -> None:
+    checker.acknowledged(replica, Request(client, sequence, {"f": f, "key": "x", "value": 1}, token=0))
+
+
+def sentences(checker: InvariantChecker) -> list[str]:
+    return [broken.sentence for broken in checker.violations]
+
+
+def test_an_agreed_value_never_changes() -> None:
+    checker = tell(InvariantChecker(), ("n1", Agreed(LAW, "slot 7", ["a"])), ("n2", Agreed(LAW, "slot 7", ["a"])))
+    assert not checker.violations
+    tell(checker, ("n1", Agreed(LAW, "slot 8", ["b"])), ("n3", Agreed(LAW, "slot 7", ["b"])))
+    assert checker.violations == [InvariantViolation(LAW, "slot 7: n1 has a and n3 has b", 1, ("n1", "n3"))]
+
+
+def test_a_replica_that_contradicts_itself_is_named_only_once() -> None:
+    checker = tell(InvariantChecker(), ("n1", Agreed(LAW, "slot 7", 1)), ("n1", Agreed(LAW, "slot 7", 2)))
+    assert checker.violations == [InvariantViolation(LAW, "slot 7: n1 had 1 and now has 2", 1, ("n1",))]
+
+
+def test_places_of_different_invariants_are_different() -> None:
+    assert not tell(
+        InvariantChecker(), ("n1", Agreed("one invariant", 7, 1)), ("n1", Agreed("another", 7, 2))
+    ).violations
+
+
+def test_only_the_first_violation_of_each_invariant_is_kept() -> None:
+    claims = [
+        ("n1", Agreed(invariant, place, value)) for invariant in ("one", "two") for place in (7, 8) for value in (1, 2)
+    ]
+    assert [broken.invariant for broken in tell(InvariantChecker(), *claims).violations] == ["one", "two"]
+
+
+def test_long_values_lose_their_middle() -> None:
+    checker = tell(InvariantChecker(), ("n1", Agreed(LAW, "slot 7", "x" * 5_000)), ("n2", Agreed(LAW, "slot 7", "y")))
+    assert " ... " in checker.violations[0].sentence and len(checker.violations[0].sentence) < 250
+
+
+def test_a_value_that_never_decreases_survives_a_kill() -> None:
+    checker = tell(
+        InvariantChecker(),
+        ("n1", NeverDecreases(LAW, (3, 1))),
+        ("n2", NeverDecreases(LAW, (2, 2))),
+        ("n1", NeverDecreases(LAW, (3, 2), "ballot")),
+    )
+    checker.killed("n1")
+    assert not checker.violations
+    tell(checker, ("n1", NeverDecreases(LAW, (3, 1), "ballot")))
+    assert sentences(checker) == ["n1 goes back from ballot 3.2 to ballot 3.1"]
+
+
+def test_a_token_belongs_to_one_replica() -> None:
+    checker = tell(InvariantChecker(), ("n1", Exclusive(LAW, "ballot 3")), ("n1", Exclusive(LAW, "ballot 3")))
+    assert not checker.violations
+    tell(checker, ("n2", Exclusive(LAW, "ballot 3")))
+    assert sentences(checker) == ["ballot 3: n1 and n2 both use it"]
+
+
+def test_a_token_belongs_to_one_incarnation_of_a_replica() -> None:
+    checker = tell(InvariantChecker(), ("n1", Exclusive(LAW, "ballot 3")))
+    checker.killed("n1")
+    tell(checker, ("n1", Exclusive(LAW, "ballot 3")))
+    assert sentences(checker) == ["ballot 3: n1 uses it, and has used it before it was restarted"]
+
+
+def test_a_new_leader_knows_all_requests_acknowledged_before_its_candidacy() -> None:
+    checker = InvariantChecker(lambda operation: operation["f"] == "read")
+    acknowledge(checker, "n1", "c", 4)
+    acknowledge(checker, "n1", "d", 9, f="read")
+    tell(checker, ("n2", Exclusive(LAW, "ballot 3")))
+    acknowledge(checker, "n3", "c", 5)  # by somebody who was faster, with a higher ballot
+    tell(checker, ("n2", BecomesLeader(LAW, "ballot 3", {"c": 4})))
+    assert not checker.violations
+    tell(checker, ("n2", BecomesLeader(LAW, "ballot 3", {"c": 3})))
+    assert sentences(checker) == [
+        "n2 leads with ballot 3 and has lost request 4 of c, which n1 had acknowledged: "
+        "the last request that it knows is 3"
+    ]
+
+
+def test_a_new_leader_knows_all_clients() -> None:
+    checker = InvariantChecker()
+    acknowledge(checker, "n1", "c", 4)
+    tell(checker, ("n2", Exclusive(LAW, "ballot 3")), ("n2", BecomesLeader(LAW, "ballot 3", {})))
+    assert sentences(checker)[0].endswith("it knows no request of this client")
+
+
+@pytest.mark.parametrize("first", ["the belief", "the other's word"])
+def test_a_wrong_failure_detector_ends_the_invariants_that_rely_on_it(first: str) -> None:
+    told: list[tuple[str, Observation]] = [("n1", IsMember(True)), ("n1", Excludes(("n2",))), ("n2", IsMember(True))]
+    checker = tell(InvariantChecker(), *(told if first == "the belief" else reversed(told)))
+    assert checker.detector_wrong == "n1 believes at 0.000 s that n2 is dead; it isn't"
+    acknowledge(checker, "n1", "c", 4)
+    tell(checker, ("n2", Exclusive(LAW, "reign")), ("n2", BecomesLeader(LAW, "reign", {}, assumes_detector=True)))
+    assert not checker.violations
+    tell(checker, ("n2", BecomesLeader(LAW, "reign", {})))
+    assert checker.violations, "another invariant doesn't assume it"
+
+
+def test_excluding_a_dead_replica_or_a_non_member_is_correct() -> None:
+    checker = tell(InvariantChecker(), ("n1", IsMember(True)), ("n2", IsMember(True)), ("n3", IsMember(True)))
+    checker.killed("n2")
+    tell(checker, ("n3", IsMember(False)), ("n1", Excludes(("n2", "n3"))))
+    assert checker.detector_wrong is None
+    tell(checker, ("n1", Excludes(())), ("n2", IsMember(True)), ("n3", IsMember(True)))
+    assert checker.detector_wrong is None, "it was taken in before it said so"
+    acknowledge(checker, "n1", "c", 4)
+    tell(checker, ("n2", Exclusive(LAW, "reign")), ("n2", BecomesLeader(LAW, "reign", {}, assumes_detector=True)))
+    assert checker.violations
+
+
+def test_the_beliefs_of_a_dead_replica_do_not_count() -> None:
+    checker = tell(InvariantChecker(), ("n1", IsMember(True)), ("n1", Excludes(("n2",))))
+    checker.killed("n1")
+    tell(checker, ("n2", IsMember(True)), ("n1", IsMember(True)))
+    assert checker.detector_wrong is None
+
+
+def test_after_a_lost_disk_no_invariant_is_checked() -> None:
+    checker = tell(InvariantChecker(), ("n1", NeverDecreases(LAW, 3)))
+    checker.wiped(2_500_000_000, "n1")
+    tell(checker, ("n1", NeverDecreases(LAW, 1)))
+    assert not checker.violations and checker.void_reason == "n1 lost its disk at 2.500 s"

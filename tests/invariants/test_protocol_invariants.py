@@ -1,0 +1,662 @@
+"""The lemmas of each protocol's proof: a small mistake that breaks each, and the sentence that says so."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from typing import Any
+
+import pytest
+
+from rashomon.harness.invariants.checker import Judge
+from rashomon.harness.invariants.observations import InvariantChecker
+from rashomon.harness.invariants.replicated_log import ANSWERS
+from rashomon.harness.simulator.run import simulate
+from rashomon.harness.spec import RunSpec
+from rashomon.node.machines.kv import KeyValue
+from rashomon.node.machines.write_once import WriteOnce
+from rashomon.node.protocol import Message, Outcome, Request, Status
+from rashomon.node.protocols import PROTOCOLS
+from rashomon.node.protocols.causal import Causal
+from rashomon.node.protocols.leased_primary import LeasedPrimary
+from rashomon.node.protocols.multi_paxos import MultiPaxos
+from rashomon.node.protocols.raft import Raft
+
+
+def write(value: int, key: str = "x") -> dict[str, Any]:
+    return {"f": "write", "key": key, "value": value}
+
+
+class Cluster:
+    """Three replicas whose records, messages and answers are made up."""
+
+    def __init__(self, protocol: str, options: Mapping[str, Any] | None = None) -> None:
+        cls = PROTOCOLS[protocol]
+        machine = WriteOnce if protocol == "paxos" else KeyValue
+        self.invariants = InvariantChecker(machine.is_query, machine.weakly_durable)
+        names = ("n1", "n2", "n3")
+        self.judge = Judge(cls, machine, cls.Options.model_validate(options or {}), names, self.invariants)
+        for name in names:
+            self.judge.start(0, name, [])
+
+    def append(self, replicas: str, **record: Any) -> Cluster:
+        for replica in replicas.split():
+            self.judge.judge(0, replica, [("append", "", json.dumps(record), None)])
+        return self
+
+    def compact(self, replica: str, *records: dict[str, Any]) -> Cluster:
+        self.judge.judge(0, replica, [("compact", "", [json.dumps(record) for record in records], None)])
+        return self
+
+    def send(self, replica: str, peer: str, type: str, **message: Any) -> Cluster:
+        self.judge.judge(0, replica, [("send", peer, json.dumps({"type": type, **message}), type)])
+        return self
+
+    def ask(self, replica: str, token: int, client: str = "c", sequence: int = 1, f: str = "read") -> Request:
+        request = Request(client, sequence, {"f": f, "key": "x", "value": None}, token)
+        self.judge.request(replica, request)
+        return request
+
+    def answer(self, replica: str, request: Request, result: Any = None, position: int | None = None) -> Cluster:
+        self.judge.judge(0, replica, [("reply", "", request, (Outcome.ok(result), position))])
+        return self
+
+    @property
+    def violated(self) -> dict[str, str]:
+        assert not self.judge.unreadable
+        return {violation.invariant: violation.sentence for violation in self.invariants.violations}
+
+
+# ---- Multi-Paxos
+
+
+def multi_paxos(led: str = "n1", ballot: tuple[int, int] = (1, 1)) -> Cluster:
+    """A cluster in which `led` leads with the ballot."""
+    return Cluster("multi-paxos").append("n1 n2 n3", type="promise", ballot=ballot)
+
+
+A, B = [["c", 1, write(1)]], [["d", 1, write(2)]]
+
+
+def accept(cluster: Cluster, replicas: str, slot: int, decree: Any, ballot: tuple[int, int] = (1, 1)) -> Cluster:
+    return cluster.append(replicas, type="accepted", ballot=ballot, slot=slot, decree=decree, applied=0)
+
+
+def test_a_log_that_a_majority_accepts_keeps_all_lemmas_of_multi_paxos() -> None:
+    cluster = accept(multi_paxos(), "n1", 1, A)
+    cluster.send("n1", "n2", "accept", ballot=(1, 1), entries=[[1, A]], commit=0)
+    accept(cluster, "n2", 1, A).send("n2", "n1", "accepted", ballot=(1, 1), slots=[1])
+    cluster.answer("n1", cluster.ask("n1", 1, f="write")).send("n1", "n2", "commit", ballot=(1, 1), commit=1)
+    cluster.append("n3", type="promise", ballot=(2, 3))
+    cluster.append("n2", type="promise", ballot=(2, 3))
+    cluster.send("n2", "n3", "promise", ballot=(2, 3), applied=0, accepted=[[1, (1, 1), A]])
+    cluster.send("n3", "n1", "accept", ballot=(2, 3), entries=[[1, A]], commit=0)
+    assert not cluster.violated
+
+
+def test_a_decree_is_proposed_only_if_no_other_can_be_chosen() -> None:
+    cluster = accept(multi_paxos(), "n1", 1, A)
+    cluster.append("n2 n3", type="promise", ballot=(2, 3))
+    assert not cluster.send("n3", "n2", "accept", ballot=(2, 3), entries=[[1, B]], commit=0).violated
+    cluster = accept(multi_paxos(), "n1 n2", 1, A).append("n2 n3", type="promise", ballot=(2, 3))
+    cluster.send("n3", "n2", "accept", ballot=(2, 3), entries=[[1, B]], commit=0)
+    assert (
+        "may be chosen" in cluster.violated["a decree is proposed only if no other can be chosen under a lower ballot"]
+    )
+
+
+def test_the_promise_of_a_replica_that_was_replaced_still_counts() -> None:
+    cluster = accept(multi_paxos(), "n1", 1, A).append("n2 n3", type="promise", ballot=(2, 2))
+    cluster.judge.wiped(0, "n3", is_newcomer=True)
+    cluster.judge.start(0, "n3", [])
+    assert not cluster.send("n2", "n1", "accept", ballot=(2, 2), entries=[[1, B]], commit=0).violated
+
+
+def test_a_leader_needs_the_promises_of_a_majority() -> None:
+    cluster = multi_paxos().append("n3", type="promise", ballot=(2, 3))
+    cluster.send("n3", "n2", "accept", ballot=(2, 3), entries=[[1, B]], commit=0)
+    assert "which only n3 has promised" in next(iter(cluster.violated.values()))
+
+
+def test_a_promise_never_goes_back_not_even_by_a_snapshot() -> None:
+    cluster = multi_paxos(ballot=(5, 1))
+    assert cluster.append("n2", type="promise", ballot=(4, 2)).violated == {
+        "a promise never goes back": "n2 goes back from ballot 5.1 to ballot 4.2"
+    }
+    cluster = multi_paxos(ballot=(5, 1))
+    cluster.compact("n2", {"type": "snapshot", "applied": 0, "machine": {}, "clients": {}})
+    assert "replaces its journal" in cluster.violated["a promise never goes back"]
+
+
+@pytest.mark.parametrize(
+    "told",
+    [
+        ("promise", {"ballot": (2, 3), "applied": 0, "accepted": []}),
+        ("promise", {"ballot": (1, 1), "applied": 0, "accepted": []}),
+        ("accepted", {"ballot": (1, 1), "slots": [1, 2]}),
+    ],
+    ids=["a promise that isn't on disk", "an accepted decree left out", "a decree that isn't on disk"],
+)
+def test_what_an_acceptor_tells_is_what_it_has_on_disk(told: tuple[str, dict[str, Any]]) -> None:
+    cluster = accept(multi_paxos(), "n2", 1, A).send("n2", "n3", told[0], **told[1])
+    assert list(cluster.violated) == ["what an acceptor tells is what it has on disk"]
+
+
+def test_an_accepted_decree_stays_when_the_journal_is_replaced() -> None:
+    cluster = accept(multi_paxos(), "n2", 1, A)
+    snapshot = {"type": "snapshot", "applied": 0, "machine": {}, "clients": {}}
+    cluster.compact("n2", snapshot, {"type": "promise", "ballot": (1, 1)})
+    assert list(cluster.violated) == ["what an acceptor tells is what it has on disk"]
+
+
+def test_what_is_taken_for_decided_was_accepted_by_a_majority() -> None:
+    cluster = accept(multi_paxos(), "n1", 1, A).send("n1", "n2", "commit", ballot=(1, 1), commit=1)
+    assert "slot 1 was accepted by n1 under ballot 1.1" in next(iter(cluster.violated.values()))
+
+
+def test_a_ballot_belongs_to_one_incarnation() -> None:
+    cluster = multi_paxos().send("n1", "n2", "prepare", ballot=(1, 1))
+    cluster.judge.start(0, "n1", [{"type": "promise", "ballot": (1, 1)}])
+    cluster.send("n1", "n2", "prepare", ballot=(1, 1))
+    assert list(cluster.violated) == ["a ballot belongs to one incarnation of one replica"]
+
+
+def test_answers_are_those_of_the_log_executed_in_order() -> None:
+    cluster = accept(multi_paxos(), "n1 n2", 1, A)
+    cluster.answer("n1", cluster.ask("n1", 1, f="write"), result=7)
+    assert "executed in the order of the log it returns nothing" in next(iter(cluster.violated.values()))
+    cluster = accept(multi_paxos(), "n1", 1, A)
+    cluster.answer("n1", cluster.ask("n1", 1, f="write"))
+    assert "which is not decided" in next(iter(cluster.violated.values()))
+
+
+def test_a_snapshot_has_what_the_log_gives() -> None:
+    def snapshot(machine: Any, clients: Any) -> dict[str, str]:
+        cluster = accept(multi_paxos(), "n1 n2", 1, A)
+        record = {"type": "snapshot", "applied": 1, "machine": machine, "clients": clients}
+        return cluster.compact("n1", record, {"type": "promise", "ballot": (1, 1)}).violated
+
+    assert not snapshot({"x": 1}, {"c": [1, None]})
+    for state in [({}, {"c": [1, None]}), ({"x": 1}, {})]:
+        assert list(snapshot(*state)) == ["a snapshot has the state and the clients' last requests that the log gives"]
+
+
+# ---- Raft
+
+
+def raft(protocol: str = "raft") -> Cluster:
+    """A cluster in which n1 leads in term 1, and all have its no-op."""
+    cluster = Cluster(protocol)
+    cluster.append("n1 n2", type="term", term=1, voted="n1").append("n3", type="term", term=1, voted=None)
+    cluster.append("n1", type="entries", first=1, entries=[[1, None]])
+    cluster.send("n1", "n2", "append", term=1, prev=0, prev_term=0, entries=[[1, None]], commit=0, round=1)
+    return cluster.append("n2 n3", type="entries", first=1, entries=[[1, None]])
+
+
+def elect(cluster: Cluster, leader: str, term: int, voters: str) -> Cluster:
+    cluster.append(voters, type="term", term=term, voted=leader)
+    return cluster.send(leader, "n1", "append", term=term, prev=1, prev_term=1, entries=[], commit=0, round=1)
+
+
+def test_a_log_that_a_majority_has_keeps_all_lemmas_of_raft() -> None:
+    cluster = raft().append("n1 n2", type="entries", first=2, entries=[[1, ["c", 1, write(1)]]])
+    cluster.send("n2", "n1", "appended", term=1, match=2, round=1).answer("n1", cluster.ask("n1", 1, f="write"))
+    cluster.answer("n1", cluster.ask("n1", 2), result=1, position=2)
+    assert not elect(cluster, "n2", 2, "n2 n3").violated
+
+
+def test_a_replica_has_one_vote_in_a_term() -> None:
+    name = "a replica has one vote in a term"
+    assert name in raft().append("n2", type="term", term=1, voted="n3").violated
+    assert name in raft().send("n3", "n2", "voted", term=1, granted=True).violated
+    snapshot = {"type": "snapshot", "index": 1, "index_term": 1, "machine": {}, "clients": {}}
+    assert name in raft().compact("n2", snapshot, {"type": "term", "term": 1, "voted": None}).violated
+
+
+def test_a_leader_has_the_votes_of_a_majority_and_is_the_only_one() -> None:
+    assert "a leader has the votes of a majority" in elect(raft(), "n3", 2, "n3").violated
+    assert "a term has one leader, in one incarnation" in elect(raft(), "n3", 1, "").violated
+
+
+def test_a_vote_is_given_only_to_a_log_that_is_up_to_date() -> None:
+    cluster = raft().append("n1 n2", type="entries", first=2, entries=[[1, ["c", 1, write(1)]]])
+    cluster.append("n3 n2", type="term", term=2, voted="n3")
+    cluster.send("n3", "n2", "vote", term=2, last_index=1, last_term=1)
+    cluster.send("n2", "n3", "voted", term=2, granted=True)
+    assert list(cluster.violated) == ["a vote is given only to a log that is at least as up to date"]
+
+
+def test_a_new_leader_has_every_committed_entry() -> None:
+    cluster = raft().append("n1 n2", type="entries", first=2, entries=[[1, ["c", 1, write(1)]]])
+    assert "without entry 2" in "".join(elect(cluster, "n3", 2, "n3 n2").violated.values())
+
+
+def test_entries_of_an_earlier_term_are_not_committed_by_counting() -> None:
+    cluster = raft().append("n1", type="entries", first=2, entries=[[1, ["c", 1, write(1)]]])
+    elect(cluster, "n1", 3, "n1 n2").append("n2", type="entries", first=2, entries=[[1, ["c", 1, write(1)]]])
+    cluster.send("n1", "n2", "append", term=3, prev=2, prev_term=1, entries=[], commit=2, round=1)
+    assert "takes entry 2 as committed" in cluster.violated["an index holds one entry, which a majority has"]
+
+
+def test_a_committed_entry_is_never_replaced() -> None:
+    cluster = raft().append("n1 n2", type="entries", first=2, entries=[[1, ["c", 1, write(1)]]])
+    cluster.append("n2", type="term", term=2, voted=None).append("n2", type="entries", first=2, entries=[[2, None]])
+    assert "replaces entry 2, which is committed" in "".join(cluster.violated.values())
+
+
+def test_what_a_follower_acknowledges_equals_the_log_of_the_leader() -> None:
+    cluster = raft().append("n2", type="entries", first=2, entries=[[1, ["c", 1, write(1)]]])
+    elect(cluster, "n3", 2, "n3 n1").append("n2", type="term", term=2, voted=None)
+    cluster.append("n3", type="entries", first=2, entries=[[2, None]])
+    assert "says in term 2 that its log equals that of n3" in "".join(
+        cluster.send("n2", "n3", "appended", term=2, match=2, round=1).violated.values()
+    )
+    assert (
+        "what a replica tells of its log is on its disk"
+        in raft().send("n2", "n1", "appended", term=1, match=9).violated
+    )
+
+
+def test_a_read_sees_what_was_acknowledged_before_it_came() -> None:
+    cluster = raft().append("n1 n2", type="entries", first=2, entries=[[1, ["c", 1, write(1)]]])
+    early = cluster.ask("n1", 1)
+    cluster.answer("n1", cluster.ask("n1", 2, f="write"))
+    assert not cluster.answer("n1", early, position=1).violated
+    late = cluster.ask("n1", 3)
+    assert list(cluster.answer("n1", late, position=1).violated) == [
+        "a read sees everything that was acknowledged before it came"
+    ]
+
+
+def test_no_read_is_answered_after_another_replica_was_elected_whatever_clocks_say() -> None:
+    name = "a replica answers no read after another one was elected"
+    cluster = elect(raft("leased-primary"), "n2", 2, "n2 n3")
+    assert name in cluster.answer("n1", cluster.ask("n1", 1), position=1).violated
+    cluster = elect(raft("leased-primary"), "n2", 2, "n2 n3")
+    cluster.judge.lemmas.on_clock("n1", False, 1.5)  # beyond `max_drift`: a lease promises nothing
+    assert not cluster.answer("n1", cluster.ask("n1", 1), position=1).violated
+
+
+def members(*names: str, **disks: int) -> dict[str, Any]:
+    return {"members": {**dict.fromkeys(names, 0), **disks}}
+
+
+def test_members_change_one_at_a_time_and_after_a_commit_in_the_own_term() -> None:
+    name = "members change one at a time, each time after a commit in the leader's own term"
+    cluster = raft().append("n1", type="entries", first=2, entries=[[1, members("n1", "n2")]])
+    assert not cluster.violated
+    cluster.append("n1", type="entries", first=3, entries=[[1, members("n1")]])
+    assert "those of entry 2 are not committed yet" in cluster.violated[name]
+    cluster = raft().append("n1", type="entries", first=2, entries=[[1, members("n1")]])
+    assert "n1, in place of n1 n2 n3" in cluster.violated[name]
+    cluster = elect(raft(), "n2", 2, "n2 n3").append("n2", type="entries", first=2, entries=[[2, members("n1", "n2")]])
+    assert "no entry of its term 2 is committed yet" in cluster.violated[name]
+
+
+def test_a_majority_is_one_of_the_members_that_the_log_names() -> None:
+    """Without n3, which is left, n1 and n2 must both have an entry, and vote."""
+    cluster = raft().append("n1 n2", type="entries", first=2, entries=[[1, members("n1", "n2")]])
+    cluster.append("n1 n3", type="entries", first=3, entries=[[1, None]])
+    assert "takes entry 3 as committed" in "".join(
+        cluster.send("n1", "n2", "append", term=1, prev=3, prev_term=1, entries=[], commit=3, round=1).violated.values()
+    )
+    cluster = raft().append("n1 n2", type="entries", first=2, entries=[[1, members("n1", "n2")]])
+    assert "only n2 voted for it" in "".join(elect(cluster, "n2", 2, "n2 n3").violated.values())
+
+
+def test_a_replica_without_its_disk_is_another_one() -> None:
+    cluster = raft()
+    cluster.judge.wiped(0, "n3", True)
+    cluster.judge.start(0, "n3", [])
+    cluster.append("n3", type="disk", number=7)
+    assert "only n2 voted for it" in "".join(elect(cluster, "n2", 2, "n2 n3").violated.values())
+
+
+def test_a_newcomer_has_caught_up_and_snapshots_name_the_members() -> None:
+    cluster = raft().append("n1 n2", type="entries", first=2, entries=[[1, members("n1", "n2")]])
+    cluster.judge.wiped(0, "n3", True)
+    cluster.append("n3", type="disk", number=7)
+    cluster.append("n1", type="entries", first=3, entries=[[1, members("n1", "n2", n3=7)]])
+    assert (
+        "the log of n3, which joins, ends with entry 0"
+        in cluster.violated["a replica becomes a member when it has caught up"]
+    )
+    cluster = raft().append("n1 n2", type="entries", first=2, entries=[[1, members("n1", "n2")]])
+    snapshot = {"type": "snapshot", "index": 2, "index_term": 1, "machine": {}, "clients": {}}
+    assert "names nobody as members, and the log names n1 n2" in "".join(
+        cluster.compact("n1", snapshot).violated.values()
+    )
+
+
+def test_a_replica_that_has_left_stands_only_if_it_could_win() -> None:
+    cluster = raft().append("n1 n2", type="entries", first=2, entries=[[1, members("n1", "n2")]])
+    cluster.append("n3", type="term", term=2, voted="n3")
+    vote = {"term": 2, "last_index": 1, "last_term": 1}
+    assert (
+        "n3, which is no member, wants to be elected in term 2, and nobody said"
+        in (cluster.send("n3", "n2", "vote", **vote).violated["a replica that has left disturbs no leader"])
+    )
+
+
+def test_a_lost_entry_of_raft_does_not_end_the_run() -> None:
+    cluster = Cluster("raft").append("n1 n2", type="term", term=2, voted="n1")
+    cluster.append("n1", type="entries", first=1, entries=[[2, None]])
+    cluster.compact("n1", {"type": "term", "term": 2, "voted": "n1"})
+    cluster.append("n2", type="entries", first=1, entries=[[1, None], [2, None]])
+
+
+def test_a_lease_is_held_by_one_whatever_two_clocks_say() -> None:
+    """With the default options a lease lasts 1 s, and a replica that granted it is bound for 1.222 s."""
+
+    def answered_at_5(replica: str) -> tuple[Cluster, dict[str, float]]:
+        """n2 has answered n1, the primary, when both clocks showed 5; now the clock of `replica` shows more."""
+        cluster = raft("leased-primary")
+        clocks = dict.fromkeys(("n1", "n2", "n3"), 5.0)
+        cluster.judge.lemmas.clock = clocks.__getitem__
+        alive = {"type": "alive", "term": 1, "round": 1}
+        cluster.judge.judge(0, "n2", [("send", "n1", json.dumps(alive), "alive")], 5.0)
+        cluster.judge.receive("n1", "n2", alive, 5.0)
+        return cluster, clocks
+
+    for seconds, is_kept in ((0.99, True), (1.01, False)):
+        cluster, clocks = answered_at_5("n1")
+        clocks["n1"] += seconds
+        read = cluster.ask("n1", 1)
+        cluster.judge.judge(0, "n1", [("reply", "", read, (Outcome.ok(None), 1))], clocks["n1"])
+        assert ("a read is answered only by a leader that a majority has just answered" in cluster.violated) != is_kept
+    prevoted = {"type": "prevoted", "stands": 2, "term": 1, "granted": True}
+    prevote = {"type": "prevote", "stands": 2, "term": 1, "last_index": 1, "last_term": 1}
+    for message in (prevoted, prevote):
+        for seconds, is_kept in ((1.21, False), (1.23, True)):
+            cluster, clocks = answered_at_5("n2")
+            cluster.judge.judge(0, "n2", [("send", "n3", json.dumps(message), message["type"])], 5.0 + seconds)
+            assert bool(cluster.violated) != is_kept
+
+
+# ---- the other protocols
+
+
+def test_lemmas_of_paxos() -> None:
+    one, two = ["c", 1, write(1)], ["d", 1, write(2)]
+    cluster = Cluster("paxos").append("n1 n2", type="promise", key="x", n=(1, 1))
+    cluster.append("n1 n2", type="accepted", key="x", n=(1, 1), v=one)
+    cluster.append("n2 n3", type="promise", key="x", n=(2, 3))
+    assert not cluster.send("n3", "n2", "accept", key="x", n=(2, 3), v=one).violated
+    cluster.send("n3", "n2", "accept", key="x", n=(2, 3), v=two)
+    cluster.send("n3", "n2", "decide", key="x", v=two)
+    cluster.send("n2", "n3", "prepare-ok", key="x", n=(2, 3), n_a=(0, 0), v_a=None)
+    cluster.append("n2", type="promise", key="x", n=(1, 2))
+    assert list(cluster.violated) == [
+        "a value is proposed only if no other can be chosen under a lower number",
+        "a key has one value, which a majority has accepted under one number",
+        "what an acceptor tells is what it has on disk",
+        "the number promised for a key never goes back",
+    ]
+
+
+def test_a_promise_of_paxos_that_a_torn_sync_wrote_is_on_disk() -> None:
+    """Nobody saw the turn in which it was written: the replica was killed before its end."""
+    cluster = Cluster("paxos")
+    cluster.judge.start(1, "n3", [{"type": "promise", "key": "x", "n": (5, 1)}])
+    assert not cluster.send("n3", "n1", "prepare-ok", key="x", n=(5, 1), n_a=(0, 0), v_a=None).violated
+
+
+def test_lemmas_of_quorum() -> None:
+    def stored(replicas: str) -> Cluster:
+        cluster = Cluster("quorum").append("n1", type="numbered", client="c", write=[1, "x", (1, 1), ["x", 1], None])
+        return cluster.append(replicas, type="copy", key="x", copy=[(1, 1), ["x", 1]])
+
+    cluster = stored("n2")
+    cluster.answer("n1", cluster.ask("n1", 1, f="write")).answer("n3", cluster.ask("n3", 2), result=1)
+    assert not cluster.violated
+    cluster.answer("n3", cluster.ask("n3", 3), result=None)
+    assert list(cluster.violated) == ["an operation meets everything that was finished before it came"]
+    cluster = stored("")
+    cluster.answer("n3", cluster.ask("n3", 2), result=1)
+    assert list(cluster.violated) == ["what is answered is on the disks of a write quorum"]
+    other = {"type": "copy", "key": "x", "copy": [(0, 3), ["x", 0]]}
+    assert "a copy never becomes older" in stored("n2").compact("n2", other).violated
+
+
+def test_lemmas_of_two_phase_commit() -> None:
+    def prepared(replicas: str) -> Cluster:
+        return Cluster("two-phase-commit").append(replicas, type="prepared", number=1, request=["c", 1, write(1)])
+
+    cluster = prepared("n1 n2 n3").append("n1", type="decision", number=1, commit=True, refused={})
+    assert not cluster.answer("n1", cluster.ask("n1", 1, f="write")).violated
+    cluster.append("n2", type="prepared", number=2, request=["c", 2, write(1)])
+    cluster.append("n3", type="decision", number=1, commit=False, refused={})
+    assert list(cluster.violated) == [
+        "a replica that has voted goes on only with the decision",
+        "a transaction is committed by all or by none",
+    ]
+    cluster = prepared("n1 n2").append("n1", type="decision", number=1, commit=True, refused={})
+    assert list(cluster.violated) == ["what is committed is on the disk of every replica"]
+    cluster = prepared("n1 n2 n3").append("n1 n2 n3", type="decision", number=1, commit=True, refused={})
+    cluster.append("n1 n2 n3", type="prepared", number=2, request=["c", 1, write(1)])
+    assert not cluster.violated
+    cluster.append("n1", type="decision", number=2, commit=True, refused={})
+    assert list(cluster.violated) == ["a request is executed once"]
+
+
+def test_a_primary_acknowledges_what_every_member_has_on_disk() -> None:
+    def primary(replicas: str) -> Cluster:
+        cluster = Cluster("primary-backup").append("n1 n2", type="view", view=[1, "n1", 1, ["n1", "n2"]])
+        cluster.append(replicas, type="entry", entry=["c", 1, None, ["x", 1]])
+        return cluster.answer("n1", cluster.ask("n1", 1, f="write"))
+
+    assert not primary("n1 n2").violated
+    assert list(primary("n1").violated) == ["what is acknowledged is on the disk of every member"]
+
+
+def test_the_snapshot_of_a_backup_has_all_clients() -> None:
+    def compacted(clients: Any) -> dict[str, str]:
+        cluster = Cluster("primary-backup").append("n2", type="entry", entry=["c", 1, None, ["x", 1]])
+        state = {
+            "type": "state",
+            "view": [0, "", 0, ["n1", "n2"]],
+            "applied": 1,
+            "machine": {"x": 1},
+            "clients": clients,
+        }
+        return cluster.compact("n2", state).violated
+
+    assert not compacted({"c": [1, None]})
+    assert "its new journal lacks that" in "".join(compacted({}).values())
+
+
+def test_a_primary_shows_in_a_read_what_every_member_has_on_disk() -> None:
+    cluster = Cluster("primary-backup").append("n1 n2", type="view", view=[1, "n1", 1, ["n1", "n2"]])
+    early = cluster.ask("n1", 1)
+    cluster.append("n1", type="entry", entry=["c", 1, None, ["x", 1]])
+    assert not cluster.answer("n1", early).violated
+    late = cluster.ask("n1", 2)
+    assert "which n2 lacks on its disk" in "".join(cluster.answer("n1", late, result=1).violated.values())
+
+
+def test_a_member_that_has_just_taken_over_had_what_the_old_primary_shows() -> None:
+    cluster = Cluster("primary-backup").append("n1 n2", type="view", view=[1, "n1", 1, ["n1", "n2"]])
+    cluster.append("n1 n2", type="entry", entry=["c", 1, None, ["x", 1]])
+    asked = cluster.ask("n1", 1)
+    cluster.append("n2", type="view", view=[2, "n2", 2, ["n1", "n2"]])
+    assert not cluster.answer("n1", asked, result=1).violated
+
+
+def test_lemmas_of_causal_broadcast() -> None:
+    def update(
+        cluster: Cluster, replica: str, writer: str, number: int, version: int, client: Any, **causes: int
+    ) -> None:
+        vector = {"n1": 0, "n2": 0, "n3": 0, **causes}
+        value = [writer, number, vector, "x", [version, int(writer[1])], ["x", version]]
+        cluster.append(replica, type="update", update=value, request=client)
+
+    cluster = Cluster("causal")
+    update(cluster, "n1", "n1", 1, 1, ["c", 1])
+    update(cluster, "n2", "n1", 1, 1, None)
+    update(cluster, "n2", "n2", 1, 2, ["d", 1], n1=1)
+    assert not cluster.answer("n2", cluster.ask("n2", 1), result=2).violated
+    update(cluster, "n3", "n2", 1, 2, None, n1=1)
+    update(cluster, "n2", "n2", 2, 3, ["d", 2], n2=1)
+    update(cluster, "n2", "n2", 3, 1, ["d", 3], n1=1, n2=2)
+    cluster.answer("n2", cluster.ask("n2", 2), result=1)
+    cluster.compact("n2", {"type": "state", "vector": {"n1": 1, "n2": 1, "n3": 0}, "counter": 3, "copies": {}})
+    assert list(cluster.violated) == [
+        "an update is installed after all that it depends on",
+        "an update depends on all that its writer had",
+        "a write has a higher version than all that its replica has",
+        "a read returns the highest version that its replica has",
+        "what a replica has of another's updates never becomes less",
+    ]
+
+
+# ---- read-only replicas
+
+
+def origin(*requests: tuple[str, int, Any] | None) -> Cluster:
+    """A cluster whose origin has executed a write for each request, each with another effect."""
+    cluster = Cluster("read-only-replicas")
+    for value, request in enumerate(requests):
+        cluster.append("n1", type="effect", effect=["x", value], request=request)
+    return cluster
+
+
+def test_copies_install_the_updates_of_the_origin_under_their_numbers() -> None:
+    cluster = origin(("c", 1, None), ("c", 2, None)).append("n2", type="effect", effect=["x", 0], request=None)
+    cluster.answer("n2", cluster.ask("n2", 1, f="write")).answer("n3", cluster.ask("n3", 2), result=7)
+    assert not cluster.violated
+    cluster.append("n3", type="effect", effect=["x", 1], request=None)
+    assert cluster.violated == {"an update's number names one update": "update 1: n1 has x: 0 and n3 has x: 1"}
+
+
+def test_the_origin_executes_a_request_once_before_it_is_acknowledged() -> None:
+    assert list(origin(("c", 1, None), ("c", 1, None)).violated) == ["a request is executed once"]
+    cluster = origin(("c", 1, None))
+    assert "nothing" in cluster.answer("n1", cluster.ask("n1", 1, f="cas"), result=True).violated[ANSWERS]
+    cluster = origin()
+    assert "never executed" in cluster.answer("n1", cluster.ask("n1", 1, f="write")).violated[ANSWERS]
+
+
+def test_a_new_journal_of_a_copy_has_all_its_updates() -> None:
+    state = {"type": "state", "machine": {}, "clients": {}}
+    assert not origin(None, None).compact("n1", {**state, "number": 2}).violated
+    assert list(origin(None, None).compact("n1", {**state, "number": 1}).violated) == ["a copy never goes back"]
+
+
+# ---- every protocol
+
+
+def test_a_request_that_was_refused_is_never_executed() -> None:
+    def refused(*outcomes: Outcome) -> dict[str, str]:
+        cluster = accept(multi_paxos(), "n1 n2", 1, A)
+        for outcome in outcomes:
+            cluster.judge.sent("c", 1)
+            cluster.judge.ended("n3", "c", 1, outcome)
+        cluster.judge.end_run(0)
+        return cluster.violated
+
+    assert not refused(Outcome.info("unknown"), Outcome.fail("not the leader"))
+    assert "n3 refused request 1 of c (not the leader)" in "".join(refused(Outcome.fail("not the leader")).values())
+
+
+def test_a_request_has_one_result_for_ever() -> None:
+    cluster = Cluster("naive-two-phase")
+    cluster.answer("n1", cluster.ask("n1", 1, f="cas"), result=True)
+    cluster.answer("n1", cluster.ask("n1", 2), result=1).answer("n2", cluster.ask("n2", 3), result=2)
+    assert not cluster.violated, "a repeated read may see more"
+    cluster = Cluster("naive-two-phase")
+    cluster.answer("n1", cluster.ask("n1", 1, f="cas"), result=True)
+    cluster.answer("n2", cluster.ask("n2", 2, f="cas"), result=False)
+    assert cluster.violated == {
+        "a request has one result for ever": "n1 answered true to request 1 of c, and n2 answers false"
+    }
+
+
+class ForgetsAKey(Causal):
+    """Leaves the first key out of every snapshot."""
+
+    def _state(self) -> dict[str, Any]:
+        state = super()._state()
+        return {**state, "copies": dict(list(state["copies"].items())[1:])}
+
+
+def violated_in_simulation(
+    system: str, replicas: int, options: dict[str, Any], cas: int, delay_ms: float = 0.2
+) -> list[str]:
+    """The invariants that are violated in a second without faults."""
+    spec = RunSpec.model_validate(
+        {
+            "campaign": "test",
+            "case": "test",
+            "seed": 1,
+            "cluster": "simulated",
+            "replicas": replicas,
+            "system": {"name": system, "options": options},
+            "machine": "kv",
+            "workload": {"name": "register", "options": {"cas": cas}},
+            "nemesis": {"name": "none", "streams": []},
+            "duration_seconds": 1,
+            "simulation": {"liveness_seconds": 5, "delay_ms": delay_ms},
+        }
+    )
+    return [violation.invariant for violation in simulate(spec).invariant_violations]
+
+
+class CountsFromAnswer(LeasedPrimary):
+    """Its lease begins when a majority has answered, instead of when they were asked."""
+
+    def _on_answer(self, sender: str, message: Message) -> None:
+        before = self._confirmed_round()
+        super()._on_answer(sender, message)
+        if self.leading and self._confirmed_round() > before:
+            self._drop_old_rounds()
+            self.rounds[0] = self.rounds[0]._replace(at=self.io.now())
+
+
+class ReadsAlone(Raft):
+    """Its leader answers reads without asking anybody."""
+
+    def _read(self, request: Request) -> None:
+        self.io.reply(request, Outcome.ok(self.machine.execute(request.operation).result))
+
+
+@pytest.mark.parametrize("name", ["leased-primary", f"{__name__}:CountsFromAnswer", f"{__name__}:ReadsAlone"])
+def test_a_lease_that_is_too_long_shows_without_any_fault(name: str) -> None:
+    expected = (
+        [] if name == "leased-primary" else ["a read is answered only by a leader that a majority has just answered"]
+    )
+    assert violated_in_simulation(name, 3, {}, cas=1, delay_ms=20) == expected
+
+
+@pytest.mark.parametrize("name", ["causal", f"{__name__}:ForgetsAKey"])
+def test_a_new_journal_gives_the_state_that_the_replica_has(name: str) -> None:
+    violated = violated_in_simulation(name, replicas=2, options={"compact_every": 5}, cas=0)
+    assert ("after a restart the state is what it was" in violated) == (name != "causal")
+
+
+class TellsNothing(MultiPaxos):
+    """Doesn't answer replicas that ask for what they have missed."""
+
+    def _on_fetch(self, sender: str, message: Message) -> None:
+        pass
+
+
+def test_a_replica_that_is_reachable_catches_up() -> None:
+    """In every run some replicas are killed at the end, while the others go on."""
+    assert not violated_in_simulation("multi-paxos", replicas=3, options={}, cas=1)
+    violated = violated_in_simulation(f"{__name__}:TellsNothing", replicas=3, options={}, cas=1)
+    assert violated == ["a replica that is reachable catches up"]
+
+
+def test_after_a_restart_the_state_is_what_it_was() -> None:
+    def restarted(log_index: int, digest: str) -> Cluster:
+        def status(last: int, digest: str) -> Status:
+            return {"role": "", "leader": None, "term": None, "log_index": last, "commit_index": 5, "digest": digest}
+
+        cluster = Cluster("causal")
+        cluster.judge.stopped("n1", status(5, "aaa"))
+        cluster.judge.recovered(0, "n1", status(log_index, digest))
+        return cluster
+
+    assert not restarted(5, "aaa").violated
+    assert not restarted(6, "bbb").violated, "it has not applied its whole log yet"
+    assert list(restarted(5, "bbb").violated) == ["after a restart the state is what it was"]

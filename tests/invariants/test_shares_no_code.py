@@ -1,0 +1,107 @@
+"""The judge shares no code with what it judges: a mistake in shared code would be in what it expects, too."""
+
+from __future__ import annotations
+
+import importlib
+import pkgutil
+from collections.abc import Iterator
+from types import ModuleType
+from typing import Any
+
+import pytest
+
+from rashomon.harness import invariants as lemmas
+from rashomon.harness.checkers import models
+from rashomon.harness.explore.selftest.cases import cases
+from rashomon.harness.explore.simulate_and_check import FindingKind, explore_run
+from rashomon.harness.simulator.run import simulate
+from rashomon.harness.workloads.register import Register
+from rashomon.node.machine import Executed
+from rashomon.node.machines.counter import Counter
+from rashomon.node.machines.kv import KeyValue
+from rashomon.node.protocols.client_table import ClientTable
+from tests.support.simulations import simulated_spec
+
+JUDGED = ("rashomon.node.protocols", "rashomon.node.machines", "rashomon.node.bugs")
+
+
+def judging_modules() -> Iterator[ModuleType]:
+    for package in (lemmas, models):
+        yield package
+        for module in pkgutil.iter_modules(package.__path__, f"{package.__name__}."):
+            yield importlib.import_module(module.name)
+
+
+@pytest.mark.parametrize(
+    "module", list(judging_modules()), ids=lambda module: module.__name__.removeprefix("rashomon.")
+)
+def test_it_takes_only_names_of_invariants_from_what_it_judges(module: ModuleType) -> None:
+    homes = {
+        name: getattr(value, "__module__", None) or getattr(value, "__name__", "")
+        for name, value in vars(module).items()
+    }
+    assert not {name: home for name, home in homes.items() if str(home).startswith(JUDGED)}
+
+
+def broken_invariants(**changes: Any) -> dict[str, str]:
+    """Simulate two calm seconds; return the sentences about broken invariants, and about the whole run."""
+    events = simulate(simulated_spec(**changes), statuses=False).events
+    return {event.get("invariant", ""): event["value"] for event in events if event["f"] in ("broken", "invariants")}
+
+
+def test_a_mistake_in_the_client_table_is_seen_though_all_replicas_have_it(monkeypatch: pytest.MonkeyPatch) -> None:
+    def covers(self: ClientTable, client: str, sequence: int) -> bool:
+        return client in self and sequence < self[client][0]  # the last request is executed once more
+
+    monkeypatch.setattr(ClientTable, "covers", covers)
+    (case,) = (case for case in cases(["raft"]) if case.title == "raft")
+    found = [finding.kind for seed in (1, 2) for finding in explore_run(case.spec, seed).findings]
+    assert FindingKind("invariants", "replicas that have applied as much are equal") in found
+
+
+class CountsOneTooMany(Counter):
+    """All replicas agree on the wrong sum."""
+
+    def compute(self, state: Any, f: str, value: Any) -> Executed:
+        return super().compute(state, f, value + 1 if state == 5 and f == "add" else value)
+
+
+class ShortSnapshots(KeyValue):
+    """A snapshot lacks the last key. So does that of every copy, and none shows it in its digest."""
+
+    def snapshot(self) -> Any:
+        return dict(list(super().snapshot().items())[:-1])
+
+
+class WithoutModel(Register):
+    """Clients as somebody's own, with a checker of its own."""
+
+    name = "without-model"
+    model = None  # type: ignore[assignment]
+    checkers = ("availability",)
+
+
+@pytest.mark.parametrize("protocol", ["raft", "multi-paxos", "two-phase-commit"])
+def test_a_mistake_of_the_state_machine_is_seen_by_its_model(protocol: str) -> None:
+    broken = broken_invariants(
+        system={"name": protocol}, machine=f"{__name__}:CountsOneTooMany", workload={"name": "counter"}
+    )
+    assert "the state machine answers add" in broken["the state machine does what its model says"]
+
+
+@pytest.mark.parametrize("protocol", ["raft", "multi-paxos"])
+def test_a_snapshot_is_read_though_no_replica_needs_it(protocol: str) -> None:
+    system = {"name": protocol, "options": {"snapshot_every": 5}}
+    broken = broken_invariants(system=system, machine=f"{__name__}:ShortSnapshots")
+    assert (
+        "a replica that starts with the snapshot"
+        in broken["a snapshot has the state and the clients' last requests that the log gives"]
+    )
+
+
+def test_the_verdict_says_if_there_is_no_model() -> None:
+    sentence = broken_invariants(system={"name": "raft"}, workload={"name": f"{__name__}:WithoutModel"})
+    assert sentence == {
+        "": "no invariant of raft was broken; kv has no model, so replicas were only compared with each other"
+    }
+    assert broken_invariants(system={"name": "raft"}) == {"": "no invariant of raft was broken"}

@@ -1,0 +1,101 @@
+"""A client that is alone at the end of a run gets an answer, unless the protocol relies on other clients' requests."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+import pytest
+
+from rashomon import Outcome, Protocol, Request
+from rashomon.harness.checkers.liveness import NO_PROGRESS
+from rashomon.harness.explore.draw_run import draw_run
+from rashomon.harness.explore.simulate_and_check import check_run
+from rashomon.harness.simulator.run import simulate
+from rashomon.harness.spec import RunSpec
+from tests.support.specs import spec_of
+
+SEEDS = range(1, 9)
+
+
+class SendsWithTheNextRequest(Protocol):
+    """Answers a request when the next replica knows of it. What got lost is sent again only with the next request."""
+
+    name = "sends-with-the-next-request"
+    promises = "answers, as long as there are many clients"
+    progresses_with = "all"
+
+    def recover(self, records: Sequence[dict[str, Any]]) -> None:
+        self.waiting: dict[str, Request] = {}
+        self.next_replica = self.io.peers[0]
+
+    def on_request(self, request: Request) -> None:
+        is_new = request.client not in self.waiting
+        self.waiting[request.client] = request
+        if is_new:
+            self.send()
+
+    def send(self) -> None:
+        self.io.send(self.next_replica, {"type": "requests", "clients": list(self.waiting)})
+
+    def on_message(self, sender: str, message: dict[str, Any]) -> None:
+        if message["type"] == "requests":
+            self.io.send(sender, {**message, "type": "known"})
+        else:
+            for client in message["clients"]:
+                if client in self.waiting:
+                    self.io.reply(self.waiting.pop(client), Outcome.info("done, somehow"))
+
+    def on_timer(self, name: str) -> None:
+        """It has none."""
+
+    def status(self) -> Any:
+        progress = {"log_index": 0, "commit_index": 0, "digest": self.machine.digest()}
+        return {"role": "replica", "leader": None, "term": None, **progress}
+
+
+class SendsAgain(SendsWithTheNextRequest):
+    name = "sends-again"
+    promises = "answers"
+
+    def recover(self, records: Sequence[dict[str, Any]]) -> None:
+        super().recover(records)
+        self.on_timer("send")
+
+    def on_timer(self, name: str) -> None:
+        self.io.set_timer("send", 0.1)
+        if self.waiting:
+            self.send()
+
+
+def spec_with(protocol: type[Protocol], seed: int) -> RunSpec:
+    return spec_of(
+        cluster="simulated",
+        system={"name": f"{__name__}:{protocol.__name__}"},
+        seed=seed,
+        scenario={"operations": []},
+        simulation={"last_requests": True, "liveness_seconds": 6},
+    )
+
+
+def test_a_message_that_only_the_next_request_brings_again_is_noticed() -> None:
+    spec = spec_with(SendsWithTheNextRequest, SEEDS[0])
+    simulated = simulate(spec)
+    assert simulated.stalled is not None
+    assert simulated.stalled.sentence.startswith("a client that was alone got no answer from n")
+    assert "which it sent twice; messages between replicas got lost only in the first 0." in simulated.stalled.sentence
+    findings, _ = check_run(spec, simulated)
+    assert [finding.kind.anomaly for finding in findings] == [NO_PROGRESS]
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_a_protocol_that_sends_again_is_not_accused(seed: int) -> None:
+    simulated = simulate(spec_with(SendsAgain, seed))
+    assert simulated.stalled is None
+    assert simulated.coverage["lost"], "nothing was lost, so nothing had to be sent again"
+
+
+def test_a_protocol_that_may_execute_repeated_requests_again_is_not_asked() -> None:
+    for attempts in (1, 2):
+        case = spec_of(cluster="simulated", clients={"attempts": attempts})
+        assert {draw_run(case, seed).simulation.last_requests for seed in SEEDS} == {attempts > 1}

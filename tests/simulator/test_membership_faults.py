@@ -1,0 +1,104 @@
+"""The faults `join`, `leave` and `replace`, in simulated runs of a protocol whose members can change."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+import pytest
+
+from rashomon.harness.campaign.load import load_campaign
+from rashomon.harness.errors import BadInput
+from rashomon.harness.history.faults import RecordedInjection, find_injections
+from rashomon.harness.report.fault_timeline import read_roles
+from rashomon.harness.simulator.run import SimulationResult, simulate
+
+CAMPAIGN = """
+systems: tests.support.changing_members:ChangingMembers
+cluster: simulated
+replicas: {{server: 3, spare: 2}}
+duration_seconds: 12
+clients: {{rate_per_second: 60, mode: {mode}}}
+simulation: {{liveness_seconds: 0}}
+faults:
+  - {fault}
+"""
+
+
+def run(folder: Path, fault: str, mode: str = "leader") -> tuple[SimulationResult, list[RecordedInjection]]:
+    (folder / "members.yaml").write_text(CAMPAIGN.format(fault=fault, mode=mode))
+    (spec,) = load_campaign(folder / "members.yaml")
+    result = simulate(spec)
+    return result, find_injections(result.events)
+
+
+@pytest.mark.parametrize(
+    ("fault", "targets"),
+    [
+        ("join", {"n4", "n5"}),
+        ("join: {target: n5}", {"n5"}),
+        ("leave: {target: follower}", {"n2", "n3"}),
+        ("replace: {target: follower}", {"n2", "n3"}),
+        ("replace: {target: n3, by: spare}", {"n3"}),
+    ],
+)
+def test_members_change_and_change_back(tmp_path: Path, fault: str, targets: set[str]) -> None:
+    result, injections = run(tmp_path, fault)
+    assert len(injections) == 2
+    for injection in injections:
+        assert (injection.proof, injection.healing) == ("verified", "verified"), injection
+        assert set(injection.targets) <= targets
+        (change,), (change_back,) = injection.measurements, injection.healing_measurements
+        assert change["before"] == change_back["now"] == ["n1", "n2", "n3"]
+        assert change["now"] == change_back["before"] != change["before"]
+    assert not result.invariant_violations
+
+
+def test_only_members_are_sent_operations(tmp_path: Path) -> None:
+    result, injections = run(tmp_path, "join: {target: n4, at_seconds: [4], for_seconds: 5}", mode="pinned")
+    used = [event for event in result.events if event["type"] == "invoke" and isinstance(event["process"], int)]
+    began, ended = injections[0].began, injections[0].ended
+    assert ended is not None
+
+    def replicas(since: int, until: float) -> set[str]:
+        return {event["replica"] for event in used if since < event["time"] < until}
+
+    first = {"n1", "n2", "n3"}
+    assert (replicas(-1, began), replicas(began, ended), replicas(ended, float("inf"))) == (
+        first,
+        first | {"n4"},
+        first,
+    )
+
+
+@pytest.mark.parametrize(
+    ("replicas", "fault", "sentence"),
+    [
+        ("5", "join", "join: all 5 replicas are members from the start: have spare ones"),
+        ("5", "replace: {by: spare}", "replace: no replica is spare: use `by: itself`"),
+        ("1", "leave", "leave: the only member can't leave, since no majority would be left"),
+        ("5", "leave: {target: minority}", "leave: one replica at a time, not target 'minority'"),
+        ("{server: 3, spare: 2}", "join: {target: n9}", "unknown target 'n9'"),
+        ("{server: 2, spare: 2}", "kill: {target: minority}", "of 2 replicas no minority can fail"),
+        ("{server: 3, cache: 2}", "kill", "knows no part 'cache', only server and spare"),
+    ],
+)
+def test_impossible_changes_are_refused_beforehand(tmp_path: Path, replicas: str, fault: str, sentence: str) -> None:
+    text = CAMPAIGN.format(fault=fault, mode="leader").replace("{server: 3, spare: 2}", replicas)
+    (tmp_path / "members.yaml").write_text(text)
+    with pytest.raises(BadInput, match=re.escape(sentence)):
+        load_campaign(tmp_path / "members.yaml")
+
+
+def test_a_protocol_with_fixed_members_is_refused(tmp_path: Path) -> None:
+    (tmp_path / "members.yaml").write_text("{systems: paxos, workloads: write-once, faults: leave}")
+    with pytest.raises(BadInput, match="leave: the members of paxos can't change"):
+        load_campaign(tmp_path / "members.yaml")
+
+
+def test_the_timeline_shows_who_was_a_member(tmp_path: Path) -> None:
+    result, (injection,) = run(tmp_path, "join: {target: n4, at_seconds: [4], for_seconds: 5}")
+    intervals = [interval for interval in read_roles(result.statuses, 12 * 10**9) if interval.replica == "n4"]
+    assert [interval.role for interval in intervals] == ["no member", "follower", "no member"]
+    for interval, moment in zip(intervals[1:], (injection.began, injection.ended), strict=True):
+        assert moment is not None and abs(interval.began - moment) < 10**9, "statuses are sampled twice a second"

@@ -1,0 +1,310 @@
+"""Whole simulated runs: they repeat exactly, and have the faults and outcomes of real runs."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import threading
+import time
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+import pytest
+
+from rashomon.harness.campaign.checks import check_options
+from rashomon.harness.checkers import CHECKERS
+from rashomon.harness.checkers.checker import Limits
+from rashomon.harness.errors import BadInput, RunFailed
+from rashomon.harness.history.events import FINAL_READS, HARNESS, NEMESIS, WORK_OVER, Event
+from rashomon.harness.history.validate import validate
+from rashomon.harness.runs.run import NoProgress
+from rashomon.harness.simulator.run import SimulationResult, simulate
+from rashomon.harness.spec import RunSpec
+from rashomon.node.protocol import Message, Protocol, Record, Request
+from tests.support.simulations import STORM, SingleReplica, simulate_twice, simulated_spec
+
+LIMITS = Limits(20.0, 512)
+
+
+def operations(events: Sequence[Event], kind: str = "ok") -> list[Event]:
+    return [event for event in events if isinstance(event["process"], int) and event["type"] == kind]
+
+
+def verdict(spec: RunSpec, simulated: SimulationResult, checker: str) -> str:
+    assert validate(simulated.events) == []
+    result: str = CHECKERS[checker]().check(simulated.events, check_options(spec, LIMITS)).verdict
+    return result
+
+
+class Impatient(NoProgress):
+    """Ends the run when there are less than so many seconds left of its work."""
+
+    def __init__(self, seconds: float) -> None:
+        self.interrupt = threading.Event()
+        self._seconds = seconds
+
+    def tick(self, outcomes: Mapping[str, int], faults: Sequence[str], seconds_left: float) -> None:
+        if seconds_left < self._seconds:
+            self.interrupt.set()
+
+
+# A run is a run
+
+
+def test_a_calm_run_comes_up_works_recovers_and_is_read() -> None:
+    spec = simulated_spec()
+    simulated = simulate_twice(spec)
+    assert len(operations(simulated.events)) > 100
+    assert not operations(simulated.events, "fail") + operations(simulated.events, "info")
+    notes = [event["value"] for event in simulated.events if event["process"] == HARNESS]
+    assert [notes.index(WORK_OVER), notes.index(FINAL_READS)] == sorted(
+        [notes.index(WORK_OVER), notes.index(FINAL_READS)]
+    )
+    assert simulated.invariant_violations == [] and simulated.stalled is None
+    for checker in ("linearizable", "availability", "faults", "invariants", "liveness"):
+        assert verdict(spec, simulated, checker) == "valid"
+    assert {sample["role"] for sample in simulated.statuses} >= {"leader", "follower"}
+    assert simulated.coverage["sent"]["accept"] > 100
+    assert any("leads with ballot" in line for lines in simulated.logs.values() for line in lines)
+
+
+@pytest.mark.parametrize("seed", range(2))
+def test_a_stormy_run_is_linearizable_and_its_faults_are_proved(seed: int) -> None:
+    spec = simulated_spec(nemesis=STORM, seed=seed, duration_seconds=2.5)
+    simulated = simulate_twice(spec)
+    completions = [event for event in simulated.events if event["process"] == NEMESIS and event["type"] != "invoke"]
+    assert len(completions) > 6
+    ineffective = [event for event in completions if event["evidence"]["effective"] is False]
+    assert ineffective == [] and all(event["type"] in ("ok", "info") for event in completions)
+    for checker in ("linearizable", "faults", "invariants", "liveness"):
+        assert verdict(spec, simulated, checker) == "valid"
+
+
+def test_simulations_never_read_a_real_clock(monkeypatch: pytest.MonkeyPatch) -> None:
+    def never(*_: object) -> float:
+        raise AssertionError("somebody asks for the time")
+
+    spec = simulated_spec(nemesis=STORM)
+    for name in ("time", "time_ns", "monotonic", "monotonic_ns", "sleep"):
+        monkeypatch.setattr(time, name, never)
+    assert len(simulate(spec).events) > 100
+
+
+# Exactly repeatable
+
+
+def test_tracing_sampling_and_progress_change_nothing() -> None:
+    spec = simulated_spec(nemesis=STORM)
+    plain = simulate(spec).events
+    assert simulate(spec, trace=True, statuses=False, progress=Impatient(0.0)).events == plain
+
+
+def test_other_seeds_are_other_runs() -> None:
+    digests = set()
+    for seed in range(4):
+        events = simulate(simulated_spec(seed=seed, duration_seconds=0.5)).events
+        digests.add(hashlib.sha256(json.dumps(events).encode()).hexdigest())
+    assert len(digests) == 4
+
+
+def planned_faults(events: Sequence[Event]) -> list[Any]:
+    injected = [event for event in events if event["process"] == NEMESIS and event["f"] == "inject"]
+    return [(event["time"], event["fault"], event["number"]) for event in injected if event["type"] == "invoke"]
+
+
+def test_faults_do_not_depend_on_clients_nor_clients_on_faults() -> None:
+    plain = simulate(simulated_spec(nemesis=STORM)).events
+    more = simulate(simulated_spec(nemesis=STORM, clients={"concurrency": 7, "rate_per_second": 70})).events
+    assert planned_faults(plain) == planned_faults(more) != []
+    calm = simulate(simulated_spec()).events
+    first = [next(event for event in events if event["process"] == 0) for events in (plain, calm)]
+    assert [event["f"] for event in first] == [first[0]["f"]] * 2
+    assert [event["time"] for event in first] == [first[0]["time"]] * 2
+
+
+# Protocols that do wrong
+
+
+def spec_of_alone(protocol: type[Protocol], **changes: Any) -> RunSpec:
+    plain: dict[str, Any] = {"duration_seconds": 1.0, "recovery_seconds": 1.0}
+    return simulated_spec(system={"name": f"{protocol.__module__}:{protocol.__name__}"}, **{**plain, **changes})
+
+
+def test_replicas_that_do_not_replicate_are_not_linearizable() -> None:
+    spec = spec_of_alone(SingleReplica)
+    assert verdict(spec, simulate_twice(spec), "linearizable") == "violation"
+
+
+# Liveness
+
+
+class Sulks(SingleReplica):
+    """Answers only as long as it hears both others."""
+
+    def recover(self, records: Sequence[Record]) -> None:
+        super().recover(records)
+        self.heard: dict[str, float] = {}
+
+    def on_message(self, sender: str, message: Message) -> None:
+        self.heard[sender] = self.io.now()
+
+    def on_request(self, request: Request) -> None:
+        if all(self.heard.get(peer, -1.0) > self.io.now() - 0.5 for peer in self.io.peers):
+            super().on_request(request)
+
+
+def test_a_majority_that_makes_no_progress_is_a_finding() -> None:
+    spec = spec_of_alone(Sulks, simulation={"liveness_seconds": 7})
+    simulated = simulate_twice(spec)
+    assert simulated.stalled is not None
+    alive = simulated.stalled.replicas
+    assert len(alive) == 2 and simulated.stalled.sentence == f"no progress for 7 s with {', '.join(alive)} connected"
+    result = CHECKERS["liveness"]().check(simulated.events, check_options(spec, LIMITS))
+    assert [finding.anomaly for finding in result.findings] == ["no progress"]
+    assert result.verdict == "violation"
+    unasked = simulate(spec_of_alone(Sulks, simulation={"liveness_seconds": 0}))
+    assert unasked.stalled is None
+
+
+@pytest.mark.parametrize("timeout_seconds", [0.02, 0.05, 0.08, 0.11])  # during each of a read's four messages
+def test_clients_that_give_up_before_any_answer_can_come_prove_no_standstill(timeout_seconds: float) -> None:
+    spec = simulated_spec(
+        system={"name": "quorum"},
+        workload={"name": "register", "options": {"cas": 0}},
+        clients={"concurrency": 3, "rate_per_second": 20, "timeout_seconds": timeout_seconds, "attempts": 1},
+        simulation={"delay_ms": 30, "liveness_seconds": 4},
+        recovery_seconds=1,
+    )
+    simulated = simulate(spec)
+    assert not operations(simulated.events)
+    result = CHECKERS["liveness"]().check(simulated.events, check_options(spec, LIMITS))
+    assert result.verdict == "unknown"
+    assert f"took longer than clients wait ({timeout_seconds} s): raise `clients.timeout_seconds`" in result.sentence
+
+
+def test_replicas_that_follow_a_leader_with_a_long_queue_are_no_laggards() -> None:
+    spec = simulated_spec(
+        system={"name": "raft", "options": {"window": 1, "batch": 1}},
+        duration_seconds=6,
+        clients={"concurrency": 24, "rate_per_second": 60, "timeout_seconds": 0.3, "attempts": 1},
+        simulation={"delay_ms": 30, "jitter_ms": 20, "liveness_seconds": 4},
+        recovery_seconds=1,
+    )
+    simulated = simulate(spec)
+    assert simulated.invariant_violations == []
+
+
+class Disturbed(SingleReplica):
+    """A replica that hears nobody complains, and no replica answers that has just heard its complaint."""
+
+    def recover(self, records: Sequence[Record]) -> None:
+        super().recover(records)
+        self.heard = self.disturbed = -1.0
+
+    def next_value(self) -> Any:
+        return self.io.now() - self.heard > 0.5
+
+    def on_message(self, sender: str, message: Message) -> None:
+        self.heard = self.io.now()
+        if message["seen"]:
+            self.disturbed = self.heard
+
+    def on_request(self, request: Request) -> None:
+        if self.io.now() - self.disturbed > 0.5:
+            super().on_request(request)
+
+
+@pytest.mark.parametrize("minority", ["killed", "isolated", "deaf", "mute"])
+def test_progress_is_asked_for_while_a_minority_is_cut_off(minority: str) -> None:
+    simulated = simulate_twice(spec_of_alone(Disturbed, simulation={"liveness_seconds": 7, "minority": minority}))
+    assert {sample["state"] for sample in simulated.statuses[-3:]} == {"up"}
+    if minority != "deaf":
+        assert simulated.stalled is None
+        return
+    assert simulated.stalled is not None
+    (deaf,) = {"n1", "n2", "n3"} - set(simulated.stalled.replicas)
+    assert simulated.stalled.sentence.endswith(f"connected while {deaf} heard nobody")
+
+
+@pytest.mark.parametrize("replicas", [1, 2])
+def test_liveness_is_not_tested_where_no_replica_may_fail(replicas: int) -> None:
+    spec = simulated_spec(replicas=replicas, duration_seconds=0.5)
+    result = CHECKERS["liveness"]().check(simulate(spec).events, check_options(spec, LIMITS))
+    assert result.verdict == "valid"
+    assert result.sentence.startswith("not asked for: of ")
+
+
+def test_packet_faults_end_before_liveness_is_tested() -> None:
+    """Under heavy loss a hasty raft may elect leaders for ever: a correct protocol, of which nobody may say it is stuck."""
+    network = {"lost": 0.2, "late": 0.2, "jitter_ms": 5}
+    for seed in (1, 2, 3, 4, 5, 6, 7, 8, 9, 10):
+        print(f"seed {seed}")
+        hasty = {"name": "raft", "options": {"election_seconds": 0.11}}
+        spec = simulated_spec(seed=seed, replicas=5, system=hasty, simulation=network, duration_seconds=1.0)
+        assert simulate(spec, statuses=False).stalled is None
+
+
+def test_replicas_killed_for_the_liveness_test_are_restarted() -> None:
+    simulated = simulate_twice(simulated_spec())
+    assert simulated.coverage["replicas"]["lives"] == 4
+    assert {sample["state"] for sample in simulated.statuses[-3:]} == {"up"}
+
+
+# Ends
+
+
+def test_a_cluster_that_does_not_come_up_is_told_in_a_sentence() -> None:
+    spec = simulated_spec(system={"name": f"{__name__}:Headless"})
+    with pytest.raises(RunFailed, match="not healthy within 20 s: no replica became leader"):
+        simulate(spec)
+
+
+class Headless(SingleReplica):
+    leader_role = "leader"
+
+
+def test_replicas_that_flood_each_other_are_told_in_a_sentence(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("rashomon.harness.simulator.world.MAX_EVENTS", 5_000)
+    with pytest.raises(RunFailed, match="5000 events within"):
+        simulate(spec_of_alone(Floods))
+
+
+class Floods(SingleReplica):
+    def on_message(self, sender: str, message: Message) -> None:
+        for peer in self.io.peers:
+            self.io.send(peer, {"type": "flood"})
+
+
+def test_faults_that_make_no_sense_here_are_refused() -> None:
+    streams = [{"choices": [{"fault": "kill", "options": {"target": "n9"}}]}]
+    with pytest.raises(BadInput, match="unknown target 'n9'"):
+        simulate(simulated_spec(nemesis={"name": "kill", "streams": streams}))
+
+
+def test_a_run_that_ends_early_has_the_same_beginning() -> None:
+    spec = simulated_spec(nemesis=STORM)
+    whole = simulate(spec).events
+    until = simulate(spec, until_ns=1_000_000_000).events
+    assert 0 < len(until) < len(whole) and until == whole[: len(until)]
+    impatient = Impatient(1.5)
+    watched = simulate(spec, progress=impatient, interrupt=impatient.interrupt).events
+    assert 0 < len(watched) < len(until) and watched == whole[: len(watched)]
+    assert verdict(spec, simulate(spec, until_ns=1_000_000_000), "invariants") == "unknown"
+
+
+def test_a_violated_invariant_is_in_the_history_and_may_end_the_run() -> None:
+    bug = {"name": "multi-paxos", "bugs": ["promise-not-persisted"]}
+    storm = {"lost": 0.05, "late": 0.1, "sync_ms": 3}
+    for seed in range(40):
+        spec = simulated_spec(system=bug, nemesis=STORM, simulation=storm, seed=seed, duration_seconds=4.0)
+        simulated = simulate(spec, stop_at_violation=True)
+        if simulated.invariant_violations:
+            break
+    assert simulated.invariant_violations, "no invariant was broken in 40 runs"
+    assert simulated.events[-1]["f"] == "broken"
+    result = CHECKERS["invariants"]().check(simulated.events, check_options(spec, LIMITS))
+    assert [finding.anomaly for finding in result.findings] == [
+        broken.invariant for broken in simulated.invariant_violations
+    ]
+    again = simulate_twice(spec, stop_at_violation=True)
+    assert again.trace is not None and again.trace[-1]["what"] in ("broken", "send", "reply")

@@ -1,0 +1,164 @@
+"""The interleavings of `rashomon isolation`, with a database of a few lines inside of the client's process."""
+
+from __future__ import annotations
+
+import re
+import socket
+import subprocess
+import sys
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import pytest
+
+from rashomon.harness.errors import BadInput
+from rashomon.harness.studies.interleavings import ANOMALIES, Interleavings, Level
+from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.systems.described import DescribedSystem
+from rashomon.harness.systems.programs import clients
+from tests.support.waiting import wait_for
+
+DATABASE = '''
+import threading
+
+committed, versions, one_at_a_time, moment = {}, {}, threading.Lock(), threading.Lock()
+
+class Conflict(Exception):
+    pass
+
+class Database:
+    """`read uncommitted` has no isolation at all, `snapshot` refuses the second one who writes a key."""
+
+    not_done = Conflict
+
+    def connect(self, host, timeout):
+        self.level = self.options.get("isolation", "snapshot")
+        if self.level not in ("read uncommitted", "snapshot", "serializable"):
+            raise ValueError(f"there is no level {self.level!r}")
+
+    def transaction(self, steps):
+        if self.level == "serializable":
+            with one_at_a_time:
+                return self.execute(steps)
+        return self.execute(steps)
+
+    def execute(self, steps):
+        with moment:
+            data = committed if self.level == "read uncommitted" else dict(committed)
+            began = dict(versions)
+        before, written = dict(data), set()
+        try:
+            done = []
+            for f, key, value in steps:
+                if f == "r":
+                    value = data.get(key)
+                elif f == "find":
+                    value = sorted(name for name, one in list(data.items()) if one == value)
+                else:
+                    written.add(key)
+                    data[key] = value if f == "w" else [*data.get(key, []), value]
+                done.append([f, key, value])
+            with moment:
+                if self.level == "snapshot" and any(versions.get(key) != began.get(key) for key in written):
+                    raise Conflict("somebody else has written this key")
+                committed.update({key: data[key] for key in written})
+                versions.update({key: versions.get(key, 0) + 1 for key in written})
+            return done
+        except BaseException:
+            if data is committed:
+                committed.update({key: before.get(key) for key in written})
+            raise
+'''
+
+
+Start = Callable[..., Interleavings]
+
+
+def listens(path: Path) -> bool:
+    with socket.socket(socket.AF_UNIX) as connection:
+        return connection.connect_ex(str(path)) == 0
+
+
+@pytest.fixture
+def start(tmp_path: Path) -> Iterator[Start]:
+    """Return a function that starts clients of this class, in place of those of a cluster."""
+    processes = []
+
+    def start(source: str, options: str = "{isolation: snapshot}") -> Interleavings:
+        (tmp_path / "database.py").write_text(source)
+        (tmp_path / "mine.yaml").write_text(f"run: sleep 1\nclient: database.py:Database\noptions: {options}\n")
+        system = make_system(str(tmp_path / "mine.yaml"))
+        assert isinstance(system, DescribedSystem)
+        command = [sys.executable, clients.__file__, "client.sock", *system.client_command[1:]]
+        processes.append(subprocess.Popen(command, cwd=tmp_path))
+        system.socket_path = tmp_path / "client.sock"
+        wait_for(lambda: listens(tmp_path / "client.sock"))
+        return Interleavings(system, "n1")
+
+    yield start
+    for process in processes:
+        process.kill()
+        process.wait()
+
+
+@pytest.mark.slow
+def test_levels_are_told_apart(start: Start) -> None:
+    database = start(DATABASE)
+    levels = {level: database.judge(level) for level in database.levels}
+    everything = [anomaly.symbol for anomaly in ANOMALIES]
+    assert levels["read uncommitted"].found == dict.fromkeys(everything, "possible")
+    assert levels["read uncommitted"].literature == "none"
+    assert levels["snapshot"].found == {
+        "G0": "refuses",
+        **dict.fromkeys(["G1a", "G1b", "G1c", "PMP", "G-single"], "hides"),
+        **dict.fromkeys(["OTV", "P4"], "refuses"),
+        **dict.fromkeys(["G2-item", "G2"], "possible"),
+    }
+    assert levels["snapshot"].literature == "snapshot isolation"
+    assert levels["serializable"].found == dict.fromkeys(everything, "waits")
+    assert levels["serializable"].literature == "serializable"
+    assert levels["repeatable read"].found == {}
+    assert "there is no level 'repeatable read'" in levels["repeatable read"].problem
+
+
+def test_without_the_option_there_is_one_level(start: Start) -> None:
+    database = start(DATABASE, "{}")
+    assert database.levels == [""]
+    assert database.judge("").literature == "snapshot isolation"
+
+
+@pytest.mark.parametrize(
+    ("level", "right", "wrong", "sentence"),
+    [
+        ("read uncommitted", "in steps:", "in list(steps):", "takes all steps before it executes the first"),
+        ("snapshot", "return done", "return None", "returns null, not the list of its steps"),
+        ("snapshot", "return done", "return done[0]", "not the list of its steps"),
+        ("snapshot", "[f, key, value])", "[f, key, None])", "has written 10 to x, and then read [null]"),
+        ("snapshot", "return done", "return []", "has written 10 to x, and then read []"),
+        ("snapshot", "  raise\n", "  committed.update(data)\n", "keeps what it wrote before an error"),
+    ],
+)
+def test_a_client_that_cannot_take_part_is_told_what_to_change(
+    start: Start, level: str, right: str, wrong: str, sentence: str
+) -> None:
+    assert right in DATABASE
+    with pytest.raises(BadInput, match=re.escape(sentence)):
+        start(DATABASE.replace(right, wrong)).judge(level)
+
+
+def test_steps_that_a_client_lacks_are_left_out(start: Start) -> None:
+    database = start(DATABASE.replace('f == "find":', 'f == "find" and self.no_such_thing:'))
+    found = database.judge("snapshot").found
+    assert "no_such_thing" in database.not_possible["find"]
+    assert {symbol for symbol, how in found.items() if how == "not tried"} == {"PMP", "G2"}
+
+
+def test_an_error_in_commit_that_proves_nothing_leaves_it_open(start: Start) -> None:
+    found = start(DATABASE.replace("not_done = Conflict", "")).judge("snapshot").found
+    assert found["P4"] == "unknown"
+
+
+def test_a_level_between_two_of_the_literature() -> None:
+    prevented = {"G0", "G1a", "G1b", "G1c", "OTV", "PMP", "P4", "G-single", "G2-item"}
+    found = {anomaly.symbol: "hides" if anomaly.symbol in prevented else "possible" for anomaly in ANOMALIES}
+    assert Level("", found).literature == "repeatable read and snapshot isolation"

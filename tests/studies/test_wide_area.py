@@ -1,0 +1,151 @@
+"""Places, the nearest copy and `rashomon cost`: virtual milliseconds are those of a calculation."""
+
+from __future__ import annotations
+
+import functools
+import re
+from pathlib import Path
+from statistics import median
+from typing import Any
+from xml.etree import ElementTree
+
+import pytest
+from click.testing import CliRunner
+
+from rashomon.harness.campaign.load import load_campaign
+from rashomon.harness.cli.cost import Figures, measure
+from rashomon.harness.cli.main import main
+from rashomon.harness.errors import BadInput
+from rashomon.harness.explore.simulate_and_check import check_run
+from rashomon.harness.history.operations import pair_events
+from rashomon.harness.simulator.run import SimulationResult, simulate
+from rashomon.harness.spec import RunSpec, SimulationSpec
+from rashomon.harness.studies.cost import Variant, variants_of
+from rashomon.node.protocols import PROTOCOLS
+from tests.support import ROOT
+
+# ---- places
+
+
+def test_the_distance_of_two_replicas_is_that_of_their_places() -> None:
+    places = {"a": ["n1", "n2"], "b": ["n3"], "c": ["n4"]}
+    network = SimulationSpec(places=places, between_places_ms={"a-b": 10, "c-a": 20, "b-c": 30})
+    assert [network.distance_ms("n1", other) for other in ("client", "n2", "n3", "n4")] == [0, 0, 10, 20]
+    assert network.distance_ms("n4", "n3") == 30
+    assert SimulationSpec(places=places, between_places_ms=7).distance_ms("n3", "n4") == 7
+    assert "places" not in SimulationSpec().model_dump()
+
+
+@pytest.mark.parametrize(
+    ("simulation", "sentence"),
+    [
+        ("{places: {a: [n1], b: [n2]}}", "n3 is named 0 times"),
+        ("{places: {a: [n1, n2], b: [n2, n3]}}", "n2 is named 2 times"),
+        ("{between_places_ms: 10}", "there are no `places`"),
+        ("{places: {a: [n1], b: [n2, n3]}, between_places_ms: -1}", "between_places_ms"),
+        ("{places: {rome: [n1], oslo: [n2, n3]}, between_places_ms: {rome-olso: 5}}", "did you mean 'rome-oslo'"),
+        ("{places: {a: [n1], b: [n2], c: [n3]}, between_places_ms: {a-b: 5, c-a: 5}}", "milliseconds of b-c once"),
+        ("{places: {a: [n1], b: [n2, n3]}, between_places_ms: {a-b: 5, b-a: 6}}", "milliseconds of a-b once"),
+    ],
+)
+def test_places_that_leave_a_delay_open_are_refused(tmp_path: Path, simulation: str, sentence: str) -> None:
+    file = tmp_path / "far.yaml"
+    file.write_text(f"systems: raft\nreplicas: 3\ncluster: simulated\nsimulation: {simulation}\n")
+    with pytest.raises(BadInput, match=re.escape(sentence)):
+        load_campaign(file)
+
+
+# ---- the nearest copy
+
+
+@functools.cache
+def nearest_copy(balancer: str, faults: str = "none") -> tuple[RunSpec, SimulationResult]:
+    cases = load_campaign(ROOT / "campaigns" / "nearest-copy.yaml")
+    (spec,) = [one for one in cases if (one.system.options["balancer"], one.nemesis.name) == (balancer, faults)]
+    return spec, simulate(spec, statuses=False)
+
+
+@pytest.mark.parametrize(
+    ("balancer", "faults", "one_way_ms"),
+    [("none", "none", 40), ("hardware", "none", 12), ("nearest", "none", 0), ("nearest", "nearest-dies", 12)],
+)
+def test_a_read_takes_the_way_to_its_copy_and_back(balancer: str, faults: str, one_way_ms: int) -> None:
+    operations = pair_events(nearest_copy(balancer, faults)[1].events).operations
+    reads = [one for one in operations if one.f == "read" and 3e9 < one.call_ns < 7e9]
+    took_ms = sorted((one.return_ns - one.call_ns) / 1e6 for one in reads if one.return_ns)
+    assert len(took_ms) == len(reads) > 100
+    assert 2 * one_way_ms < median(took_ms) < 2 * one_way_ms + 4
+    assert (took_ms[-1] > 2 * 85) == (balancer == "hardware"), "only that asks Tokyo"
+
+
+def test_the_nearest_copy_is_stale_within_its_bound_and_the_origin_is_not() -> None:
+    for balancer, limit_ms, is_kept in (("none", 0, True), ("nearest", 40, False), ("nearest", 150, True)):
+        spec, simulated = nearest_copy(balancer)
+        checks = spec.checks.model_copy(update={"staleness_limit_ms": limit_ms})
+        findings, undecided = check_run(spec.model_copy(update={"checks": checks}), simulated)
+        assert not undecided and bool(findings) != is_kept, (balancer, limit_ms)
+
+
+def test_a_balancer_is_sent_no_content() -> None:
+    last: dict[str, Any] = {}
+    spec = nearest_copy("nearest")[0].model_copy(update={"duration_seconds": 1.0})
+    last.update((status["replica"], status) for status in simulate(spec).statuses)
+    assert (last["n5"]["role"], last["n5"]["commit_index"]) == ("balancer", 0)
+    assert last["n2"]["commit_index"] > 0
+
+
+# ---- the table
+
+
+@pytest.mark.parametrize(("replicas", "ocean_ms"), [(3, 40.0), (5, 55.0)])
+@pytest.mark.parametrize(
+    ("protocol", "function", "waited_for", "sent_to_each"),
+    [
+        ("two-phase-commit", "write", ["prepare", "vote"], ["prepare", "vote", "decide"]),
+        ("two-phase-commit", "read", [], []),
+        ("paxos", "write", ["prepare", "ok", "accept", "ok"], ["prepare", "ok", "accept", "ok", "decide"]),
+        ("paxos", "read", [], []),
+        ("multi-paxos", "write", ["accept", "accepted"], ["accept", "accepted", "commit"]),
+        ("multi-paxos", "read", ["accept", "accepted"], ["accept", "accepted", "commit"]),
+    ],
+)
+def test_the_table_agrees_with_a_calculation(
+    protocol: str, function: str, waited_for: list[str], sent_to_each: list[str], replicas: int, ocean_ms: float
+) -> None:
+    ways, client_ms = len(waited_for), 2 * 0.25
+    calculated = Figures(
+        ways / 2, len(sent_to_each) * (replicas - 1), client_ms + ways * 0.25, client_ms + ways * ocean_ms
+    )
+    assert measure(Variant(protocol), function, replicas, ocean_ms) == calculated
+
+
+def test_every_protocol_is_measured_also_a_new_one() -> None:
+    assert {variant.protocol for variant in variants_of(PROTOCOLS)} == set(PROTOCOLS)
+    assert variants_of(["new", "raft", "new"]) == [Variant("raft"), Variant("new")]
+
+
+def cost(folder: Path, *arguments: str) -> tuple[int, str]:
+    done = CliRunner().invoke(main, ["cost", "--results", str(folder), *arguments])
+    return done.exit_code, " ".join(done.output.split())
+
+
+def test_the_command_prints_the_table_and_draws_it(tmp_path: Path) -> None:
+    code, printed = cost(tmp_path / "new", "--systems", "paxos,two-phase-commit", "--ocean-ms", "50")
+    assert code == 0 and "two-phase-commit 1 6 1 100.5 0 0 0.5 0.5 paxos 2 10 1.5 200.5 0 0 0.5 0.5" in printed
+    bars = [one for one in ElementTree.parse(tmp_path / "new" / "cost.svg").getroot() if one.get("height") == "12"]
+    lengths = [float(bar.attrib["width"]) for bar in bars]
+    assert [length / lengths[2] * 200.5 for length in lengths] == pytest.approx([100.5, 0.5, 200.5, 0.5], abs=0.1)
+
+
+def test_a_distance_beyond_the_timeouts_gives_no_figure(tmp_path: Path) -> None:
+    code, printed = cost(tmp_path, "--systems", "paxos", "--ocean-ms", "500")
+    assert code == 0 and "paxos 2 10 1.5 - " in printed and "timeouts are too short" in printed
+
+
+@pytest.mark.parametrize(
+    ("arguments", "sentence"),
+    [("--systems rafd", "did you mean 'raft'"), ("--ocean-ms 0.1", "at least 0.25"), ("--replicas 1", "2<=x<=9")],
+)
+def test_bad_arguments_are_refused(tmp_path: Path, arguments: str, sentence: str) -> None:
+    code, printed = cost(tmp_path, *arguments.split())
+    assert code == 3 and sentence in printed

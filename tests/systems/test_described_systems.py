@@ -1,0 +1,465 @@
+"""Descriptions of systems, of clusters that run already above all: what a campaign can do with them is known before a start."""
+
+from __future__ import annotations
+
+import json
+import threading
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+from typing import Any
+
+import pytest
+from click.testing import CliRunner
+
+from rashomon.harness.campaign.load import load_campaign
+from rashomon.harness.cli.main import main
+from rashomon.harness.errors import EXIT_BAD_INPUT, BadInput
+from rashomon.harness.spec import RunSpec
+from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.systems.death import describe_death
+from rashomon.harness.systems.described import SHIPPED_SYSTEMS, DescribedSystem, described_system
+from rashomon.harness.systems.programs.http_operations import HttpOperations, NotDone
+from rashomon.harness.systems.redact import _secrets
+from rashomon.harness.systems.system import Place
+from tests.support.manual import code_blocks
+
+ADDRESSES = "addresses: ['10.0.0.1:80', db2, '[::1]:80']"
+READ, WRITE = 'read: {request: "GET /{key}", result: ""}', 'write: {request: "PUT /{key}", body: "{value}"}'
+
+
+def case_of(folder: Path, campaign: str, description: str = ADDRESSES, read: str = READ) -> RunSpec:
+    (folder / "mine.yaml").write_text(f"{description}\nhttp: {{port: 80, operations: {{{read}, {WRITE}}}}}\n")
+    (folder / "campaign.yaml").write_text(f"systems: mine.yaml\n{campaign}\n")
+    (case,) = load_campaign(folder / "campaign.yaml")
+    return case
+
+
+def test_there_are_as_many_replicas_as_addresses(tmp_path: Path) -> None:
+    assert case_of(tmp_path, "").replicas == 3
+
+
+@pytest.mark.parametrize(
+    "fault",
+    [
+        "partition: {shape: clients}",
+        *(f"{name}: {{links: clients}}" for name in ("latency", "slow", "reset", "packet-loss")),
+    ],
+)
+def test_links_with_clients_can_be_impaired(tmp_path: Path, fault: str) -> None:
+    case_of(tmp_path, f"faults: {{{fault}}}")
+
+
+@pytest.mark.parametrize(
+    ("campaign", "sentence"),
+    [
+        ("faults: partition", "only their links with clients can be impaired: use `shape: clients`"),
+        ("faults: latency", "only their links with clients can be impaired: add `links: clients`"),
+        ("faults: packet-loss", "only their links with clients can be impaired: add `links: clients`"),
+        ("faults: kill", "Rashomon stops only what it has started: describe with `run` how a replica starts"),
+        ("faults: pause", "Rashomon stops only what it has started"),
+        ("faults: wipe", "Rashomon stops only what it has started"),
+        ("faults: clock", "the clocks of mine can't be set"),
+        ("replicas: 5", "mine has 3 replicas, not 5"),
+    ],
+)
+def test_the_replicas_themselves_are_left_alone(tmp_path: Path, campaign: str, sentence: str) -> None:
+    with pytest.raises(BadInput) as error:
+        case_of(tmp_path, campaign)
+    assert sentence in str(error.value)
+
+
+@pytest.mark.parametrize(
+    ("description", "read", "sentence"),
+    [
+        (f"{ADDRESSES}\nrun: sleep 9", READ, "a system has one of `run`"),
+        ("ready_seconds: 5", READ, "a system has one of `run`"),
+        (f"{ADDRESSES}\nprepare: ls", READ, "`prepare` is for replicas that Rashomon starts"),
+        ("addresses: ['http://db1']", READ, "'http://db1' is no address: write it as host:port"),
+        (ADDRESSES, 'read: {request: "GET /value", result: ""}', "'read' has no {key}"),
+        ("run: ls", 'read: {request: "GET /{kye}", result: ""}', "there is no {kye}, only {key}, {value}"),
+        ("run: ls", 'read: {request: "GET /", body: [{x: "{amount}"}]}', "there is no {amount}, only {key}"),
+        (
+            "run: ls",
+            'append: {request: "PUT /{key}"}, ' + READ,
+            "'append' has no {value}: put it into `request` or `body`",
+        ),
+        (
+            "run: ls",
+            'read: {request: "GET /{key}", reslt: ""}',
+            "mine.yaml:2: unknown key 'reslt': did you mean 'result'?",
+        ),
+        ("run: ls", 'read: {request: "/{key}"}', "mine.yaml:2: '/{key}': a request is a method and a path"),
+        ("systems: raft", READ, "this file is a campaign: `rashomon run mine.yaml`"),
+        ("cases: [{systems: raft}]", READ, "this file is a campaign: `rashomon run mine.yaml`"),
+        ("services: {}", READ, "this is a compose file: `rashomon init mine.yaml` writes a description"),
+        ("run: ls", 'add: {request: "POST /{key}", body: {amount: {value}}}, ' + READ, 'write "{value}" in quotes'),
+        ("run: ls", "add: {request: POST /{key}}, " + READ, "a text with braces needs quotes"),
+        ("run: ls\nleader_role: leader", READ, "mine.yaml:2: `leader_role` needs an operation `role`"),
+        ("run: ls", 'read: {request: "GET /{key}"}', "'read' has no `result`"),
+        ("run: ls", READ + ', cas: {request: "POST /{key}", body: "{new}", result: ""}', "'cas' has no {old}"),
+        (
+            "run: ls",
+            READ + ', append: {request: "POST /{key}", body: "v={value}"}',
+            "'append' has no {value}: a text in `body` is replaced only as a whole",
+        ),
+        ("run: ls", 'read: {request: "GET /{key}", result: "", results: {9999: 1}}', "9999 is no status"),
+        ("run: ls", 'read: {request: "GET /{key}", result: "", results: {4:04: 1}}', "a key must be a plain word"),
+        ("run: ls", 'read: {request: "GET /{key}", result: "", headers: {"a b": c}}', "can't be the name of a header"),
+        ("run: ls", 'read: {request: "GET /{key}", result: "", headers: {A: "{id}"}}', "there is no {id}, only {key}"),
+        ("run: node mine.py", READ, "there is no mine.py: did you mean $HERE/mine.py?"),
+    ],
+)
+def test_a_description_that_contradicts_itself_is_refused(
+    tmp_path: Path, description: str, read: str, sentence: str
+) -> None:
+    (tmp_path / "mine.py").touch()
+    with pytest.raises(BadInput) as error:
+        case_of(tmp_path, "", description, read)
+    assert sentence in str(error.value)
+
+
+@pytest.mark.parametrize(
+    ("functions", "workload"),
+    [("read", "counter"), ("read contains remove", "set"), ("write read", "register")],
+)
+def test_the_usual_workload_is_one_that_the_client_can_serve(tmp_path: Path, functions: str, workload: str) -> None:
+    operations = ", ".join(
+        f'{f}: {{request: "GET /{{key}}/{{value}}", result: ""}}' for f in [*functions.split(), "add"]
+    )
+    (tmp_path / "mine.yaml").write_text(f"run: ls\nhttp: {{port: 80, operations: {{{operations}}}}}\n")
+    (tmp_path / "campaign.yaml").write_text("systems: mine.yaml\n")
+    (case,) = load_campaign(tmp_path / "campaign.yaml")
+    assert case.workload.name == workload
+
+
+def test_a_description_is_no_campaign(tmp_path: Path) -> None:
+    case_of(tmp_path, "")
+    with pytest.raises(BadInput, match="this file describes a system"):
+        load_campaign(tmp_path / "mine.yaml")
+
+
+@pytest.mark.parametrize("command", ["up", "check-client"])
+@pytest.mark.parametrize("file", ["campaign.yaml", "none.yaml"])
+def test_commands_refuse_what_is_no_description(tmp_path: Path, command: str, file: str) -> None:
+    case_of(tmp_path, "")
+    result = CliRunner().invoke(main, [command, str(tmp_path / file)])
+    assert result.exit_code == EXIT_BAD_INPUT, result.output
+    assert ("is a campaign" if file == "campaign.yaml" else "cannot read the system") in result.output
+
+
+@pytest.mark.parametrize(
+    "run",
+    [
+        "exec python3 $HERE/mine.py",
+        "cp /opt/mine.py .; exec python3 mine.py",
+        "exec uwsgi --chdir /opt mine.py",
+        "exec python3 /opt/mine.py",
+        "exec python3 other.py",
+        "exec store --data mine.db",
+    ],
+)
+def test_files_that_replicas_may_have_are_not_missed(tmp_path: Path, run: str) -> None:
+    (tmp_path / "mine.py").touch()
+    (tmp_path / "mine.db").touch()
+    case_of(tmp_path, "", f"run: {run}")
+
+
+def class_case(folder: Path, code: str, campaign: str = "", description: str = "") -> RunSpec:
+    """The case of a client with a class of this code."""
+    (folder / "client.py").write_text(code)
+    (folder / "mine.yaml").write_text(f"run: ls\nclient: client.py:Wallet\n{description}\n")
+    (folder / "campaign.yaml").write_text(f"systems: mine.yaml\n{campaign}\n")
+    (case,) = load_campaign(folder / "campaign.yaml")
+    return case
+
+
+WALLET = "class Wallet:\n    def connect(self, host, timeout): pass\n"
+
+
+@pytest.mark.parametrize(
+    ("code", "more", "sentence"),
+    [
+        (
+            WALLET + "    def read(self): pass\n    def write(self, key, value): pass",
+            "",
+            "client.py:3: clients call read(key), but it is defined as read(self)",
+        ),
+        (
+            WALLET + "    def read(self, key): pass\n    async def write(self, key): pass",
+            "",
+            "client.py:4: clients call write(key, value), but it is defined as write(self, key)",
+        ),
+        (
+            WALLET + "    def read(self, key): pass\n    def write(self, key, *, value): pass",
+            "",
+            "clients call write(key, value), but it is defined as write(self, key, *, value)",
+        ),
+        (
+            WALLET + "    def read(self, k): pass\n    def write(self, k, v): pass\n    def cas(self, k, pair): pass",
+            "",
+            "clients call cas(key, old, new), but it is defined as cas(self, k, pair)",
+        ),
+        ("class Wallet:\n    def connect(self, host): pass", "", "clients call connect(host, timeout)"),
+        (WALLET + "    def role(self, host): pass", "", "clients call role(), but it is defined as role(self, host)"),
+        (
+            WALLET + "    def deposit(self, key, n): pass\n    def read(self, key): pass",
+            "",
+            "Wallet has deposit and read; the workload register needs read and write, counter needs add and read",
+        ),
+        (
+            WALLET + "    def deposit(self, key, n): pass\n    def read(self, key): pass",
+            "workloads: counter",
+            "Wallet has deposit and read; the workload counter needs add and read",
+        ),
+        (WALLET, "", "Wallet has no operation; the workload register needs read and write"),
+        (WALLET + "    def write(self, key, value): pass", "", "Wallet has write; the workload register needs read"),
+    ],
+)
+def test_a_class_that_clients_can_not_use_is_refused(tmp_path: Path, code: str, more: str, sentence: str) -> None:
+    with pytest.raises(BadInput) as error:
+        class_case(tmp_path, code, more)
+    assert sentence in str(error.value)
+
+
+def test_a_leader_is_found_only_by_its_role(tmp_path: Path) -> None:
+    code = WALLET + "    def read(self, key): pass\n    def write(self, key, value): pass\n"
+    with pytest.raises(BadInput, match=r"mine.yaml:3: `leader_role` needs a method `role`"):
+        class_case(tmp_path, code, description="leader_role: leader")
+    class_case(tmp_path, code + "    def role(self): pass", description="leader_role: leader")
+
+
+OPERATIONS = "    def read(self, key): pass\n    def write(self, key, value): pass\n"
+
+
+@pytest.mark.parametrize(
+    "code",
+    [
+        WALLET + "    def read(self, *args): pass\n    def write(self, key, value, ttl=None, **more): pass",
+        WALLET + "    @retry\n    def read(self): pass\n    @staticmethod\n    def write(key, value): pass",
+        WALLET + "    read = make('GET')\n    write = lambda self, key, value: None",
+        WALLET + "    if old:\n        def read(self): pass\n    else:\n        def read(self, key): pass\n"
+        "    def write(self, key, value): pass",
+        WALLET + "    async def read(self, key, /): pass\n    def write(self, key, value, *, ttl=3): pass",
+        WALLET + "    def __getattr__(self, name): pass",
+        WALLET + "    def read(self, key): pass\nWallet.write = lambda self, key, value: None",
+        WALLET + "for name in 'read', 'write':\n    setattr(Wallet, name, make(name))",
+        "@with_operations\n" + WALLET,
+        "from base import Base\nclass Wallet(Base): pass",
+        "from base import Wallet",
+        "from base import *",
+        "from base import Wallet\nclass Wallet(Wallet):\n    def cas(self, key, old, new): pass",
+        "import base\nclass Wallet(base.Client):\n    def read(self, *key): pass",
+        "try:\n    import redis\nexcept ImportError:\n    redis = None\nelse:\n    class Wallet(redis.Redis): pass",
+        "class Base(object):\n    def connect(self, host, timeout): pass\n" + OPERATIONS + "class Wallet(Base): pass",
+        "class A:\n    def connect(self, host, timeout): pass\n    def read(self): pass\n"
+        "class B(A): pass\nclass C(A):\n" + OPERATIONS + "class Wallet(B, C): pass",
+        "\ufeff" + WALLET + OPERATIONS,
+    ],
+)
+def test_a_class_that_may_be_right_is_accepted(tmp_path: Path, code: str) -> None:
+    assert class_case(tmp_path, code).workload.name == "register"
+
+
+def test_what_a_class_lacks_is_not_asked_for_in_the_end_either(tmp_path: Path) -> None:
+    workload = class_case(tmp_path, WALLET + "    def append(self, key, value): pass\n").workload
+    assert (workload.name, workload.options["read"], workload.options["final_reads_per_key"]) == ("log", 0, 0)
+
+
+class Store(BaseHTTPRequestHandler):
+    """Closes a connection that is idle for a moment, and needs a token."""
+
+    protocol_version = "HTTP/1.1"
+    timeout = 0.05
+    values: dict[str, Any] = {}
+    seen: list[str] = []
+
+    def do_GET(self) -> None:
+        self.answer(200 if self.path in self.values else 404, self.values.get(self.path))
+
+    def do_PUT(self) -> None:
+        self.seen.append(f"{self.headers['X-Request']} {self.headers['Content-Type']}")
+        self.values[self.path] = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        self.answer(200, None)
+
+    def answer(self, status: int, value: Any) -> None:
+        is_known = self.headers["Authorization"] == "Bearer correct horse"
+        text = json.dumps(value).encode() if is_known else str(self.headers).encode()
+        self.send_response(status if is_known else 401)
+        self.send_header("Content-Length", str(len(text)))
+        self.end_headers()
+        self.wfile.write(text)
+
+    def log_message(self, *_: object) -> None:
+        pass
+
+
+HEADERS = """
+options: {mode: "stale&wait=1 s", level: 3}
+http:
+  port: 80
+  headers: {Authorization: "Bearer $API_TOKEN"}
+  operations:
+    read: {request: "GET /{key}?{mode}", result: "", results: {404: null}}
+    write: {request: "PUT /{key}?{mode}", body: ["{value}", "{level}"], headers: {X-Request: "${API_TOKEN}/{key}-{value}"}}
+"""
+
+
+@pytest.fixture
+def secret(monkeypatch: pytest.MonkeyPatch) -> Any:
+    monkeypatch.setenv("API_TOKEN", "correct horse")
+    _secrets.cache_clear()
+    yield monkeypatch
+    _secrets.cache_clear()
+
+
+def system_with_headers(folder: Path, text: str = HEADERS) -> DescribedSystem:
+    (folder / "mine.yaml").write_text(f"run: ls\n{text}")
+    system = make_system(str(folder / "mine.yaml"), {"level": 4})
+    assert isinstance(system, DescribedSystem)
+    return system
+
+
+def test_requests_have_headers_options_and_results_of_statuses(tmp_path: Path, secret: pytest.MonkeyPatch) -> None:
+    system = system_with_headers(tmp_path)
+    assert "correct horse" not in " ".join(system.client_command)
+    with served() as port:
+        client = HttpOperations()
+        client.options = {**json.loads(system.client_command[-1]), "port": port}
+        client.connect("127.0.0.1", 5)
+        assert client.read("x") is None
+        client.write("x", 5)
+        assert client.read("x") == [5, 4]
+        assert Store.values == {"/x?stale&wait=1%20s": [5, 4]}
+        assert Store.seen == ["correct horse/x-5 application/json"]
+
+        # A connection that the service has closed is noticed before anything is sent.
+        wait_until_closed(client)
+        client.write("x", 6)
+        assert client.read("x") == [6, 4]
+        wait_until_closed(client)
+    with pytest.raises(NotDone, match="cannot connect: ConnectionRefusedError"):
+        client.write("x", 7)
+    client.close()
+
+
+@contextmanager
+def served() -> Iterator[int]:
+    """Serve the store. Yields its port."""
+    with ThreadingHTTPServer(("127.0.0.1", 0), Store) as server:
+        threading.Thread(target=server.serve_forever).start()
+        try:
+            yield server.server_port
+        finally:
+            server.shutdown()
+
+
+def test_the_requests_of_the_manual_are_a_description(tmp_path: Path, secret: pytest.MonkeyPatch) -> None:
+    (description,) = (block for block in code_blocks("systems.md", "yaml") if "$API_TOKEN" in block)
+    (tmp_path / "mine.yaml").write_text(description)
+    (tmp_path / "campaign.yaml").write_text("systems: [{mine.yaml: {mode: stale}}]\n")
+    (case,) = load_campaign(tmp_path / "campaign.yaml")
+    assert case.workload.options["cas"] > 0
+
+
+def wait_until_closed(client: HttpOperations) -> None:
+    client.connection.sock.setblocking(False)
+    deadline = time.monotonic() + 30
+    while time.monotonic() < deadline:
+        try:
+            assert client.connection.sock.recv(1) == b""
+            return
+        except BlockingIOError:
+            time.sleep(0.01)
+    raise AssertionError("the service keeps the connection open")
+
+
+@pytest.mark.parametrize(
+    ("name", "value", "sentence"),
+    [
+        ("API_TOKEN", None, "the header Authorization needs the environment variable API_TOKEN, which is not set"),
+        ("API_TOKEN", "correct horse\n", "which has a line break"),
+        ("API_TOKEN", "short", "which would be seen in logs and reports: its value needs six characters"),
+        ("AUTH", "correct horse", "which would be seen in logs and reports"),
+    ],
+)
+def test_a_variable_that_a_header_can_not_have_is_named_before_the_start(
+    tmp_path: Path, secret: pytest.MonkeyPatch, name: str, value: str | None, sentence: str
+) -> None:
+    secret.delenv("API_TOKEN")
+    if value is not None:
+        secret.setenv(name, value)
+    system_with_headers(tmp_path, HEADERS.replace("API_TOKEN", name))  # its reports can be read without it
+    (tmp_path / "campaign.yaml").write_text("systems: mine.yaml\n")
+    with pytest.raises(BadInput) as error:
+        load_campaign(tmp_path / "campaign.yaml")
+    assert sentence in str(error.value)
+    assert not value or value not in str(error.value)
+
+
+NODE = """node:internal/modules/cjs/loader:1210
+  throw err;
+  ^
+
+Error: Cannot find module '/data/n1/wallet.js'
+    at Module._resolveFilename (node:internal/modules/cjs/loader:1207:15)
+    at node:internal/main/run_main_module:28:49 {
+  code: 'MODULE_NOT_FOUND',
+  requireStack: []
+}
+
+Node.js v20.20.2
+"""
+FRAME = "\tat org.example.ErrorHandler.run(ErrorHandler.java:5)\n"
+JAVA = (
+    'Exception in thread "main" java.lang.IllegalStateException: cannot bind\n'
+    f"{9 * FRAME}Caused by: java.net.BindException: port 80 is taken\n{200 * FRAME}\t... 12 more\n"
+)
+GO = "panic: no quorum: 1 of 3\n\ngoroutine 1 [running]:\n" + 9 * "main.main()\n\t/src/main.go:5\n" + "exit status 2\n"
+
+
+@pytest.mark.parametrize(
+    ("log", "words"),
+    [
+        (NODE, "Error: Cannot find module '/data/n1/wallet.js' / ... / requireStack: [] / } / Node.js v20.20.2"),
+        (JAVA, "Caused by: java.net.BindException: port 80 is taken / ... / at org.example"),
+        (GO, "panic: no quorum: 1 of 3 / ... / "),
+        (
+            "ValueError: old\nTraceback:\n  File\nValueError: no disk\n",
+            "its last words: Traceback: / File / ValueError",
+        ),
+        ("one\ntwo\n", "its last words: one / two"),
+    ],
+    ids=["node", "java", "go", "python", "no error"],
+)
+def test_the_last_words_of_a_replica_have_its_error(log: str, words: str) -> None:
+    assert words in describe_death("n1", 1, log, {}, lines=3).reason
+
+
+def test_an_early_shortage_does_not_excuse_a_late_crash() -> None:
+    log = "No space left on device\n" + "fine\n" * 2000 + "panic: lost\n"
+    assert describe_death("n1", 1, log, {}).doubt is None
+
+
+def test_a_replica_that_is_no_member_is_idle_until_it_joins(tmp_path: Path) -> None:
+    system = described_system(str(SHIPPED_SYSTEMS / "etcd.yaml"))()
+    assert system.changes_members
+    system.parts = {"n1": "server", "n2": "server", "n3": "spare"}
+    places = [
+        Place(name, name, 1, 2, tmp_path, dict.fromkeys({"n1", "n2", "n3"} - {name}, "")) for name in ("n1", "n3")
+    ]
+
+    def seen(place: Place) -> tuple[bool, str, str]:
+        variables = system.environment(place)
+        return "etcd" in str(system.programs_at(place).commands), variables["MEMBERS"], variables["STATE"]
+
+    assert [seen(place) for place in places] == [(True, "n1 n2", "new"), (False, "n1 n2", "new")]
+    assert not system.starts_anew("n1", ["n1", "n2"]), "it is a member already"
+    assert system.starts_anew("n3", ["n1", "n2", "n3"])
+    assert seen(places[1]) == (True, "n1 n2 n3", "existing")
+    assert system.starts_anew("n1", ()) and not system.starts_anew("n1", ())
+    assert not seen(places[0])[0]
+    system.found_again()
+    assert [seen(place) for place in places] == [(True, "n1 n2", "new"), (False, "n1 n2", "new")]
