@@ -43,7 +43,7 @@ from rashomon.harness.checkers.checker import Limits
 from rashomon.harness.checkers.linearizable import Linearizable
 from rashomon.harness.checkers.linearizable.explain import findings  # noqa: F401  (else the first finding would import it)
 from rashomon.harness.checkers.models import MODELS
-from rashomon.harness.history.operations import Operation, PairedOperations, end_of, precedes
+from rashomon.harness.history.operations import HistoryOperation, PairedOperations, end_of, precedes
 from tests.support.brute import operation
 
 FEW = 5
@@ -155,13 +155,13 @@ class Service:
         return None
 
 
-def linearizable_history(row: Row) -> list[Operation]:
+def linearizable_history(row: Row) -> list[HistoryOperation]:
     """Return a history in which each operation takes effect at a moment of its interval. Half of the crashed ones never do."""
     rng = random.Random(1)
-    service, made = Service(row, rng), list[Operation]()
+    service, made = Service(row, rng), list[HistoryOperation]()
     names, clock = count(), count()
     client_of = [next(names) for _ in range(row.clients)]
-    open_now: dict[int, Operation] = {}
+    open_now: dict[int, HistoryOperation] = {}
     has_result: set[int] = set()
     while len(made) < row.operations or open_now:
         slot = rng.randrange(row.clients)
@@ -189,7 +189,7 @@ def linearizable_history(row: Row) -> list[Operation]:
     return made
 
 
-def with_wrong_result(model: str, history: list[Operation]) -> list[Operation]:
+def with_wrong_result(model: str, history: list[HistoryOperation]) -> list[HistoryOperation]:
     """Return the history with one wrong result near its end; for queues and stacks, with two results exchanged."""
     late = [one for one in history[len(history) * 7 // 10 :] if one.type == "ok"]
     find = {"set": _lost_element, "lock": _second_holder, "queue": _exchanged, "stack": _exchanged}.get(
@@ -199,7 +199,7 @@ def with_wrong_result(model: str, history: list[Operation]) -> list[Operation]:
     return [replace(one, result=wrong[one]) if one in wrong else one for one in history]
 
 
-def _stale_read(late: list[Operation]) -> Iterator[dict[Operation, Any]]:
+def _stale_read(late: list[HistoryOperation]) -> Iterator[dict[HistoryOperation, Any]]:
     """A value that was written only once is read after it was surely overwritten."""
     writes = [one for one in late if one.f in ("write", "put")]
     for read in reversed(late):
@@ -209,7 +209,7 @@ def _stale_read(late: list[Operation]) -> Iterator[dict[Operation, Any]]:
             yield from ({read: one.value} for one in reversed(writes) if _is_marker(one.value) and precedes(one, last))
 
 
-def _exchanged(late: list[Operation]) -> Iterator[dict[Operation, Any]]:
+def _exchanged(late: list[HistoryOperation]) -> Iterator[dict[HistoryOperation, Any]]:
     """Of two values that were put in one after the other, the wrong one is taken out first."""
     put = {one.value: one for one in late if one.f in ("enqueue", "push") and _is_marker(one.value)}
     taken = [one for one in late if one.f in ("dequeue", "pop") and one.result in put]
@@ -222,7 +222,7 @@ def _exchanged(late: list[Operation]) -> Iterator[dict[Operation, Any]]:
                 yield {first: second.result, second: first.result}
 
 
-def _lost_element(late: list[Operation]) -> Iterator[dict[Operation, Any]]:
+def _lost_element(late: list[HistoryOperation]) -> Iterator[dict[HistoryOperation, Any]]:
     """An element is missing that was added, and that nobody had begun to remove."""
     for one in reversed(late):
         if one.f == "contains" and one.result:
@@ -232,7 +232,7 @@ def _lost_element(late: list[Operation]) -> Iterator[dict[Operation, Any]]:
                 yield {one: False}
 
 
-def _second_holder(late: list[Operation]) -> Iterator[dict[Operation, Any]]:
+def _second_holder(late: list[HistoryOperation]) -> Iterator[dict[HistoryOperation, Any]]:
     """A client got the lock that it was refused. Another one gets it later, though the first never released it."""
     for refused in reversed(late):
         if refused.f == "acquire" and not refused.result:
@@ -249,7 +249,7 @@ def _is_marker(value: Any) -> bool:
     return int(str(value).strip("<>")) >= FIRST_MARKER
 
 
-def judge(history: Sequence[Operation], model: str, seconds: int, verdict_only: bool) -> Answer:
+def judge(history: Sequence[HistoryOperation], model: str, seconds: int, verdict_only: bool) -> Answer:
     """Return the verdict of this checker and its CPU seconds."""
 
     def work() -> dict[str, Any]:
@@ -297,7 +297,7 @@ class Porcupine:
         offline = {**os.environ, "GOPROXY": "off", "GOFLAGS": "-mod=mod"}
         subprocess.run(["go", "build", "-o", self._program, "main.go"], cwd=folder, env=offline, check=True)
 
-    def judge(self, history: Sequence[Operation], row: Row, seconds: int) -> Answer:
+    def judge(self, history: Sequence[HistoryOperation], row: Row, seconds: int) -> Answer:
         with self._history.open("w") as file:
             for one in history:
                 expected, value = one.value if one.f == "cas" else (None, one.value)
@@ -319,7 +319,7 @@ class Fptlin:
         self._program, self._history = folder / "fptlin", folder / "fptlin.txt"
         _compile(checkout, "fptlin.cpp", "-std=c++23", self._program)
 
-    def judge(self, history: Sequence[Operation], row: Row, seconds: int) -> Answer:
+    def judge(self, history: Sequence[HistoryOperation], row: Row, seconds: int) -> Answer:
         if row.model not in ("queue", "stack") or row.crashed:
             return None, "-"
         names = {"enqueue": "ENQ", "dequeue": "DEQ", "push": "PUSH", "pop": "POP"}
@@ -337,7 +337,7 @@ class PolyLin:
         self._program, self._history = folder / "polylin", folder / "polylin.txt"
         _compile(checkout, "polylin.cpp", "-std=c++20", self._program)
 
-    def judge(self, history: Sequence[Operation], row: Row, seconds: int) -> Answer:
+    def judge(self, history: Sequence[HistoryOperation], row: Row, seconds: int) -> Answer:
         if row.model not in ("queue", "stack") or row.crashed or row.values is not None:
             return None, "-"
         names = {"enqueue": "enq", "dequeue": "deq"}
@@ -348,7 +348,7 @@ class PolyLin:
         return ask([self._program, self._history], seconds)
 
 
-def _number(one: Operation) -> int:
+def _number(one: HistoryOperation) -> int:
     """Return what was put in or taken out; -1 for nothing."""
     value = one.result if one.value is None else one.value
     return -1 if value is None else value

@@ -27,7 +27,7 @@ from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.cli.main import COMMANDS, main
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.formats import events_of, write_history
-from rashomon.harness.history.operations import Operation, PairedOperations
+from rashomon.harness.history.operations import HistoryOperation, PairedOperations
 from rashomon.harness.report import write_index, write_junit
 from rashomon.harness.report.server import make_app
 from rashomon.harness.runs.replay import read_spec
@@ -80,7 +80,7 @@ def rashomon(*arguments: object) -> Result:
 # Histories
 
 
-def save(history: list[Operation], format: str, name: str = "history") -> Path:
+def save(history: list[HistoryOperation], format: str, name: str = "history") -> Path:
     path = Path(name)
     if format == "jepsen-log":
         for one in history:

@@ -11,9 +11,9 @@ from threading import Thread
 
 from rashomon.faults.cluster import CLEAR, Mode, all_links
 from rashomon.faults.context import FaultContext
-from rashomon.harness.clusters.cluster import Cluster, names
+from rashomon.harness.clusters.cluster import RealCluster, names
 from rashomon.harness.clusters.hosts.host import Host
-from rashomon.harness.clusters.networks.network import Network
+from rashomon.harness.clusters.networks.network import ClusterNetwork
 from rashomon.harness.clusters.process_ids import is_stopped
 from rashomon.harness.fault_catalogue import make_fault
 from rashomon.harness.systems.system import Place
@@ -49,7 +49,7 @@ class Programs(Host):
             self.kill(replica)
 
 
-class Relays(Network):
+class Relays(ClusterNetwork):
     def __init__(self, replicas):
         self.ports = {replica: free_port() for replica in replicas}
         self.wanted = dict.fromkeys(all_links(replicas), CLEAR)
@@ -91,7 +91,7 @@ class Relays(Network):
 
 
 def test_faults_are_injected_verified_and_healed():
-    with Cluster(Programs(), Relays(names(3)), Dictionary(), 3) as cluster:
+    with RealCluster(Programs(), Relays(names(3)), Dictionary(), 3) as cluster:
         context = FaultContext.for_cluster(cluster)
         for number, name in enumerate(["partition", "latency", "kill", "pause"]):
             fault = make_fault(name, {})

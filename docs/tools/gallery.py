@@ -19,7 +19,15 @@ from pathlib import Path
 from rashomon.harness.checkers.invariants import SIMULATION_CHECKERS
 from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.selftest.cases import cases
-from rashomon.harness.explore.selftest.table import FOUND, Row, Summary, as_json_text, markdown_table, read, summarize
+from rashomon.harness.explore.selftest.table import (
+    FOUND,
+    SelftestRow,
+    SelftestSummary,
+    as_json_text,
+    markdown_table,
+    read,
+    summarize,
+)
 from rashomon.harness.files import write_atomically
 from rashomon.harness.studies.cost import FUNCTIONS, Variant, formula, measure_cost, variants_of
 from rashomon.node.protocols import PROTOCOLS
@@ -54,7 +62,7 @@ A † marks those for which the search had a [hint](bugs.md#hints).
 """
 
 
-def page(summary: Summary) -> str:
+def page(summary: SelftestSummary) -> str:
     """The whole page, as Markdown."""
     results = RESULTS.format(
         date=summary.started[:10],
@@ -92,7 +100,7 @@ def _cost(variant: Variant, function: str) -> str:
     return f"{formula(costs)}, {costs[3].delays}"
 
 
-def _describe_sizes(summary: Summary) -> str:
+def _describe_sizes(summary: SelftestSummary) -> str:
     if summary.interrupted:
         return " It was interrupted, so this is what it had found by then."
     shrunk = sorted(row.operations for row in summary.rows if row.operations is not None)
@@ -102,10 +110,10 @@ def _describe_sizes(summary: Summary) -> str:
     return f" Of {len(shrunk)} runs that were shrunk, half have {median} operations or less, nine of ten {most}."
 
 
-def _result_table(rows: Iterable[Row]) -> str:
+def _result_table(rows: Iterable[SelftestRow]) -> str:
     """One row for each protocol."""
     columns = ("protocol", "clients saw", "only invariants showed", "its promise ends with", "correct runs")
-    by_protocol: dict[str, list[Row]] = {}
+    by_protocol: dict[str, list[SelftestRow]] = {}
     for row in rows:
         by_protocol.setdefault(row.protocol, []).append(row)
     return markdown_table(
@@ -113,7 +121,7 @@ def _result_table(rows: Iterable[Row]) -> str:
     )
 
 
-def _cells(rows: Sequence[Row]) -> Iterator[str]:
+def _cells(rows: Sequence[SelftestRow]) -> Iterator[str]:
     bugs = [row for row in rows if row.sort == "bug"]
     inside = [row for row in bugs if row.by and row.by[0] in SIMULATION_CHECKERS]
     yield ", ".join(_bug(row) for row in bugs if row not in inside)
@@ -124,28 +132,28 @@ def _cells(rows: Sequence[Row]) -> Iterator[str]:
     yield f"{sum(row.runs for row in correct):,}" + "".join(problems)
 
 
-def _bug(row: Row) -> str:
+def _bug(row: SelftestRow) -> str:
     runs = f" {row.runs:,}" if row.runs > 1 else ""
     return f"`{row.name}`{runs}{_marks(row)}"
 
 
-def _limit(row: Row) -> str:
+def _limit(row: SelftestRow) -> str:
     options = row.form.removeprefix(row.protocol)
     return row.name + (f" `{options}`" if options else "") + _marks(row)
 
 
-def _marks(row: Row) -> str:
+def _marks(row: SelftestRow) -> str:
     return (" †" if row.hinted else "") + ("" if row.outcome == FOUND else f" (**{row.outcome}**)")
 
 
-def merge_rows(kept: Sequence[Row], new: Sequence[Row]) -> tuple[Row, ...]:
+def merge_rows(kept: Sequence[SelftestRow], new: Sequence[SelftestRow]) -> tuple[SelftestRow, ...]:
     """The rows of all present cases, in their order, with what the page shows. New rows replace kept ones."""
     rows = {(row.sort, row.title): row for row in [*kept, *new]}
     names = [(case.sort, case.title) for case in cases()]
     return tuple(_shorten(rows[name]) for name in names if name in rows)
 
 
-def _shorten(row: Row) -> Row:
+def _shorten(row: SelftestRow) -> SelftestRow:
     """The row without the names and sentences of its findings, which say more than a table needs."""
     checkers = tuple(dict.fromkeys(kind.partition(":")[0] for kind in row.by))
     return replace(row, by=checkers, sentence=None, mattered=None, folder=None)

@@ -21,7 +21,7 @@ from rashomon.faults.fault import Evidence, Fault, Injection, RunContext
 from rashomon.faults.probing import (
     PATIENCE_SECONDS,
     PING_BYTES,
-    Expectation,
+    ExpectedPing,
     expect_failure,
     expect_ok,
     measure_links,
@@ -110,7 +110,7 @@ class Latency(LinkFault):
         if not measurable:
             return Evidence(None, f"not measured: less than {MEASURABLE_SECONDS * 1000:.0f} ms can't be told from none")
 
-        def expect(link: Link) -> Expectation:
+        def expect(link: Link) -> ExpectedPing:
             return _expect_longer(added_ms[str(link)] / 1000)
 
         measurements = measure_links(context, measurable, injection.number, expect, faulty=True)
@@ -119,7 +119,7 @@ class Latency(LinkFault):
     def verify_healed(self, context: FaultContext, injection: Injection) -> Evidence:
         added_ms = injection.details["latency_ms"]
 
-        def expect(link: Link) -> Expectation:
+        def expect(link: Link) -> ExpectedPing:
             return _expect_shorter(added_ms[str(link)] / 1000)
 
         measurements = measure_links(context, injection.links, injection.number, expect, faulty=False)
@@ -236,7 +236,7 @@ def describe_links(options: LinkFaultOptions, links: Sequence[Link], chosen: Cho
     return f"on {len(links)} {which}link{'' if len(links) == 1 else 's'} of {chosen.description}"
 
 
-def _expect_longer(seconds: float) -> Expectation:
+def _expect_longer(seconds: float) -> ExpectedPing:
     """Expect that a ping takes at least this long.
 
     A short delay is measured three times, since a busy machine may delay a ping now and then. For a very long delay a
@@ -254,10 +254,10 @@ def _expect_longer(seconds: float) -> Expectation:
         return ping.outcome == "timeout"  # it doesn't show that the link is too fast
 
     attempts = 3 if seconds <= LONGEST_WAIT_SECONDS / 10 else 1
-    return Expectation(f"at least {seconds * 1000:.0f} ms", late, seconds + 1.5, attempts, every=True, undecided=busy)
+    return ExpectedPing(f"at least {seconds * 1000:.0f} ms", late, seconds + 1.5, attempts, every=True, undecided=busy)
 
 
-def _expect_shorter(seconds: float) -> Expectation:
+def _expect_shorter(seconds: float) -> ExpectedPing:
     """Expect that one of several pings takes less than this.
 
     If all are slower, the link is left out where a busy machine explains that as well as the fault: if the fault's delay is
@@ -271,4 +271,4 @@ def _expect_shorter(seconds: float) -> Expectation:
     def busy(ping: Ping) -> bool:
         return limit < BUSY_PING_SECONDS and ping.outcome in ("ok", "timeout")
 
-    return Expectation(f"less than {limit * 1000:.0f} ms", prompt, PATIENCE_SECONDS, attempts=5, undecided=busy)
+    return ExpectedPing(f"less than {limit * 1000:.0f} ms", prompt, PATIENCE_SECONDS, attempts=5, undecided=busy)

@@ -72,7 +72,7 @@ class Measurements:
 
 
 @dataclass(frozen=True)
-class Expectation:
+class ExpectedPing:
     """What a ping over a link should show."""
 
     words: str
@@ -87,16 +87,16 @@ class Expectation:
     """Whether a ping that doesn't meet the expectation may be due to a busy machine, so that the link is left out."""
 
 
-def expect_ok(attempts: int = 3) -> Expectation:
+def expect_ok(attempts: int = 3) -> ExpectedPing:
     """Expect that a ping is answered."""
-    return Expectation("ok", lambda ping: ping.outcome == "ok", PATIENCE_SECONDS, attempts)
+    return ExpectedPing("ok", lambda ping: ping.outcome == "ok", PATIENCE_SECONDS, attempts)
 
 
-def expect_failure(outcome: str, timeout_seconds: float | None = None) -> Expectation:
+def expect_failure(outcome: str, timeout_seconds: float | None = None) -> ExpectedPing:
     """Expect that a ping fails with this outcome."""
     # A busy machine may need long to refuse or reset a connection too. Only for a timeout a shorter wait is enough.
     default_seconds = BLOCKED_SECONDS if outcome == "timeout" else PATIENCE_SECONDS
-    return Expectation(outcome, lambda ping: ping.outcome == outcome, timeout_seconds or default_seconds)
+    return ExpectedPing(outcome, lambda ping: ping.outcome == outcome, timeout_seconds or default_seconds)
 
 
 def predict_ping(link: Link, condition: Condition, timeout_seconds: float, busy: bool) -> Ping:
@@ -120,7 +120,12 @@ def predict_ping(link: Link, condition: Condition, timeout_seconds: float, busy:
 
 
 def measure_links(
-    context: FaultContext, links: Iterable[Link], injection: int, expect: Callable[[Link], Expectation], *, faulty: bool
+    context: FaultContext,
+    links: Iterable[Link],
+    injection: int,
+    expect: Callable[[Link], ExpectedPing],
+    *,
+    faulty: bool,
 ) -> Measurements:
     """Ping links, or a sample if there are many, and compare each ping with what is expected of its link.
 
@@ -160,7 +165,7 @@ class _LinkObstacles:
     """Finds the links that can't be measured now, by the rules at the top of the module."""
 
     def __init__(
-        self, context: FaultContext, injection: int, faulty: bool, expected: Mapping[Link, Expectation]
+        self, context: FaultContext, injection: int, faulty: bool, expected: Mapping[Link, ExpectedPing]
     ) -> None:
         self._context = context
         self._injection = injection
@@ -234,7 +239,7 @@ def measure_replicas(
     return measurements
 
 
-def _ping(context: FaultContext, link: Link, expected: Expectation) -> Ping:
+def _ping(context: FaultContext, link: Link, expected: ExpectedPing) -> Ping:
     """Ping until it is decided whether the link meets the expectation, and return the last ping."""
     ping = context.cluster.ping(link, expected.timeout_seconds)
     for _ in range(expected.attempts - 1):
@@ -254,7 +259,7 @@ def _activity(context: FaultContext, link: Link) -> tuple[FaultActivity, ...]:
     return (context.links.activity(link), *(context.replicas.activity(replica) for replica in _ends(link)))
 
 
-def _measurement(ping: Ping, expected: Expectation) -> dict[str, Any]:
+def _measurement(ping: Ping, expected: ExpectedPing) -> dict[str, Any]:
     return {
         "link": str(ping.link),
         "outcome": ping.outcome,

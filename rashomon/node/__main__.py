@@ -21,7 +21,7 @@ CONTROL_THREADS = 32
 log = logging.getLogger("rashomon.node")
 
 
-class BadInput(Exception):
+class BadArguments(Exception):
     """The arguments or the environment are wrong; the message is one sentence."""
 
 
@@ -61,7 +61,7 @@ def _run(options: argparse.Namespace, stop: threading.Event) -> int:
                     run="by hand", protocol="multi-paxos", machine="kv", seed=0, replicas=options.serve, peers=peers
                 )
             )
-    except (BadInput, CannotListen, BadProvision) as error:
+    except (BadArguments, CannotListen, BadProvision) as error:
         log.error("%s", error)
         return EXIT_BAD_INPUT
     except JournalCorrupt as error:
@@ -121,9 +121,9 @@ def _replica_name(text: str) -> str:
 def _token() -> str:
     token = os.environ.get(TOKEN_VARIABLE, "")
     if not token:
-        raise BadInput(f"{TOKEN_VARIABLE} is not set: it holds the token that the control port asks for")
+        raise BadArguments(f"{TOKEN_VARIABLE} is not set: it holds the token that the control port asks for")
     if not (token.isascii() and token.isprintable()):
-        raise BadInput(f"{TOKEN_VARIABLE} must consist of printable ASCII characters: it is sent in a header")
+        raise BadArguments(f"{TOKEN_VARIABLE} must consist of printable ASCII characters: it is sent in a header")
     return token
 
 
@@ -134,9 +134,9 @@ def _lock_folder(folder: Path) -> Path:
         lock = os.open(folder / "lock", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError as error:
-        raise BadInput(f"the folder {folder} belongs to a replica that is running: choose another one") from error
+        raise BadArguments(f"the folder {folder} belongs to a replica that is running: choose another one") from error
     except OSError as error:
-        raise BadInput(f"cannot write the folder {folder}: {error.strerror}") from error
+        raise BadArguments(f"cannot write the folder {folder}: {error.strerror}") from error
     return folder
 
 

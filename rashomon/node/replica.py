@@ -91,7 +91,7 @@ class ResolvedProvision:
         self.provision = provision
 
 
-class Running(NamedTuple):
+class RunningParts(NamedTuple):
     """What a replica runs between a start and the next stop."""
 
     provision: Provision
@@ -106,7 +106,7 @@ class Replica:
         """`token` is the secret of the cluster's replicas and the harness."""
         self.id = id
         self.token = token
-        self.running: Running | None = None
+        self.running: RunningParts | None = None
         """None before the first provision, and while the replica is being provisioned anew."""
         self.client_lock = threading.Lock()
         """Held while the replica is itself a client, see `rashomon.node.kv_service`."""
@@ -225,7 +225,7 @@ class Replica:
             is_newcomer=provision.newcomer,
         )
         runtime.start(records)
-        self.running = Running(provision, runtime, machine)
+        self.running = RunningParts(provision, runtime, machine)
         log.info(
             "runs %s%s with machine %s, run %s, incarnation %d, %d records in its journal",
             provision.protocol,

@@ -118,7 +118,7 @@ class Received(NamedTuple):
 Event = Request | Received
 
 
-class Mailbox:
+class EventQueue:
     """A bounded queue of events that wait to be handled. All threads may put events in; one takes them out."""
 
     def __init__(self, limit: int) -> None:
@@ -261,7 +261,7 @@ class Runtime:
         self._role_since = time.monotonic()
         self._links = links
         self._crash = crash
-        self._mailbox = Mailbox(mailbox_limit)
+        self._mailbox = EventQueue(mailbox_limit)
         self._open_requests_limit = open_requests_limit
         self._clients: dict[int, _Client] = {}
         self._clients_lock = threading.Lock()

@@ -18,8 +18,8 @@ from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.cli import explore_real, shrink
 from rashomon.harness.cli import run as run_command
 from rashomon.harness.errors import BadInput
-from rashomon.harness.explore.exploration import Budget, Exploration
-from rashomon.harness.explore.real.search import Outcome, Search, SearchState
+from rashomon.harness.explore.exploration import Exploration, ExplorationBudget
+from rashomon.harness.explore.real.search import RunOutcome, Search, SearchState
 from rashomon.harness.explore.real.subject import subjects_of
 from rashomon.harness.explore.simulate_and_check import FindingKind, RunFinding, RunResult, explore_run
 from rashomon.harness.explore.summary import exit_code
@@ -164,7 +164,9 @@ def found_by_seed(case: RunSpec, seed: int) -> RunResult:
 @pytest.mark.parametrize(("expect", "tried", "code"), SEARCHES)
 def test_explore_does_the_same(expect: str, tried: int, code: int) -> None:
     with ThreadPoolExecutor(1) as executor:
-        exploration = Exploration(cases_of(expect), Budget(4), jobs=1, run_function=found_by_seed, executor=executor)
+        exploration = Exploration(
+            cases_of(expect), ExplorationBudget(4), jobs=1, run_function=found_by_seed, executor=executor
+        )
         exploration.run(threading.Event(), lambda *_: None, lambda: None)
     assert (exit_code(exploration), exploration.total_runs) == (code, tried)
     if code == 0:
@@ -191,5 +193,5 @@ def test_explore_on_real_replicas_counts_the_anomalies_of_repetitions(
     for anomalies in ([LOST], later):
         trial = search.shape(0) if not search.state.runs else search.next_trial()
         assert trial is not None
-        search.record(trial, Outcome("violation", "so", "folder", anomalies))
+        search.record(trial, RunOutcome("violation", "so", "folder", anomalies))
     assert explore_real._exit_code(search, False, False) == code

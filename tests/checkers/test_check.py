@@ -29,7 +29,7 @@ from rashomon.harness.checkers.models.user_model import ModelError, guard_model,
 from rashomon.harness.cli.check import _json_text, show_progress
 from rashomon.harness.cli.main import main
 from rashomon.harness.errors import BadInput
-from rashomon.harness.history.operations import Operation
+from rashomon.harness.history.operations import HistoryOperation
 from tests.support import ROOT, models
 
 STALE = [
@@ -520,7 +520,7 @@ def test_models_are_listed() -> None:
 def test_operations_of_a_record_are_taken_as_they_are() -> None:
     record = checking.record_from(STALE)
     assert check(record, "register").verdict == "violation"
-    assert all(isinstance(one, Operation) for one in record.operations)
+    assert all(isinstance(one, HistoryOperation) for one in record.operations)
 
 
 def test_the_model_of_the_manual_judges() -> None:

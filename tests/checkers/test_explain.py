@@ -28,23 +28,23 @@ from rashomon.harness.checkers.models.queue import Queue, Stack
 from rashomon.harness.checkers.models.register import Register, WriteOnce
 from rashomon.harness.checkers.models.set import Set
 from rashomon.harness.checkers.result import CheckResult, Finding
-from rashomon.harness.history.operations import Operation, PairedOperations, set_positions_by_time
+from rashomon.harness.history.operations import HistoryOperation, PairedOperations, set_positions_by_time
 from tests.support.brute import linearizable, operation
 from tests.support.histories import MAKERS, history_with_one_error, linearizable_history
 from tests.support.soundness import history_count, report
 
 
-def at(process: int, f: str, value: object, result: object, call: float, returned: float | None) -> Operation:
+def at(process: int, f: str, value: object, result: object, call: float, returned: float | None) -> HistoryOperation:
     """One operation on n<process>, by seconds."""
     end = None if returned is None else round(returned * 1e9)
     return operation(process, f, value, result, round(call * 1e9), end, "x", f"n{process}")
 
 
-def judge(model: Model, history: Sequence[Operation], limits: Limits | None = None) -> CheckResult:
+def judge(model: Model, history: Sequence[HistoryOperation], limits: Limits | None = None) -> CheckResult:
     return Linearizable().check_record(PairedOperations(list(history)), model, limits or Limits())
 
 
-def finding_of(model: Model, *history: Operation) -> Finding:
+def finding_of(model: Model, *history: HistoryOperation) -> Finding:
     result = judge(model, set_positions_by_time(list(history)))
     assert result.verdict == "violation"
     assert result.findings[0].minimal
@@ -54,7 +54,7 @@ def finding_of(model: Model, *history: Operation) -> Finding:
 W2, W1 = at(1, "write", 2, None, 1, 2), at(2, "write", 1, None, 3, 4)
 ADD = at(1, "add", 5, None, 1, 2)
 
-ANOMALIES: dict[str, tuple[Model, list[Operation], str, int, str]] = {
+ANOMALIES: dict[str, tuple[Model, list[HistoryOperation], str, int, str]] = {
     "repeated values": (
         Register(),
         [at(5, "write", 2, None, 0, 0.5), W2, W1, at(3, "read", None, 2, 5, 6)],
@@ -417,12 +417,12 @@ def test_an_anomaly_has_its_name(name: str) -> None:
         ("released", [at(1, "release", "a", True, 1, 2)]),
     ],
 )
-def test_anomalies_of_a_lock(anomaly: str, history: list[Operation]) -> None:
+def test_anomalies_of_a_lock(anomaly: str, history: list[HistoryOperation]) -> None:
     finding = finding_of(Lock(), *history)
     assert anomaly in finding.anomaly
 
 
-def holds_in_turn(count: int) -> list[Operation]:
+def holds_in_turn(count: int) -> list[HistoryOperation]:
     """Processes 0 to 2 hold a lock, one after the other, without naming an owner. Acquires wait for the release before."""
     holds = []
     for number in range(count):
@@ -457,7 +457,7 @@ class Ticket(Model):
     def initial(self) -> int:
         return 0
 
-    def step(self, state: object, operation: Operation) -> list[int] | str:
+    def step(self, state: object, operation: HistoryOperation) -> list[int] | str:
         assert isinstance(state, int)
         if operation.type == "info":
             return [state + 1]
@@ -492,7 +492,9 @@ def test_the_search_for_cores_agrees_with_brute_force(name: str) -> None:
     report(f"{name}, proofs", wanted, explained)
 
 
-def may_have_happened(operations: Sequence[Operation], certain: Sequence[Operation], model: Model) -> bool:
+def may_have_happened(
+    operations: Sequence[HistoryOperation], certain: Sequence[HistoryOperation], model: Model
+) -> bool:
     """Whether an order explains the certain operations together with some of the others: every choice of them is tried."""
     others = [one for one in operations if one not in certain]
     return any(
@@ -501,7 +503,9 @@ def may_have_happened(operations: Sequence[Operation], certain: Sequence[Operati
     )
 
 
-def is_needed(one: Operation, proof: Sequence[Operation], history: Sequence[Operation], model: Model) -> bool:
+def is_needed(
+    one: HistoryOperation, proof: Sequence[HistoryOperation], history: Sequence[HistoryOperation], model: Model
+) -> bool:
     """Whether the rest of the proof needs this operation: it wrote what the rest saw, or the rest could be explained without it
     if the outcomes of all other operations weren't known."""
     rest = [other for other in proof if other is not one]

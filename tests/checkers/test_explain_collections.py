@@ -15,7 +15,7 @@ from rashomon.harness.checkers.checker import CheckOptions, Limits
 from rashomon.harness.checkers.linearizable import Linearizable
 from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.checkers.result import Finding
-from rashomon.harness.history.operations import Operation, PairedOperations, end_of, set_positions_by_time
+from rashomon.harness.history.operations import HistoryOperation, PairedOperations, end_of, set_positions_by_time
 from tests.support.brute import linearizable
 from tests.support.soundness import history_count
 
@@ -366,14 +366,14 @@ def any_record(chance: random.Random, model: str, most: int = 6) -> PairedOperat
         kind = "info" if roll < 0.15 else "fail" if roll < 0.3 else "ok"
         returned = None if kind == "info" else call + chance.randint(1, 5)
         result = result if kind == "ok" else None
-        made.append(Operation(number, f, "x", value, result, kind, call, returned, None, 0, 0, None))  # type: ignore[arg-type]
+        made.append(HistoryOperation(number, f, "x", value, result, kind, call, returned, None, 0, 0, None))  # type: ignore[arg-type]
     operations = set_positions_by_time(made)
     return PairedOperations(
         [one for one in operations if one.type != "fail"], [one for one in operations if one.type == "fail"]
     )
 
 
-def drawn(finding: Finding, operations: Sequence[Operation]) -> list[Operation]:
+def drawn(finding: Finding, operations: Sequence[HistoryOperation]) -> list[HistoryOperation]:
     indexes = {one["index"] for one in finding.operations}
     return [one for one in operations if one.index in indexes]
 
@@ -456,7 +456,7 @@ def test_a_sum_that_is_too_high_names_the_add_that_may_have_been_counted_twice(t
     assert finding.sentence.endswith(told) is named
 
 
-def may_be_found(one: Operation, value: Any) -> bool:
+def may_be_found(one: HistoryOperation, value: Any) -> bool:
     """Whether the operation returned the value, or may have removed it. Crashed takes are counted apart."""
     if one.f in ("contains", "remove"):
         return one.value == value and one.result is not False and (one.type == "ok" or one.f == "remove")

@@ -13,17 +13,17 @@ from rashomon.harness.checkers.linearizable import Linearizable
 from rashomon.harness.checkers.linearizable.fast import register as near_linear
 from rashomon.harness.checkers.models.register import Register
 from rashomon.harness.checkers.result import CheckResult, Finding
-from rashomon.harness.history.operations import Operation, PairedOperations, set_positions_by_time
+from rashomon.harness.history.operations import HistoryOperation, PairedOperations, set_positions_by_time
 from tests.support.brute import linearizable, linearizable_register_history, make_invalid, operation
 
 MODEL = Register()
 
 
-def judge(history: list[Operation], failed: list[Operation] | None = None) -> CheckResult:
+def judge(history: list[HistoryOperation], failed: list[HistoryOperation] | None = None) -> CheckResult:
     return Linearizable().check_record(PairedOperations(history, failed or []), MODEL, Limits())
 
 
-def at(process: int, f: str, value: object, result: object, call: float, returned: float | None) -> Operation:
+def at(process: int, f: str, value: object, result: object, call: float, returned: float | None) -> HistoryOperation:
     """One operation on n<process>, by seconds."""
     return operation(
         process,
@@ -37,7 +37,7 @@ def at(process: int, f: str, value: object, result: object, call: float, returne
     )
 
 
-def only_finding(*history: Operation, failed: list[Operation] | None = None) -> Finding:
+def only_finding(*history: HistoryOperation, failed: list[HistoryOperation] | None = None) -> Finding:
     result = judge(set_positions_by_time(list(history)), failed)
     assert result.verdict == "violation"
     (finding,) = result.findings

@@ -13,7 +13,7 @@ from rashomon.harness.checkers.linearizable import Linearizable
 from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.checkers.result import Finding, sort_findings
 from rashomon.harness.history.events import FINAL_READS, HARNESS, Event
-from rashomon.harness.history.operations import Operation, PairedOperations, precedes, set_positions_by_time
+from rashomon.harness.history.operations import HistoryOperation, PairedOperations, precedes, set_positions_by_time
 from rashomon.harness.history.values import canonical
 from tests.support.soundness import history_count
 
@@ -70,7 +70,9 @@ def test_operations_that_overlap_may_all_have_been_late(name: str) -> None:
     assert not any(finding.anomaly.startswith("lost") for finding in found), found
 
 
-def findings_of_run(model: str, operations: list[Operation], final_reads: list[Operation]) -> list[Finding]:
+def findings_of_run(
+    model: str, operations: list[HistoryOperation], final_reads: list[HistoryOperation]
+) -> list[Finding]:
     """Check a run. All times are different, or else the operations are concurrent."""
     events: list[Event] = [{"process": HARNESS, "type": "info", "f": "note", "value": FINAL_READS, "time": 1000}]
     for one in (*operations, *final_reads):
@@ -82,9 +84,9 @@ def findings_of_run(model: str, operations: list[Operation], final_reads: list[O
     return Linearizable().check(events, CheckOptions(model=MODELS[model]())).findings
 
 
-def one_after_another(rows: list[Row], begin: int) -> list[Operation]:
+def one_after_another(rows: list[Row], begin: int) -> list[HistoryOperation]:
     return [
-        Operation(call, f, "x", value, result, "ok", call, call + 1, None, 0, 0, None)
+        HistoryOperation(call, f, "x", value, result, "ok", call, call + 1, None, 0, 0, None)
         for call, (f, value, result) in zip(range(begin, begin + 100, 2), rows, strict=False)
     ]
 
@@ -191,7 +193,7 @@ def test_a_newer_value_that_was_seen_and_is_gone_is_lost_and_named() -> None:
     assert finding.sentence.endswith(("; 2 was never seen again", "; 2, which was newer still, was never seen again"))
 
 
-def any_history(chance: random.Random) -> list[Operation]:
+def any_history(chance: random.Random) -> list[HistoryOperation]:
     """Writes of different values, and reads that return any of them."""
     count = chance.randint(3, 9)
     made = []
@@ -203,7 +205,7 @@ def any_history(chance: random.Random) -> list[Operation]:
             (number, None) if is_write else (None, None if crashed else chance.choice([None, *range(1, count)]))
         )
         f, kind = "write" if is_write else "read", "info" if crashed else "ok"
-        made.append(Operation(number, f, "x", value, result, kind, call, returned, None, 0, 0, None))  # type: ignore[arg-type]
+        made.append(HistoryOperation(number, f, "x", value, result, kind, call, returned, None, 0, 0, None))  # type: ignore[arg-type]
     return set_positions_by_time(made)
 
 

@@ -14,29 +14,29 @@ from rashomon.harness.checkers.linearizable import Linearizable
 from rashomon.harness.checkers.linearizable.explain.gone import find_gone
 from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.history.events import FINAL_READS, HARNESS, Event
-from rashomon.harness.history.operations import Operation, precedes, set_positions_by_time
+from rashomon.harness.history.operations import HistoryOperation, precedes, set_positions_by_time
 
 HISTORIES = 400
 
 
-def operation(f: str, value: Any, result: Any, call: int, returned: int | None) -> Operation:
+def operation(f: str, value: Any, result: Any, call: int, returned: int | None) -> HistoryOperation:
     kind = "info" if returned is None else "ok"
-    return Operation(call, f, "x", value, result, kind, call, returned, None, call, 0, None)  # type: ignore[arg-type]
+    return HistoryOperation(call, f, "x", value, result, kind, call, returned, None, call, 0, None)  # type: ignore[arg-type]
 
 
-def write(state: Any, change: Operation) -> Any:
+def write(state: Any, change: HistoryOperation) -> Any:
     return change.value[1] if change.f == "cas" else change.value
 
 
-def change_set(state: Any, change: Operation) -> Any:
+def change_set(state: Any, change: HistoryOperation) -> Any:
     return (state or frozenset()) - {change.value} | ({change.value} if change.f == "add" else frozenset())
 
 
-def append(state: Any, change: Operation) -> Any:
+def append(state: Any, change: HistoryOperation) -> Any:
     return (*(state or ()), change.value)
 
 
-def random_changes(rng: random.Random, plan: Callable[[random.Random, int], tuple[str, Any]]) -> list[Operation]:
+def random_changes(rng: random.Random, plan: Callable[[random.Random, int], tuple[str, Any]]) -> list[HistoryOperation]:
     """Up to five operations that overlap at random; some are of unknown outcome."""
     changes = []
     for number in range(rng.randint(1, 5)):
@@ -48,8 +48,8 @@ def random_changes(rng: random.Random, plan: Callable[[random.Random, int], tupl
 
 
 def orders(
-    changes: Sequence[Operation], seen: Sequence[tuple[Operation, Operation]] = ()
-) -> Iterator[tuple[Operation, ...]]:
+    changes: Sequence[HistoryOperation], seen: Sequence[tuple[HistoryOperation, HistoryOperation]] = ()
+) -> Iterator[tuple[HistoryOperation, ...]]:
     """Every order of every part of the operations in which none comes before another one that had returned before its call.
 
     `seen` has writes with a read of their value: what was called after that read comes after the write.
@@ -62,7 +62,7 @@ def orders(
                 yield order
 
 
-def final_state(order: Sequence[Operation], step: Callable[[Any, Operation], Any]) -> Any:
+def final_state(order: Sequence[HistoryOperation], step: Callable[[Any, HistoryOperation], Any]) -> Any:
     state = None
     for change in order:
         state = step(state, change)

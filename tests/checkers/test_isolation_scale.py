@@ -10,7 +10,7 @@ import pytest
 
 from rashomon import check
 from rashomon.harness.checkers.checker import Limits
-from rashomon.harness.checkers.isolation.judge import Judge, judge_all
+from rashomon.harness.checkers.isolation.judge import LevelChecker, judge_all
 from rashomon.harness.checkers.isolation.models import MODEL_OF
 from rashomon.harness.checkers.isolation.reading import read_list
 from rashomon.harness.checkers.isolation.versions import VersionOrders
@@ -68,7 +68,7 @@ def test_causal_consistency_of_asynchronous_replicas_is_decided() -> None:
 
 def test_too_many_unordered_writes_stop_the_check_before_the_memory_is_used(serial: History) -> None:
     by_process = sorted(completions(serial), key=lambda event: event["process"])
-    judge = Judge(read_list(by_process), Budget(Limits(memory_mb=100)))
+    judge = LevelChecker(read_list(by_process), Budget(Limits(memory_mb=100)))
     tracemalloc.start()
     try:
         with pytest.raises(
@@ -82,7 +82,7 @@ def test_too_many_unordered_writes_stop_the_check_before_the_memory_is_used(seri
 
 
 def test_read_committed_is_decided_after_the_time_is_up(serial: History) -> None:
-    verdicts = judge_all(Judge(read_list(serial), Budget(Limits(time_seconds=1e-9))))
+    verdicts = judge_all(LevelChecker(read_list(serial), Budget(Limits(time_seconds=1e-9))))
     assert verdicts[MODEL_OF["strong-read-committed"]] is True
     assert verdicts[MODEL_OF["serializable"]] is None
 
@@ -105,10 +105,10 @@ def test_pruning_by_time_changes_no_verdict(monkeypatch: pytest.MonkeyPatch) -> 
         events = register_history(rng.choice(databases), 80, keys, seed=rng.getrandbits(32), clients=clients)
         history = read_list(with_stale_read(events, rng.randint(20, 40)) if rng.random() < 0.5 else events)
         thresholds = randomize_thresholds(monkeypatch, rng, 8)
-        verdicts = judge_all(Judge(history, Budget(Limits())))
+        verdicts = judge_all(LevelChecker(history, Budget(Limits())))
         monkeypatch.undo()
         monkeypatch.setattr(VersionOrders, "choices", lambda orders, times: all_choices(orders, None))
-        complete = judge_all(Judge(history, Budget(Limits()), uses_heuristics=False))
+        complete = judge_all(LevelChecker(history, Budget(Limits()), uses_heuristics=False))
         assert verdicts == complete, f"seed {seed}, history {number}, {thresholds}"
         fitting += verdicts[MODEL_OF["serializable"]] is True
     assert 0 < fitting < wanted

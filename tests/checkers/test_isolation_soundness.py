@@ -13,8 +13,16 @@ import pytest
 from rashomon import check
 from rashomon.harness.checkers.checker import Limits
 from rashomon.harness.checkers.isolation.findings import finding_from_proof
-from rashomon.harness.checkers.isolation.judge import Judge, judge_all
-from rashomon.harness.checkers.isolation.models import CAUSAL, LEVELS, MODELS, READ_ATOMIC, Model, strongest, weakest
+from rashomon.harness.checkers.isolation.judge import LevelChecker, judge_all
+from rashomon.harness.checkers.isolation.models import (
+    CAUSAL,
+    LEVELS,
+    MODELS,
+    READ_ATOMIC,
+    IsolationModel,
+    strongest,
+    weakest,
+)
 from rashomon.harness.checkers.isolation.reading import read_list
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.history.values import canonical
@@ -70,7 +78,7 @@ class Case:
             for event in events(self.history, self.versions)
         ]
 
-    def fits(self, model: Model) -> bool:
+    def fits(self, model: IsolationModel) -> bool:
         return truth(self.history, model, self.versions)
 
     def shown(self, operations: Sequence[Mapping[str, Any]]) -> dict[int, Transaction]:
@@ -80,7 +88,7 @@ class Case:
         return {operation["index"]: by_index[operation["index"]] for operation in operations}
 
 
-def truth(history: Sequence[Transaction], model: Model, versions: Mapping[int, int]) -> bool:
+def truth(history: Sequence[Transaction], model: IsolationModel, versions: Mapping[int, int]) -> bool:
     return fits(history, LEVELS[model.level].name, ORDERS[model.order], versions)
 
 
@@ -106,7 +114,7 @@ def random_case(rng: random.Random, kind: str, registers: str) -> Case:
     return case
 
 
-def check_proof(case: Case, judge: Judge, model: Model) -> None:
+def check_proof(case: Case, judge: LevelChecker, model: IsolationModel) -> None:
     """Assert that the transactions of the proof violate the model on their own, and that each of them is needed."""
     proof = judge.prove(model)
     finding = finding_from_proof(judge, proof)
@@ -166,12 +174,12 @@ def test_transactions_are_judged_as_by_trying_out_everything(
         try:
             history = read_list(case.events())
             history.set_initial(case.initial)
-            judge = Judge(history, Budget(Limits()))
+            judge = LevelChecker(history, Budget(Limits()))
             assert judge_all(judge) == expected
             for model in weakest(broken):
                 check_proof(case, judge, model)
             # A model that is demanded by name is decided without the help of the others.
-            model, judge = rng.choice(MODELS), Judge(history, Budget(Limits()))
+            model, judge = rng.choice(MODELS), LevelChecker(history, Budget(Limits()))
             assert judge.fits(model) is expected[model], model.name
             if model in broken:
                 check_proof(case, judge, model)

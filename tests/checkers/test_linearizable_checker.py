@@ -13,13 +13,13 @@ from rashomon.harness.checkers.models.model import Model, State
 from rashomon.harness.checkers.models.register import Register
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.history.events import Event
-from rashomon.harness.history.operations import Operation, PairedOperations
+from rashomon.harness.history.operations import HistoryOperation, PairedOperations
 from tests.support.brute import linearizable_register_history, operation, random_register_history
 
 OPTIONS = CheckOptions(model=Register())
 
 
-def as_events(history: Sequence[Operation]) -> list[Event]:
+def as_events(history: Sequence[HistoryOperation]) -> list[Event]:
     moments: list[tuple[int, Event]] = []
     for one in history:
         common: Event = {"process": one.process, "f": one.f, "key": one.key, "value": one.value}
@@ -30,7 +30,7 @@ def as_events(history: Sequence[Operation]) -> list[Event]:
     return [{"index": index, "time": index * 1000, **event} for index, (_, event) in enumerate(moments)]
 
 
-def hard_history(operations: int = 60) -> list[Operation]:
+def hard_history(operations: int = 60) -> list[HistoryOperation]:
     """Make concurrent writes and compare-and-sets only: the search has a configuration for each subset of them."""
     history = []
     for number in range(operations):
@@ -43,7 +43,7 @@ def hard_history(operations: int = 60) -> list[Operation]:
     return history
 
 
-def check(history: Sequence[Operation], limits: Limits | None = None, model: Model | None = None) -> CheckResult:
+def check(history: Sequence[HistoryOperation], limits: Limits | None = None, model: Model | None = None) -> CheckResult:
     return Linearizable().check_record(PairedOperations(list(history)), model or Register(), limits or Limits())
 
 
@@ -164,7 +164,7 @@ def test_a_violation_counts_although_another_key_is_undecided() -> None:
 
 def test_a_model_that_crashes_is_unknown() -> None:
     class Broken(Register):
-        def step(self, state: State, operation: Operation) -> Sequence[State] | str:
+        def step(self, state: State, operation: HistoryOperation) -> Sequence[State] | str:
             raise RuntimeError("oh no")
 
     history = as_events(linearizable_register_history(random.Random(3), 5, 2))
@@ -182,14 +182,14 @@ class Counter(Model):
     def initial(self) -> State:
         return 0
 
-    def step(self, state: Any, operation: Operation) -> Sequence[State] | str:
+    def step(self, state: Any, operation: HistoryOperation) -> Sequence[State] | str:
         if operation.f == "add":
             return [state + operation.value]
         if operation.type == "info" or operation.result == state:
             return [state]
         return f"read {operation.result}, but the sum was {state}"
 
-    def pure(self, operation: Operation) -> bool:
+    def pure(self, operation: HistoryOperation) -> bool:
         return operation.f == "read"
 
 

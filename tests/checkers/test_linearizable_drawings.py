@@ -11,7 +11,7 @@ from rashomon.harness.checkers.checker import Limits
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.linearizable.decide import decide
 from rashomon.harness.checkers.models import MODELS
-from rashomon.harness.history.operations import Operation, set_positions_by_time
+from rashomon.harness.history.operations import HistoryOperation, set_positions_by_time
 from tests.support import ROOT
 from tests.support.brute import operation
 
@@ -50,7 +50,7 @@ def parsed(text: str | None) -> Any:
     return int(text) if text.isdecimal() else text
 
 
-def operation_of(number: int, bar: re.Match[str]) -> Operation:
+def operation_of(number: int, bar: re.Match[str]) -> HistoryOperation:
     owner, f, value, result, failed, drawn = bar.groups()
     if f == "cas":  # `cas 1 -> 2` has no result but its failure
         asked, given = [parsed(value), parsed(result)], not failed

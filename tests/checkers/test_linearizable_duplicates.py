@@ -18,7 +18,7 @@ from rashomon.harness.checkers.linearizable.linearization import find_linearizat
 from rashomon.harness.checkers.linearizable.search import SearchProgress, search_any, take_turns
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.queue import Queue, Stack
-from rashomon.harness.history.operations import Operation, set_positions_by_time
+from rashomon.harness.history.operations import HistoryOperation, set_positions_by_time
 from tests.support.brute import linearizable, operation
 from tests.support.histories import history_with_one_error, linearizable_history
 from tests.support.soundness import history_count, report
@@ -31,7 +31,7 @@ def budget() -> Budget:
     return Budget(Limits(time_seconds=60, memory_mb=512))
 
 
-def history_of_few_values(name: str, rng: random.Random, operations: int) -> list[Operation]:
+def history_of_few_values(name: str, rng: random.Random, operations: int) -> list[HistoryOperation]:
     """Make operations on few values at random times. About half of the histories are linearizable."""
     put, take = NAMES[name]
     values, crashed, empty = rng.choice([1, 2, 2, 3]), rng.choice([0, 0.2, 0.4]), rng.choice([0, 0.1])
@@ -49,7 +49,9 @@ def history_of_few_values(name: str, rng: random.Random, operations: int) -> lis
     return set_positions_by_time(made)
 
 
-def with_few_values(name: str, history: list[Operation], rng: random.Random, values: int) -> list[Operation]:
+def with_few_values(
+    name: str, history: list[HistoryOperation], rng: random.Random, values: int
+) -> list[HistoryOperation]:
     """Replace the distinct values of a history by few ones. A linearizable history stays linearizable."""
     put = NAMES[name][0]
     instead = {one.value: rng.randrange(values) for one in history if one.f == put}
@@ -61,7 +63,7 @@ def with_few_values(name: str, history: list[Operation], rng: random.Random, val
     return history
 
 
-def with_crashed_takers(name: str, rng: random.Random, operations: int) -> list[Operation]:
+def with_crashed_takers(name: str, rng: random.Random, operations: int) -> list[HistoryOperation]:
     """Make a history in which crashed operations took values. Half of the time, change one result."""
     values = rng.choice([1, 2, 3])
     history = with_few_values(name, linearizable_history(name, rng, operations, crashed=0.3), rng, values)
@@ -71,7 +73,7 @@ def with_crashed_takers(name: str, rng: random.Random, operations: int) -> list[
     return history
 
 
-def verdict(history: list[Operation], model: Model, turns: int | None = None) -> bool | None:
+def verdict(history: list[HistoryOperation], model: Model, turns: int | None = None) -> bool | None:
     """Return what the matching alone finds in so many turns; None if it gives up."""
     for result in islice(match_duplicates(history, model, budget()), turns):
         if result is not None:
@@ -121,7 +123,7 @@ def leave_crashed_takers_undecided(name: str, monkeypatch: pytest.MonkeyPatch) -
     model, take = MODELS[name], NAMES[name][1]
     fast = duplicates.FAST_ALGORITHMS[type(model)]
 
-    def undecided_if_crashed(operations: list[Operation], limits: Budget) -> Decision:
+    def undecided_if_crashed(operations: list[HistoryOperation], limits: Budget) -> Decision:
         if any(one.f == take and one.type == "info" for one in operations):
             return Decision(None, "something of unknown outcome")
         return fast.decide(operations, limits)

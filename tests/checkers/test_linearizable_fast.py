@@ -21,11 +21,11 @@ from rashomon.harness.checkers.models.queue import Queue, Stack
 from rashomon.harness.checkers.models.register import WriteOnce
 from rashomon.harness.checkers.models.set import Set
 from rashomon.harness.checkers.result import Finding
-from rashomon.harness.history.operations import Operation, PairedOperations, set_positions_by_time
+from rashomon.harness.history.operations import HistoryOperation, PairedOperations, set_positions_by_time
 from tests.support.brute import linearizable, operation
 from tests.support.soundness import history_count, report
 
-Make = Callable[[random.Random, int], list[Operation]]
+Make = Callable[[random.Random, int], list[HistoryOperation]]
 
 
 def times(rng: random.Random, operations: int, crashed: float) -> tuple[int, int | None]:
@@ -34,7 +34,7 @@ def times(rng: random.Random, operations: int, crashed: float) -> tuple[int, int
     return call, None if rng.random() < crashed else call + rng.randint(0, max(1, span // 3))
 
 
-def appends(rng: random.Random, operations: int) -> list[Operation]:
+def appends(rng: random.Random, operations: int) -> list[HistoryOperation]:
     """Make appends of strings or arrays, and reads that mostly show them in some order."""
     crashed, puts, arrays = rng.choice([0, 0.2, 0.5]), rng.choice([0, 0.15, 0.5]), rng.random() < 0.3
     made, parts = [], []
@@ -70,8 +70,8 @@ def appends(rng: random.Random, operations: int) -> list[Operation]:
     return set_positions_by_time(made)
 
 
-def puts(rng: random.Random, operations: int) -> list[Operation]:
-    made: list[Operation] = []
+def puts(rng: random.Random, operations: int) -> list[HistoryOperation]:
+    made: list[HistoryOperation] = []
     for number in range(operations):
         call, returned = times(rng, operations, 0.2)
         f = rng.choice(["get", "put", "put", "cas"])
@@ -83,7 +83,7 @@ def puts(rng: random.Random, operations: int) -> list[Operation]:
     return set_positions_by_time(made)
 
 
-def queued(rng: random.Random, operations: int) -> list[Operation]:
+def queued(rng: random.Random, operations: int) -> list[HistoryOperation]:
     crashed, empty = rng.choice([0, 0.2, 0.4]), rng.choice([0, 0.3])
     made, put = [], []
     for number in range(operations):
@@ -101,11 +101,11 @@ def queued(rng: random.Random, operations: int) -> list[Operation]:
     return set_positions_by_time(made)
 
 
-def stacked(rng: random.Random, operations: int) -> list[Operation]:
+def stacked(rng: random.Random, operations: int) -> list[HistoryOperation]:
     """Make a stack. Popped values mostly lie on top in some order of the operations, or come in any order."""
     crashed, empty = rng.choice([0, 0.2, 0.4]), rng.choice([0, 0.1, 0.3])
     wrong = rng.choice([0, 0.1, 1])
-    made: list[Operation] = []
+    made: list[HistoryOperation] = []
     for number in range(operations):
         call, returned = times(rng, operations, crashed)
         f = "push" if rng.random() < 0.5 else "pop"
@@ -125,7 +125,7 @@ def stacked(rng: random.Random, operations: int) -> list[Operation]:
     return set_positions_by_time(made)
 
 
-def nested(rng: random.Random, operations: int) -> list[Operation]:
+def nested(rng: random.Random, operations: int) -> list[HistoryOperation]:
     """Push and pop every value at random times: the history is linearizable if the values can be nested."""
     made = []
     for number in range(operations // 2 + 2):
@@ -136,7 +136,7 @@ def nested(rng: random.Random, operations: int) -> list[Operation]:
     return set_positions_by_time(made)
 
 
-def counted(rng: random.Random, operations: int) -> list[Operation]:
+def counted(rng: random.Random, operations: int) -> list[HistoryOperation]:
     """Make a counter whose sums mostly fit some order of the operations."""
     crashed, results = rng.choice([0, 0.2, 0.4]), rng.choice([0, 0.5, 1])
     amounts = rng.choice([[1], [1], [-2], [0, 3], [1, 2, 4, 8], [1, -1]])
@@ -156,10 +156,10 @@ def counted(rng: random.Random, operations: int) -> list[Operation]:
     return set_positions_by_time(made)
 
 
-def logged(rng: random.Random, operations: int) -> list[Operation]:
+def logged(rng: random.Random, operations: int) -> list[HistoryOperation]:
     """Make a log whose reads and places mostly fit some order of the operations."""
     crashed, places = rng.choice([0, 0.2, 0.4]), rng.choice([0, 0.5, 1])
-    made: list[Operation] = []
+    made: list[HistoryOperation] = []
     for number in range(operations):
         call, returned = times(rng, operations, crashed)
         f = "append" if rng.random() < 0.6 else "read"
@@ -178,11 +178,11 @@ def logged(rng: random.Random, operations: int) -> list[Operation]:
     return set_positions_by_time(made)
 
 
-def locked(rng: random.Random, operations: int) -> list[Operation]:
+def locked(rng: random.Random, operations: int) -> list[HistoryOperation]:
     """Make a lock. Owners mostly have one operation at a time, and results mostly fit some order of the operations."""
     crashed, tokens = rng.choice([0, 0.15, 0.3]), rng.random() < 0.5
     wrong, shared = rng.choice([0, 0.1, 0.3]), rng.random() < 0.2
-    made: list[Operation] = []
+    made: list[HistoryOperation] = []
     clocks = {f"p{number}": 0 for number in range(rng.randint(1, 3))}
     for number in range(operations):
         owner = rng.choice(list(clocks))
@@ -209,7 +209,7 @@ def locked(rng: random.Random, operations: int) -> list[Operation]:
     return set_positions_by_time(made)
 
 
-def once(rng: random.Random, operations: int) -> list[Operation]:
+def once(rng: random.Random, operations: int) -> list[HistoryOperation]:
     made = []
     values = [1, 1, 2] if rng.random() < 0.5 else [1]
     refused, nothing = rng.choice([0.3, 1]), rng.choice([0.2, 0.6])
@@ -223,7 +223,7 @@ def once(rng: random.Random, operations: int) -> list[Operation]:
     return set_positions_by_time(made)
 
 
-def elements(rng: random.Random, operations: int) -> list[Operation]:
+def elements(rng: random.Random, operations: int) -> list[HistoryOperation]:
     made = []
     for number in range(operations):
         call, returned = times(rng, operations, rng.choice([0, 0.3]))
@@ -235,7 +235,7 @@ def elements(rng: random.Random, operations: int) -> list[Operation]:
     return set_positions_by_time(made)
 
 
-def growing(rng: random.Random, operations: int) -> list[Operation]:
+def growing(rng: random.Random, operations: int) -> list[HistoryOperation]:
     made, added = [], []
     for number in range(operations):
         call, returned = times(rng, operations, rng.choice([0, 0.3]))
@@ -323,13 +323,13 @@ def test_findings_prove_what_they_say(case: str) -> None:
     assert found > 10
 
 
-def only_finding(model: Model, *history: Operation) -> Finding:
+def only_finding(model: Model, *history: HistoryOperation) -> Finding:
     result = Linearizable().check_record(PairedOperations(set_positions_by_time(list(history))), model, Limits())
     assert result.verdict == "violation"
     return result.findings[0]
 
 
-def at(process: int, f: str, value: object, result: object, call: int, returned: int | None) -> Operation:
+def at(process: int, f: str, value: object, result: object, call: int, returned: int | None) -> HistoryOperation:
     return operation(process, f, value, result, call * 10**9, None if returned is None else returned * 10**9)
 
 
@@ -354,7 +354,7 @@ ENQUEUE_1, ENQUEUE_2 = at(1, "enqueue", 1, None, 1, 2), at(1, "enqueue", 2, None
         ),
     ],
 )
-def test_anomalies_of_a_queue(anomaly: str, history: list[Operation]) -> None:
+def test_anomalies_of_a_queue(anomaly: str, history: list[HistoryOperation]) -> None:
     assert only_finding(Queue(), *history).anomaly == anomaly
 
 
@@ -373,7 +373,7 @@ def test_anomalies_of_a_queue(anomaly: str, history: list[Operation]) -> None:
         ),
     ],
 )
-def test_anomalies_of_a_key(anomaly: str, history: list[Operation]) -> None:
+def test_anomalies_of_a_key(anomaly: str, history: list[HistoryOperation]) -> None:
     assert only_finding(KeyValue(), *history).anomaly == anomaly
 
 
@@ -398,7 +398,7 @@ def test_anomalies_of_a_key(anomaly: str, history: list[Operation]) -> None:
         ),
     ],
 )
-def test_anomalies_of_a_set(anomaly: str, history: list[Operation]) -> None:
+def test_anomalies_of_a_set(anomaly: str, history: list[HistoryOperation]) -> None:
     finding = only_finding(Set(), *history)
     assert finding.anomaly == anomaly
 
@@ -418,7 +418,7 @@ PUSH_1, PUSH_2 = at(1, "push", 1, None, 1, 2), at(1, "push", 2, None, 3, 4)
         ("empty although it was not", [PUSH_1, at(2, "pop", None, None, 5, 6), at(2, "pop", None, 1, 7, 8)]),
     ],
 )
-def test_anomalies_of_a_stack(anomaly: str, history: list[Operation]) -> None:
+def test_anomalies_of_a_stack(anomaly: str, history: list[HistoryOperation]) -> None:
     assert only_finding(Stack(), *history).anomaly == anomaly
 
 
@@ -434,7 +434,7 @@ def test_anomalies_of_a_stack(anomaly: str, history: list[Operation]) -> None:
         ("counter too high", [at(1, "add", 1, None, 1, 2), at(2, "read", None, 10**15, 3, 4)]),
     ],
 )
-def test_anomalies_of_a_counter(anomaly: str, history: list[Operation]) -> None:
+def test_anomalies_of_a_counter(anomaly: str, history: list[HistoryOperation]) -> None:
     assert only_finding(Counting(), *history).anomaly == anomaly
 
 
@@ -455,7 +455,7 @@ def test_anomalies_of_a_counter(anomaly: str, history: list[Operation]) -> None:
         ),
     ],
 )
-def test_anomalies_of_a_lock(anomaly: str, history: list[Operation]) -> None:
+def test_anomalies_of_a_lock(anomaly: str, history: list[HistoryOperation]) -> None:
     assert only_finding(Lock(), *history).anomaly == anomaly
 
 
@@ -500,7 +500,7 @@ def test_anomalies_of_a_lock(anomaly: str, history: list[Operation]) -> None:
         ),
     ],
 )
-def test_anomalies_of_a_log(anomaly: str, history: list[Operation]) -> None:
+def test_anomalies_of_a_log(anomaly: str, history: list[HistoryOperation]) -> None:
     assert only_finding(Log(), *history).anomaly == anomaly
 
 
@@ -519,7 +519,7 @@ def test_anomalies_of_a_log(anomaly: str, history: list[Operation]) -> None:
         ("value from the future", [at(2, "read", None, 1, 1, 2), at(1, "write", 1, True, 3, 4)]),
     ],
 )
-def test_anomalies_of_a_write_once_register(anomaly: str, history: list[Operation]) -> None:
+def test_anomalies_of_a_write_once_register(anomaly: str, history: list[HistoryOperation]) -> None:
     assert only_finding(WriteOnce(), *history).anomaly == anomaly
 
 
@@ -529,7 +529,7 @@ def test_large_stacks_are_decided_without_a_search(crashed: float) -> None:
     seed = 43
     rng = random.Random(seed)
     inside: list[int] = []
-    made: list[Operation] = []
+    made: list[HistoryOperation] = []
     for number in range(3000):
         call, moment = 10 * number - rng.randint(1, 80), 10 * number
         returned = None if rng.random() < crashed else moment + rng.randint(1, 80)

@@ -17,7 +17,7 @@ from rashomon.harness.checkers.linearizable import Linearizable
 from rashomon.harness.checkers.linearizable.decide import decide
 from rashomon.harness.checkers.linearizable.linearization import find_linearization, verify_linearization
 from rashomon.harness.checkers.models import MODELS
-from rashomon.harness.history.operations import Operation, PairedOperations, set_positions_by_time
+from rashomon.harness.history.operations import HistoryOperation, PairedOperations, set_positions_by_time
 from tests.support.brute import linearizable, operation
 from tests.support.soundness import history_count
 
@@ -97,7 +97,7 @@ def test_every_model_has_an_alphabet() -> None:
 
 
 @st.composite
-def operations_of(draw: st.DrawFn, name: str) -> list[Operation]:
+def operations_of(draw: st.DrawFn, name: str) -> list[HistoryOperation]:
     made = []
     for number in range(draw(st.integers(1, 6))):
         f, values, results = draw(st.sampled_from(ALPHABETS[name]))
@@ -114,7 +114,7 @@ def test_the_verdict_is_right_and_can_be_shown(name: str) -> None:
 
     @settings(max_examples=history_count(30, at_most=2000), database=None)
     @given(operations_of(name))
-    def compare(history: list[Operation]) -> None:
+    def compare(history: list[HistoryOperation]) -> None:
         assert [model.problem(one) for one in history] == [None] * len(history)
         budget = Budget(Limits())
         truth = linearizable(history, model)

@@ -16,7 +16,7 @@ from rashomon.harness.checkers.linearizable.fast.kv_states import LookaheadModel
 from rashomon.harness.checkers.linearizable.linearization import verify_linearization
 from rashomon.harness.checkers.linearizable.search import search_any, take_turns
 from rashomon.harness.checkers.models.kv import KeyValue
-from rashomon.harness.history.operations import Operation, set_positions_by_time
+from rashomon.harness.history.operations import HistoryOperation, set_positions_by_time
 from rashomon.harness.history.values import canonical
 from tests.support.brute import linearizable, operation
 from tests.support.soundness import history_count
@@ -26,11 +26,11 @@ def budget() -> Budget:
     return Budget(Limits(time_seconds=60, memory_mb=512))
 
 
-def as_text(history: list[Operation]) -> str:
+def as_text(history: list[HistoryOperation]) -> str:
     return "\n".join(str(one) for one in history)
 
 
-def drawn(rng: random.Random, operations: int, initial: Any, arrays: bool) -> list[Operation]:
+def drawn(rng: random.Random, operations: int, initial: Any, arrays: bool) -> list[HistoryOperation]:
     """Make operations on one key, each at a moment of its interval, and change some results."""
     tokens: list[Any] = [[1], [2], [1, 2], []] if arrays else ["a", "b", "ab", ""]
     weights = [4, 4, 2, rng.choice([0, 1])]

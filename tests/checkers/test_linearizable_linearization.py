@@ -13,7 +13,7 @@ from rashomon.harness.checkers.linearizable.linearization import find_linearizat
 from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.register import Register
-from rashomon.harness.history.operations import Operation, set_positions_by_time
+from rashomon.harness.history.operations import HistoryOperation, set_positions_by_time
 from tests.checkers.test_linearizable_fast import CASES, Make
 from tests.support.brute import linearizable, linearizable_register_history, operation, random_register_history
 from tests.support.references import REFERENCES, random_history
@@ -106,7 +106,7 @@ WRITE_1, WRITE_2, READ_2 = short = set_positions_by_time(
         ),
     ],
 )
-def test_wrong_orders_are_refused(order: list[Operation], problem: str) -> None:
+def test_wrong_orders_are_refused(order: list[HistoryOperation], problem: str) -> None:
     assert verify_linearization(order, short, Register()) == problem
 
 

@@ -21,7 +21,7 @@ from rashomon.harness.checkers.linearizable import Linearizable, processes, sche
 from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.result import CheckResult
-from rashomon.harness.history.operations import Operation, PairedOperations
+from rashomon.harness.history.operations import HistoryOperation, PairedOperations
 from tests.checkers.test_linearizable_checker import hard_history
 from tests.support import ROOT, models
 from tests.support.long_histories import RegisterMachine, long_history, with_wrong_end
@@ -38,7 +38,7 @@ def bids(*values: int, key: str = "") -> list[dict[str, Any]]:
 
 def several_keys(seed: int, keys: int = 6) -> PairedOperations:
     """Make keys with few values. Every other one is not linearizable."""
-    history: list[Operation] = []
+    history: list[HistoryOperation] = []
     for number in range(keys):
         part = long_history(RegisterMachine(4), 40, 4, 0.05, key=f"k{number}", seed=100 * seed + number)
         if (number + seed) % 2:
@@ -173,7 +173,7 @@ def test_a_model_defined_in_a_function_is_used_in_this_process() -> None:
     class Own(models.Auction):
         used_by: list[int] = []
 
-        def step(self, state: Any, operation: Operation) -> Any:
+        def step(self, state: Any, operation: HistoryOperation) -> Any:
             self.used_by.append(os.getpid())
             return super().step(state, operation)
 
@@ -195,7 +195,7 @@ def test_findings_of_a_slow_model_that_can_not_be_sent_are_told_in_time() -> Non
     class Slow(models.Auction):
         steps = 0
 
-        def step(self, state: Any, operation: Operation) -> Any:
+        def step(self, state: Any, operation: HistoryOperation) -> Any:
             Slow.steps += 1
             time.sleep(0.02)
             return super().step(state, operation)

@@ -28,7 +28,7 @@ from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.queue import Queue, Stack
 from rashomon.harness.checkers.models.register import Register
 from rashomon.harness.checkers.models.set import Set
-from rashomon.harness.history.operations import Operation, set_positions_by_time
+from rashomon.harness.history.operations import HistoryOperation, set_positions_by_time
 from tests.support.brute import linearizable, linearizable_register_history, operation
 from tests.support.soundness import history_count, report
 
@@ -100,7 +100,7 @@ def budget() -> Budget:
     return Budget(Limits(time_seconds=60, memory_mb=512))
 
 
-def few_values(rng: random.Random, call: Callable[[random.Random, Any, Any], Call]) -> list[Operation]:
+def few_values(rng: random.Random, call: Callable[[random.Random, Any, Any], Call]) -> list[HistoryOperation]:
     """Return a history of random times, equal ones included."""
     operations, crashed = rng.randint(1, 8), rng.choice([0, 0.2, 0.5])
     span, values = rng.choice([1, 2, 3, 5]) * operations, rng.sample(VALUES, rng.randint(1, 3))
@@ -118,7 +118,7 @@ def result_of(search: Turns) -> SearchResult | None:
     return next((result for result in search if result is not None), None)
 
 
-def check_result(result: SearchResult, history: list[Operation], model: Model, truth: bool) -> None:
+def check_result(result: SearchResult, history: list[HistoryOperation], model: Model, truth: bool) -> None:
     assert result.linearizable is truth
     if truth:
         assert verify_linearization(result.order, history, model) is None
@@ -184,7 +184,7 @@ def test_crashed_operations_without_number_are_no_proof() -> None:
         assert decide(history, Counting(), budget()).linearizable is possible
 
 
-def set_with_crashed_adds(rng: random.Random) -> list[Operation]:
+def set_with_crashed_adds(rng: random.Random) -> list[HistoryOperation]:
     """Return a history in which each element is added once, mostly with an unknown outcome."""
     elements = range(rng.randint(1, 3))
     calls: list[Call] = [("add", element, True) for element in elements]

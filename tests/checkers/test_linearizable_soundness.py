@@ -15,7 +15,7 @@ from rashomon.harness.checkers.linearizable.fast.windows import WithInitialState
 from rashomon.harness.checkers.linearizable.search import search_any, take_turns
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.register import Register
-from rashomon.harness.history.operations import Operation, set_positions_by_time
+from rashomon.harness.history.operations import HistoryOperation, set_positions_by_time
 from tests.support.brute import (
     linearizable,
     linearizable_register_history,
@@ -32,11 +32,11 @@ def budget() -> Budget:
     return Budget(Limits(time_seconds=60, memory_mb=512))
 
 
-def searched(history: list[Operation], model: Model = MODEL) -> bool:
+def searched(history: list[HistoryOperation], model: Model = MODEL) -> bool:
     return take_turns(search_any(history, model, budget())).linearizable
 
 
-def as_text(history: list[Operation]) -> str:
+def as_text(history: list[HistoryOperation]) -> str:
     return "\n".join(str(one) for one in history)
 
 
@@ -77,9 +77,9 @@ def test_many_small_histories_agree_with_brute_force(seed: int) -> None:
     compare_with_brute_force(seed, history_count(300))
 
 
-def sparse(rng: random.Random, operations: int) -> list[Operation]:
+def sparse(rng: random.Random, operations: int) -> list[HistoryOperation]:
     """Make operations on few values with little concurrency: at some moments none is open."""
-    made: list[Operation] = []
+    made: list[HistoryOperation] = []
     crashed, refused = rng.choice([0, 0.15, 0.3]), rng.choice([0, 0.3])
     clock, values = 0, [1, 2, 3]
     held: object = None

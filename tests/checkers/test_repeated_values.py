@@ -14,13 +14,13 @@ from rashomon.harness.checkers.linearizable.search import SearchProgress
 from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.history.formats.python import record_from
-from rashomon.harness.history.operations import Operation
+from rashomon.harness.history.operations import HistoryOperation
 from tests.support.every_order import JsonOperation, has_order, service
 from tests.support.small_histories import random_history
 from tests.support.soundness import history_count, report
 
 
-def draw(rng: random.Random, name: str) -> tuple[list[JsonOperation], list[Operation], object, Model]:
+def draw(rng: random.Random, name: str) -> tuple[list[JsonOperation], list[HistoryOperation], object, Model]:
     """Return the operations of one key, twice: as JSON and as the checker has them; the initial value; and the model."""
     history, initial = random_history(rng, name)
     history = [one for one in history if one["key"] == "a"]

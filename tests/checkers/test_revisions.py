@@ -22,7 +22,7 @@ from rashomon.harness.checkers.linearizable.linearization import verify_lineariz
 from rashomon.harness.checkers.linearizable.search import SearchProgress
 from rashomon.harness.checkers.models.revisions import Revisions
 from rashomon.harness.cli.main import main
-from rashomon.harness.history.operations import Operation, PairedOperations, set_positions_by_time
+from rashomon.harness.history.operations import HistoryOperation, PairedOperations, set_positions_by_time
 from rashomon.node.machines.kv import json_equal
 from tests.support import ROOT
 from tests.support.brute import linearizable, operation
@@ -33,7 +33,7 @@ KEYS = ["a", "b", "c"]
 FEW_VALUES: list[Any] = [1, True, 1.0, "1", {"a": [0]}, {"a": [False]}]
 
 
-def random_history(rng: random.Random, operations: int, gaps: bool) -> list[Operation]:
+def random_history(rng: random.Random, operations: int, gaps: bool) -> list[HistoryOperation]:
     """Return operations with random times, and the answers of a store; in most histories, some answers are changed."""
     span = rng.choice([2, 4, 8]) * operations
     keys = KEYS[: rng.randint(1, 3)]
@@ -74,7 +74,7 @@ def random_history(rng: random.Random, operations: int, gaps: bool) -> list[Oper
     return set_positions_by_time(made)
 
 
-def spoil(rng: random.Random, made: Sequence[Operation]) -> None:
+def spoil(rng: random.Random, made: Sequence[HistoryOperation]) -> None:
     """Change a result or a time."""
     one = rng.choice(made)
     others = [other.result for other in made if other.f == one.f and other.type == "ok"]
@@ -96,12 +96,14 @@ def spoil(rng: random.Random, made: Sequence[Operation]) -> None:
         one.result = [*one.result[:place], part, *one.result[place + 1 :]]
 
 
-def has_order(history: Sequence[Operation], gaps: bool, optional: frozenset[Operation] = frozenset()) -> bool:
+def has_order(
+    history: Sequence[HistoryOperation], gaps: bool, optional: frozenset[HistoryOperation] = frozenset()
+) -> bool:
     """Try every order, and with gaps every number. The operations in `optional` may also not have happened."""
     highest = max([number for one in history for number in numbers(one.result)], default=0) + len(history)
     seen = set()
 
-    def explained(left: frozenset[Operation], store: Store) -> bool:
+    def explained(left: frozenset[HistoryOperation], store: Store) -> bool:
         must = [one for one in left if one.type == "ok" and one not in optional]
         if not must:
             return True
@@ -122,7 +124,7 @@ def has_order(history: Sequence[Operation], gaps: bool, optional: frozenset[Oper
     return explained(frozenset(history), Store(0 if gaps else 1, {}))
 
 
-def next_numbers(store: Store, one: Operation, gaps: bool, highest: int) -> range:
+def next_numbers(store: Store, one: HistoryOperation, gaps: bool, highest: int) -> range:
     least = store.revision + store.changes(one.f, one.key, one.value)
     return range(least, highest + 1 if gaps else least + 1)
 
@@ -164,7 +166,7 @@ def compare_with_brute_force(seed: int, wanted: int) -> Counter[tuple[bool, bool
     return outcomes
 
 
-def check_findings(history: Sequence[Operation], gaps: bool, where: str) -> None:
+def check_findings(history: Sequence[HistoryOperation], gaps: bool, where: str) -> None:
     """Whatever else happened, there must be no order of the operations that a finding shows."""
     result = Linearizable().check_record(PairedOperations(list(history)), Revisions(gaps=gaps), Limits())
     assert result.findings, where

@@ -14,14 +14,14 @@ from rashomon.harness.checkers.linearizable.decide import decide
 from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.history.events import Event
-from rashomon.harness.history.operations import Operation
+from rashomon.harness.history.operations import HistoryOperation
 from tests.support.references import REFERENCES, random_history
 from tests.support.soundness import history_count, report
 
 JUDGES = {"queue": "queue", "counter": "counter", "set": "set", "lock": "lock", "mailbox": "mailbox"}
 
 
-def events_of(operations: list[Operation]) -> list[Event]:
+def events_of(operations: list[HistoryOperation]) -> list[Event]:
     """The history that these operations come from, on one key."""
     moments: list[tuple[int, Event]] = []
     for one in operations:

@@ -12,7 +12,7 @@ from rich.console import Console
 from rashomon.harness.cli.isolation import _print
 from rashomon.harness.cli.main import main
 from rashomon.harness.errors import EXIT_BAD_INPUT
-from rashomon.harness.studies.interleavings import ANOMALIES, Level
+from rashomon.harness.studies.interleavings import ANOMALIES, LevelResult
 
 HTTP = 'http: {port: 80, operations: {read: {request: "GET /{key}", result: ""}}}'
 
@@ -38,9 +38,9 @@ def test_what_has_no_transactions_is_refused(
 
 def test_four_levels_fit_into_a_terminal_of_80_columns() -> None:
     names = ["read uncommitted", "read committed", "repeatable read", "serializable"]
-    levels = [Level(name, {anomaly.symbol: "reads only" for anomaly in ANOMALIES}) for name in names]
+    levels = [LevelResult(name, {anomaly.symbol: "reads only" for anomaly in ANOMALIES}) for name in names]
     terminal = Console(file=io.StringIO(), width=80)
-    _print(terminal, [*levels, Level("snapshot", {}, "syntax error")], {})
+    _print(terminal, [*levels, LevelResult("snapshot", {}, "syntax error")], {})
     output = terminal.file.getvalue()
     assert "…" not in output
     assert "serializable" in output

@@ -24,7 +24,7 @@ from rashomon.harness.clusters.process_ids import identify, is_alive
 from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.explore.dask_executor import DaskExecutor
 from rashomon.harness.explore.executor import describe_error
-from rashomon.harness.explore.exploration import Budget, Exploration
+from rashomon.harness.explore.exploration import Exploration, ExplorationBudget
 from tests.support import fake_runs, tasks
 from tests.support.proxy import free_port
 from tests.support.specs import spec_of
@@ -77,7 +77,7 @@ def explored(cluster: str, runs: int, run_function: Any, kill: int | None = None
     """Explore one case on the cluster, and after 50 runs kill that process."""
     with DaskExecutor(cluster) as executor:
         exploration = Exploration(
-            [spec_of()], Budget(runs=runs), jobs=executor.jobs, run_function=run_function, executor=executor
+            [spec_of()], ExplorationBudget(runs=runs), jobs=executor.jobs, run_function=run_function, executor=executor
         )
 
         def on_progress() -> None:

@@ -23,7 +23,7 @@ from urllib.request import urlopen
 import pytest
 
 from rashomon.harness.campaign.load import find_campaign, load_campaign
-from rashomon.harness.clusters.cluster import Cluster
+from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.clusters.kinds import running_behind_proxies
 from rashomon.harness.clusters.ports import PortLease
 from rashomon.harness.report.log_lines import read_log_lines
@@ -662,7 +662,7 @@ def test_a_cluster_that_runs_already_is_reached_by_proxies_where_clients_have_no
             )
             (case,) = load_campaign(tmp_path / "trial.yaml")
 
-            def create(kind: str, replicas: int, system: System) -> Cluster:
+            def create(kind: str, replicas: int, system: System) -> RealCluster:
                 return running_behind_proxies(replicas, system)
 
             results = run(case, tmp_path / "run", NoProgress(), threading.Event(), create)

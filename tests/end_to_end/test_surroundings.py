@@ -16,7 +16,7 @@ from urllib.request import ProxyHandler, build_opener, urlopen
 
 import pytest
 
-from rashomon.harness.clusters.cluster import Cluster
+from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.clusters.kinds import processes_behind_proxies, processes_in_namespaces, running_behind_proxies
 from rashomon.harness.clusters.ports import PortLease
 from rashomon.harness.systems.by_name import make_system
@@ -195,7 +195,7 @@ def test_what_a_description_sets_is_kept(trial: Trial, monkeypatch: pytest.Monke
     assert ask(trial, "n1", "cat seen") == ["/var/tmp http://n2:3128 mine"]
 
 
-def described_cluster(folder: Path, replicas: int, **keys: object) -> Cluster:
+def described_cluster(folder: Path, replicas: int, **keys: object) -> RealCluster:
     (folder / "mine.yaml").write_text(json.dumps({"client": "client.py:Client", **keys}))
     return processes_in_namespaces(replicas, make_system(str(folder / "mine.yaml")))
 

@@ -17,7 +17,7 @@ from rashomon.faults.cluster import CLIENT, Condition, Link, Mode
 from rashomon.faults.toxiproxy import ProxyAddress, ToxiproxyNetwork
 from rashomon.harness.checkers.checker import Limits
 from rashomon.harness.clusters.children import Children
-from rashomon.harness.clusters.cluster import Cluster
+from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.clusters.hosts.processes import Processes
 from rashomon.harness.clusters.networks.proxies import Proxies
 from rashomon.harness.runs.recheck import check_run
@@ -133,7 +133,7 @@ def test_proxies_answer_for_replicas_that_hang() -> None:
         children = Children(system := Dictionary(), 1)
         links = Proxies(["n1"], children)
         links._links, links._ports = network, {str(link): int(listen.rpartition(":")[2])}
-        cluster = Cluster(Processes(children), links, system, 1)
+        cluster = RealCluster(Processes(children), links, system, 1)
         try:
             assert cluster.ping(link, 0.2).outcome == "timeout"
             assert cluster.ping_without_replica(link, 0.2).outcome == "ok"

@@ -9,7 +9,7 @@ import pytest
 from pydantic import Field, model_validator
 
 from rashomon.harness.explore.draw_run import describe_contradictions, draw_run
-from rashomon.harness.explore.exploration import Budget, Exploration
+from rashomon.harness.explore.exploration import Exploration, ExplorationBudget
 from rashomon.harness.explore.option_values import describe_undrawn, free_options
 from rashomon.harness.explore.selftest.cases import cases
 from rashomon.harness.explore.simulate_and_check import explore_run
@@ -250,7 +250,7 @@ def test_a_size_that_makes_a_run_endless_is_named(monkeypatch: pytest.MonkeyPatc
     case = promise_of(Endless)
     seed = next(seed for seed in range(1, 100) if draw_run(case, seed).system.options["most"] == 1000)
     monkeypatch.setattr("rashomon.harness.explore.exploration.RUN_TIMEOUT_SECONDS", 2.0)
-    exploration = Exploration([case], Budget(runs=1), jobs=1, first_seed=seed)
+    exploration = Exploration([case], ExplorationBudget(runs=1), jobs=1, first_seed=seed)
     exploration.run(threading.Event(), lambda case, seed, new: None, lambda: None)
     (result,) = exploration.cases
     assert result.verdict == "unknown"

@@ -11,7 +11,13 @@ from typing import Any
 import pytest
 
 from rashomon.harness.errors import BadInput
-from rashomon.harness.explore.exploration import Budget, CaseResult, DistinctFinding, Exploration, RunFunction
+from rashomon.harness.explore.exploration import (
+    CaseResult,
+    DistinctFinding,
+    Exploration,
+    ExplorationBudget,
+    RunFunction,
+)
 from rashomon.harness.explore.simulate_and_check import FindingKind
 from rashomon.harness.explore.summary import as_json, exit_code
 from rashomon.harness.spec import RunSpec
@@ -26,7 +32,7 @@ def explore(
     """Explore to the end. Return the exploration, and the calls of `on_found`: seeds with their new kinds of findings."""
     exploration = Exploration(
         cases or [spec_of()],
-        Budget(**budget),
+        ExplorationBudget(**budget),
         jobs=jobs,
         first_seed=first_seed,
         run_function=run_function,
@@ -68,7 +74,11 @@ def test_any_executor_will_do() -> None:
     with ProcessPoolExecutor(2, get_context("spawn")) as pool:
         for executor in (None, pool):
             exploration = Exploration(
-                [spec_of()], Budget(runs=1000), jobs=2, run_function=fake_runs.stale_from_12_on, executor=executor
+                [spec_of()],
+                ExplorationBudget(runs=1000),
+                jobs=2,
+                run_function=fake_runs.stale_from_12_on,
+                executor=executor,
             )
             assert run(exploration) == [(12, [STALE])]
             assert exploration.cases[0].runs == 12
@@ -104,7 +114,11 @@ def test_the_minutes_of_the_budget_end_it() -> None:
 
 def test_an_interrupt_ends_it() -> None:
     exploration = Exploration(
-        [spec_of()], Budget(runs=10_000_000), jobs=1, run_function=fake_runs.slow, executor=ShuffledExecutor()
+        [spec_of()],
+        ExplorationBudget(runs=10_000_000),
+        jobs=1,
+        run_function=fake_runs.slow,
+        executor=ShuffledExecutor(),
     )
     interrupt = threading.Event()
 
@@ -150,7 +164,7 @@ def test_a_run_that_raises_is_reported_with_its_seed_and_the_others_go_on() -> N
 
 def test_at_least_one_case_is_needed() -> None:
     with pytest.raises(BadInput, match="no case"):
-        Exploration([], Budget(runs=1), jobs=1)
+        Exploration([], ExplorationBudget(runs=1), jobs=1)
 
 
 def test_the_summary_has_the_commands_that_repeat_and_shrink_a_finding() -> None:

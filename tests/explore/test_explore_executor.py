@@ -16,7 +16,7 @@ import pytest
 from rashomon.harness.clusters.process_ids import identify, is_alive
 from rashomon.harness.errors import RunFailed
 from rashomon.harness.explore.executor import LocalExecutor, describe_error
-from rashomon.harness.explore.exploration import Budget, Exploration
+from rashomon.harness.explore.exploration import Exploration, ExplorationBudget
 from tests.support import fake_runs, tasks
 from tests.support.specs import spec_of
 from tests.support.waiting import wait_for
@@ -78,7 +78,7 @@ def test_ctrl_c_does_not_reach_a_process_that_is_starting() -> None:
 
 
 def test_an_exploration_whose_processes_all_die_is_ended() -> None:
-    exploration = Exploration([spec_of()], Budget(runs=20), jobs=1, run_function=fake_runs.process_dies)
+    exploration = Exploration([spec_of()], ExplorationBudget(runs=20), jobs=1, run_function=fake_runs.process_dies)
     with pytest.raises(RunFailed, match="worker processes keep dying: is there enough memory"):
         exploration.run(fake_runs.NEVER, lambda case, seed, new: None, lambda: None)
     assert exploration.total_runs < 3

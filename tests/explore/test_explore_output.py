@@ -10,14 +10,14 @@ from rich.console import Console
 from rashomon.harness.cli.explore import describe_coverage, figures, live_view, print_summary
 from rashomon.harness.cli.terminal import LiveDisplay
 from rashomon.harness.explore.coverage import Coverage
-from rashomon.harness.explore.exploration import Budget, Exploration
+from rashomon.harness.explore.exploration import Exploration, ExplorationBudget
 from tests.support import fake_runs
 from tests.support.fake_runs import NEVER, ShuffledExecutor
 from tests.support.specs import spec_of
 
 
 def explored() -> Exploration:
-    budget = Budget(runs=40, keep_going=True)
+    budget = ExplorationBudget(runs=40, keep_going=True)
     exploration = Exploration(
         [spec_of()], budget, jobs=1, run_function=fake_runs.stale_from_12_on, executor=ShuffledExecutor()
     )

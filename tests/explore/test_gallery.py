@@ -10,7 +10,7 @@ import pytest
 from docs.tools import gallery
 from rashomon.harness.explore.selftest.cases import cases
 from rashomon.harness.explore.selftest.selftest import selftest_run
-from rashomon.harness.explore.selftest.table import Row, Summary, read
+from rashomon.harness.explore.selftest.table import SelftestRow, SelftestSummary, read
 from rashomon.harness.studies.cost import Cost, formula, measure_cost, variants_of
 from rashomon.node.protocols import PROTOCOLS
 
@@ -81,12 +81,12 @@ def test_runs_of_the_last_selftest_have_the_same_findings_again(protocol: str) -
 
 def test_what_was_not_as_expected_stands_out() -> None:
     rows = (
-        Row("raft", "raft", "bug", "votes-twice", "valid", 1000, 81.0),
-        Row("raft", "raft", "bug", "stale-reads", "violation", 5, 0.5, 5, ("linearizable",)),
-        Row("raft", "raft", "bug", "sync-skipped", "violation", 3, 0.5, 3, ("invariants",), hinted=True),
-        Row("raft", "raft", "correct", "", "violation", 9, 0.5, 9, ("linearizable",)),
+        SelftestRow("raft", "raft", "bug", "votes-twice", "valid", 1000, 81.0),
+        SelftestRow("raft", "raft", "bug", "stale-reads", "violation", 5, 0.5, 5, ("linearizable",)),
+        SelftestRow("raft", "raft", "bug", "sync-skipped", "violation", 3, 0.5, 3, ("invariants",), hinted=True),
+        SelftestRow("raft", "raft", "correct", "", "violation", 9, 0.5, 9, ("linearizable",)),
     )
-    page = gallery.page(Summary("2020-01-01T00:00:00+00:00", 2, False, 12.5, rows))
+    page = gallery.page(SelftestSummary("2020-01-01T00:00:00+00:00", 2, False, 12.5, rows))
     saw, inside, runs = (
         "`votes-twice` 1,000 (**not found**), `stale-reads` 5",
         "`sync-skipped` 3 †",
@@ -98,9 +98,10 @@ def test_what_was_not_as_expected_stands_out() -> None:
 def test_rows_of_a_new_selftest_replace_the_kept_ones() -> None:
     found = ("linearizable: stale read", "linearizable: lost write", "invariants: a term never goes back")
     old, new = (
-        Row("raft", "raft", "bug", "votes-twice", "violation", runs, 1.0, by=found, folder="x") for runs in (10, 20)
+        SelftestRow("raft", "raft", "bug", "votes-twice", "violation", runs, 1.0, by=found, folder="x")
+        for runs in (10, 20)
     )
-    other = Row("paxos", "paxos", "correct", "", "valid", 30, 1.0)
-    removed = Row("raft", "raft", "bug", "a bug that was removed", "valid", 5, 1.0)
+    other = SelftestRow("paxos", "paxos", "correct", "", "valid", 30, 1.0)
+    removed = SelftestRow("raft", "raft", "bug", "a bug that was removed", "valid", 5, 1.0)
     short = replace(new, by=("linearizable", "invariants"), folder=None)
     assert gallery.merge_rows([old, removed], [other, new]) == (short, other)

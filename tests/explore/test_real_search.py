@@ -18,7 +18,7 @@ from rashomon.harness.explore.real.moments import file_pattern, line_pattern
 from rashomon.harness.explore.real.plan import SHAPES
 from rashomon.harness.explore.real.reduce import smaller_versions
 from rashomon.harness.explore.real.saved import campaign_path, find_state, fingerprint, save_state
-from rashomon.harness.explore.real.search import REPETITIONS, Outcome, Search, SearchState
+from rashomon.harness.explore.real.search import REPETITIONS, RunOutcome, Search, SearchState
 from rashomon.harness.explore.real.subject import load_entry, subjects_of
 from rashomon.harness.runs.triggers import contains
 from rashomon.harness.systems.redact import _secrets
@@ -29,8 +29,8 @@ pytestmark = pytest.mark.slow
 ARGUMENTS = {"write": ", value", "append": ", value", "add": ", value", "enqueue": ", value", "remove": ", value"}
 DUMP = (("file", "dump"), ("is", "replaced"))
 JOURNAL = (("file", "journal"), ("is", "written"))
-VALID = Outcome("valid", "fine", "folder")
-LOST = Outcome("violation", "gone", "folder", ["lost write"])
+VALID = RunOutcome("valid", "fine", "folder")
+LOST = RunOutcome("violation", "gone", "folder", ["lost write"])
 
 
 @pytest.fixture(autouse=True)
@@ -105,7 +105,7 @@ def test_what_the_campaign_states_is_not_drawn(tmp_path):
         "duration_seconds": 12,
         "explore": {"options": {"size": [3, 4]}},
     }
-    moments = Outcome("valid", "", "", moments={DUMP: 5})
+    moments = RunOutcome("valid", "", "", moments={DUMP: 5})
     cases = [case for _, case in play(search_of(describe(tmp_path), **stated), lambda case: moments, 24)]
     assert {
         (case.replicas, case.clients.concurrency, case.workload.options["processes_per_key"]) for case in cases
@@ -121,7 +121,7 @@ def test_what_the_campaign_states_is_not_drawn(tmp_path):
 
 def test_no_more_replicas_fail_and_none_for_longer_than_the_campaign_says(tmp_path):
     faults = [{"kill": {"target": "one", "for_seconds": 0.3}}, {"pause": {"for_seconds": 1}}]
-    moments = Outcome("valid", "", "", moments={DUMP: 5})
+    moments = RunOutcome("valid", "", "", moments={DUMP: 5})
     done = play(search_of(describe(tmp_path), faults=faults), lambda case: moments, 8)
     assert "moment" in {trial.purpose for trial, _ in done}
     for _, case in done:
@@ -141,7 +141,7 @@ def test_own_faults_keep_their_times_and_replicas_and_each_variant_is_run(tmp_pa
 
 def test_a_run_that_failed_is_no_repetition_and_leaves_no_workload_out(tmp_path):
     search = search_of(describe(tmp_path, "read write enqueue dequeue role"))
-    failed = Outcome("failed", "no space", "folder")
+    failed = RunOutcome("failed", "no space", "folder")
     outcomes = iter([failed, VALID, LOST, failed, *[LOST] * REPETITIONS])
     play(search, lambda case: next(outcomes), 4 + REPETITIONS)
     assert len(search.workloads()) == 2
@@ -156,7 +156,7 @@ def test_a_single_replica_waits_only_once_for_files_that_it_never_changes(tmp_pa
     of_several = [(("file", name), ("is", "replaced")) for name in ("vote", "peers", "term")]
 
     def system(case):
-        return Outcome(
+        return RunOutcome(
             "valid", "fine", "folder", moments=dict.fromkeys([JOURNAL, *of_several * (case.replicas > 1)], 5)
         )
 
@@ -167,7 +167,7 @@ def test_a_single_replica_waits_only_once_for_files_that_it_never_changes(tmp_pa
 def test_each_system_needs_valid_runs(tmp_path):
     path = describe(tmp_path)
     search = search_of(path, systems=[path.name, {path.name: {"size": 2}}])
-    play(search, lambda case: VALID if case.system.options["size"] == 1 else Outcome("unknown", "", ""), 3)
+    play(search, lambda case: VALID if case.system.options["size"] == 1 else RunOutcome("unknown", "", ""), 3)
     assert _exit_code(search, False, False) == 2
     play(search, lambda case: VALID, 3)
     assert _exit_code(search, False, False) == 0
@@ -239,7 +239,7 @@ def test_a_finding_that_does_not_come_again_is_kept_and_not_reduced(tmp_path):
 
 
 def test_another_anomaly_does_not_count_as_the_same_finding(tmp_path):
-    stale = Outcome("violation", "old", "folder", ["stale read"])
+    stale = RunOutcome("violation", "old", "folder", ["stale read"])
     search = search_of(describe(tmp_path))
     play(search, lambda case: LOST if faults_of(case) else stale, 6)
     assert search.state.findings[0].refused == ["without partition"]
@@ -247,7 +247,7 @@ def test_another_anomaly_does_not_count_as_the_same_finding(tmp_path):
 
 def test_rare_moments_come_first_and_files_take_turns_with_lines(tmp_path):
     line, once = (("log", "snapshot written"),), (("file", "tmp-xyz"), ("is", "replaced"))
-    seen = iter([Outcome("valid", "", "", moments={JOURNAL: 900, DUMP: 3, line: 3, once: 1})])
+    seen = iter([RunOutcome("valid", "", "", moments={JOURNAL: 900, DUMP: 3, line: 3, once: 1})])
     search = search_of(describe(tmp_path))
     done = play(search, lambda case: next(seen, VALID), 40)
     assert [trial.purpose for trial, _ in done[:4]] == ["shape", "moment"] * 2
@@ -265,15 +265,15 @@ def test_rare_moments_come_first_and_files_take_turns_with_lines(tmp_path):
 def test_a_line_is_awaited_only_with_faults_that_have_no_finding(tmp_path):
     moments = {(("log", "lost the lead"),): 3}
     search = search_of(describe(tmp_path))
-    shown = iter([Outcome("violation", "", "", ["lost write"], moments), *[VALID] * REPETITIONS])
-    done = play(search, lambda case: next(shown, Outcome("valid", "", "", moments=moments)), REPETITIONS + 3)
+    shown = iter([RunOutcome("violation", "", "", ["lost write"], moments), *[VALID] * REPETITIONS])
+    done = play(search, lambda case: next(shown, RunOutcome("valid", "", "", moments=moments)), REPETITIONS + 3)
     assert [trial.purpose for trial, _ in done[-2:]] == ["shape", "moment"]
     assert faults_of(done[-1][1])[:-1] == faults_of(done[-2][1])
 
 
 def test_the_next_call_goes_on_unless_a_file_has_changed(tmp_path):
     def system(case):
-        return LOST if case.seed % 3 else Outcome("valid", "", "", moments={DUMP: 2})
+        return LOST if case.seed % 3 else RunOutcome("valid", "", "", moments={DUMP: 2})
 
     path, folder = describe(tmp_path), tmp_path / "results/mine/1-explore"
     whole = play(search_of(path), system, 16)

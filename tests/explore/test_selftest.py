@@ -17,7 +17,7 @@ from rashomon.harness.cli.main import main
 from rashomon.harness.cli.selftest import make_rows, selftest_simulated
 from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.explore.draw_run import draw_run
-from rashomon.harness.explore.exploration import Budget, DistinctFinding, RunFunction
+from rashomon.harness.explore.exploration import DistinctFinding, ExplorationBudget, RunFunction
 from rashomon.harness.explore.selftest import attribution as attribution_module
 from rashomon.harness.explore.selftest.attribution import Attribution, _faults_of_scenario, attribute_finding
 from rashomon.harness.explore.selftest.cases import (
@@ -34,8 +34,8 @@ from rashomon.harness.explore.selftest.table import (
     NO_FALSE_ALARM,
     NOT_FOUND,
     UNKNOWN,
-    Row,
-    Summary,
+    SelftestRow,
+    SelftestSummary,
     as_json_text,
     as_markdown,
     exit_code,
@@ -173,7 +173,9 @@ def run_selftest(
     run_function: RunFunction, chosen: Sequence[Case], **budget: Any
 ) -> tuple[Selftest, list[tuple[str, int]]]:
     """Run a selftest without attribution. Return it, and the calls of `on_found`: titles of cases with seeds."""
-    selftest = Selftest(chosen, Budget(**budget), jobs=3, run_function=run_function, executor=ShuffledExecutor())
+    selftest = Selftest(
+        chosen, ExplorationBudget(**budget), jobs=3, run_function=run_function, executor=ShuffledExecutor()
+    )
     found: list[tuple[str, int]] = []
 
     def on_found(index: int, seed: int, new: list[DistinctFinding]) -> None:
@@ -183,9 +185,9 @@ def run_selftest(
     return selftest, found
 
 
-def summary_of(rows: Sequence[Row], **more: Any) -> Summary:
+def summary_of(rows: Sequence[SelftestRow], **more: Any) -> SelftestSummary:
     plain = {"started": "2020-01-01T00:00:00+00:00", "jobs": 2, "interrupted": False}
-    return Summary(**{**plain, "seconds": 12.5, "rows": tuple(rows), **more})
+    return SelftestSummary(**{**plain, "seconds": 12.5, "rows": tuple(rows), **more})
 
 
 RAFT = [case_of("raft", "votes-twice"), case_of("raft", "handled-twice"), case_of("raft", "")]
@@ -241,11 +243,11 @@ def test_a_finding_that_the_same_run_has_without_the_bug_is_a_false_alarm() -> N
 
 
 ROWS = [
-    Row("raft", "raft", "bug", "a|b", "violation", 12, 0.5, 12, (str(STALE), "invariants: x"), "It was stale.",
+    SelftestRow("raft", "raft", "bug", "a|b", "violation", 12, 0.5, 12, (str(STALE), "invariants: x"), "It was stale.",
         ("kill", "partition"), 4, 1, 2, True, "results/selftest/a run"),
-    Row("raft", "raft", "bug", "c", "valid", 1000, 80.0, sentence="no finding in 1,000 runs"),
-    Row("quorum", "quorum(read_quorum=1)", "limit", "a partition", "violation", 1, 0.1, 1, (str(STALE),), "Stale.", ()),
-    Row("raft", "raft", "correct", "", "valid", 1000, 81.0, sentence="no finding in 1,000 runs"),
+    SelftestRow("raft", "raft", "bug", "c", "valid", 1000, 80.0, sentence="no finding in 1,000 runs"),
+    SelftestRow("quorum", "quorum(read_quorum=1)", "limit", "a partition", "violation", 1, 0.1, 1, (str(STALE),), "Stale.", ()),
+    SelftestRow("raft", "raft", "correct", "", "valid", 1000, 81.0, sentence="no finding in 1,000 runs"),
 ]  # fmt: skip
 
 
@@ -327,7 +329,7 @@ def test_the_command_saves_the_table_and_the_runs_with_findings(tmp_path: Path) 
 def test_an_interrupted_selftest_saves_the_table_so_far(tmp_path: Path) -> None:
     interrupt = threading.Event()
     interrupt.set()
-    summary, code = selftest_simulated(cases(["paxos"]), Budget(runs=100), tmp_path, interrupt, jobs=1)
+    summary, code = selftest_simulated(cases(["paxos"]), ExplorationBudget(runs=100), tmp_path, interrupt, jobs=1)
     assert code == 130 and summary.interrupted
     assert len(summary.rows) == len(cases(["paxos"]))
     assert list(tmp_path.glob("selftest/*-selftest/selftest.md"))

@@ -23,7 +23,7 @@ from rashomon.harness.history.formats import text as lines
 from rashomon.harness.history.formats.python import record_from
 from rashomon.harness.history.formats.table import format_cell, parse_cell
 from rashomon.harness.history.formats.text import BadLine
-from rashomon.harness.history.operations import Operation, PairedOperations
+from rashomon.harness.history.operations import HistoryOperation, PairedOperations
 from tests.support.references import REFERENCES, random_history
 
 JSONL = """\
@@ -89,7 +89,7 @@ process;type;f;value;time_ms
 Short = tuple[int | str, str, str, Any, Any, str]
 
 
-def short(operations: list[Operation]) -> list[Short]:
+def short(operations: list[HistoryOperation]) -> list[Short]:
     return [(one.process, one.f, one.key, one.value, one.result, one.type) for one in operations]
 
 
@@ -243,7 +243,7 @@ def test_formats_are_recognised_by_what_is_in_the_file(tmp_path: Path, text: str
     assert open_history(tmp_path / "anything").format == format
 
 
-def events_of(history: list[Operation], failed: list[Operation], chance: random.Random) -> list[Event]:
+def events_of(history: list[HistoryOperation], failed: list[HistoryOperation], chance: random.Random) -> list[Event]:
     moments: list[tuple[int, Event]] = []
     for one in [*history, *failed]:
         event: Event = {"process": one.process, "f": one.f, "value": one.value}
@@ -284,7 +284,7 @@ def test_what_is_written_is_read_as_it_was(tmp_path: Path, format: str, name: st
             assert open_history(tmp_path / f"{seed}").format.removesuffix("-keyed") == format, where
 
 
-def is_refusal(one: Operation) -> bool:
+def is_refusal(one: HistoryOperation) -> bool:
     return (one.f in ("cas", "acquire", "release") and one.result is False) or (
         one.f in ("dequeue", "pop") and one.result is None and one.type == "ok"
     )
@@ -309,7 +309,7 @@ def test_the_events_of_a_record_are_its_operations(name: str) -> None:
             )
 
 
-def overlapping(one: Operation, record: PairedOperations) -> list[Operation]:
+def overlapping(one: HistoryOperation, record: PairedOperations) -> list[HistoryOperation]:
     return [
         other
         for other in record.operations

@@ -15,7 +15,7 @@ from rashomon.harness.cli.main import main
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.formats import edn, events_of, open_history, write_history
 from rashomon.harness.history.formats.python import record_from
-from rashomon.harness.history.operations import Operation
+from rashomon.harness.history.operations import HistoryOperation
 from tests.support.references import REFERENCES, random_history
 
 HISTORY = "0 :invoke :write 1|0 :ok :write 1|:nemesis :info :start nil|1 :invoke :read nil|1 :ok :read 1"
@@ -231,7 +231,7 @@ def test_keys_that_are_converted_to_operation_maps_are_read_and_separated_by_kno
     """Knossos sees process, type, f and value. It takes refusals for failures, so the histories have none."""
     for seed in range(25):
         chance = random.Random(f"{name} {seed}")
-        history: list[Operation] = []
+        history: list[HistoryOperation] = []
         keys = chance.choice([[""], ["k"], ["", "k", "1"], ["room 7", 'a "b", c', "k0.0"]])
         for number, key in enumerate(keys):
             for one in random_history(chance, REFERENCES[name], 8, 0.2, spoiled=0.3):

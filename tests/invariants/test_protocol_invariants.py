@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from rashomon.harness.invariants.checker import Judge
+from rashomon.harness.invariants.checker import InvariantMonitor
 from rashomon.harness.invariants.observations import InvariantChecker
 from rashomon.harness.invariants.replicated_log import ANSWERS
 from rashomon.harness.simulator.run import simulate
@@ -35,7 +35,7 @@ class Cluster:
         machine = WriteOnce if protocol == "paxos" else KeyValue
         self.invariants = InvariantChecker(machine.is_query, machine.weakly_durable)
         names = ("n1", "n2", "n3")
-        self.judge = Judge(cls, machine, cls.Options.model_validate(options or {}), names, self.invariants)
+        self.judge = InvariantMonitor(cls, machine, cls.Options.model_validate(options or {}), names, self.invariants)
         for name in names:
             self.judge.start(0, name, [])
 

@@ -20,7 +20,7 @@ from rashomon.node.protocol import Outcome
 from rashomon.node.protocols.cached.items import TRANSITIONS
 from rashomon.node.protocols.cached.options import CachedOptions
 from rashomon.node.protocols.cached.protocol import Cached
-from rashomon.node.protocols.cached.server import Server
+from rashomon.node.protocols.cached.server import CacheServer
 from tests.support.fake_network import FakeNetwork
 from tests.support.stress import RandomFaults
 from tests.support.transaction_clients import LIMITS, TransactionClients
@@ -54,7 +54,7 @@ def test_scenarios_go_as_they_are_written(name: str) -> None:
 
 def test_a_deadlock_is_broken(monkeypatch: pytest.MonkeyPatch) -> None:
     assert len(logged(play("a deadlock is broken")[1], "n1", "deadlock: ")) == 1
-    monkeypatch.setattr(Server, "_break_deadlock", lambda self: False)
+    monkeypatch.setattr(CacheServer, "_break_deadlock", lambda self: False)
     assert play("a deadlock is broken")[0] != "valid"
 
 
@@ -109,9 +109,9 @@ def test_without_its_mechanism_a_scenario_goes_wrong(name: str, bugs: list[str],
 
 
 def test_a_new_server_that_forgets_what_caches_hold_leaves_an_old_copy(monkeypatch: pytest.MonkeyPatch) -> None:
-    on_holds = Server._on_holds
+    on_holds = CacheServer._on_holds
     monkeypatch.setattr(
-        Server, "_on_holds", lambda self, holder, message: on_holds(self, holder, message | {"items": {}})
+        CacheServer, "_on_holds", lambda self, holder, message: on_holds(self, holder, message | {"items": {}})
     )
     assert play("the server is replaced")[0] != "valid"
 

@@ -9,7 +9,7 @@ from typing import Any, ClassVar
 import pytest
 
 from rashomon.node.protocol import Message, Outcome, Protocol, Record, Request, Status
-from rashomon.node.protocols.cached.client_log import Changes, ClientLog, Copy
+from rashomon.node.protocols.cached.client_log import Changes, ClientLog, LogCopy
 from tests.support.fake_network import Answer, FakeNetwork
 from tests.support.stress import ProtocolViolation, RandomFaults, assert_bug_is_found
 
@@ -283,7 +283,7 @@ def test_random_faults_find_mistakes(log: type[ClientLog]) -> None:
 
 
 def test_a_copy_knows_what_has_changed_since() -> None:
-    copy = Copy()
+    copy = LogCopy()
     copy.add(1, {"x": [1, "a"], "y": [1, "b"]})
     copy.add(2, {"x": [2, "c"]})
     assert copy.since(0) == copy.changes == {"x": [2, "c"], "y": [1, "b"]}

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from rashomon.harness.checkers.models import MODELS
-from rashomon.harness.history.operations import Operation as Judged
+from rashomon.harness.history.operations import HistoryOperation as Judged
 from rashomon.node.machine import Machine, Operation
 from rashomon.node.machines import MACHINES
 from tests.support.brute import operation as judged

@@ -12,7 +12,7 @@ from rashomon.node.bugs import bugs_of, with_bugs
 from rashomon.node.protocol import Message, Protocol
 from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.protocols.raft import Raft
-from rashomon.node.protocols.raft_log import Log
+from rashomon.node.protocols.raft_log import RaftLog
 from tests.support.fake_clients import Clients
 from tests.support.fake_network import FakeNetwork, PacketFaults
 from tests.support.raft_invariants import RaftInvariants
@@ -364,7 +364,7 @@ def test_the_journal_and_the_log_are_bounded_and_still_hold_everything() -> None
 
 
 def test_a_log_forgets_its_beginning_and_knows_its_terms() -> None:
-    log = Log()
+    log = RaftLog()
     log.replace_from(1, [[1, "a"], [1, "b"], [2, "c"], [4, "d"]])
     assert [log.term(index) for index in range(6)] == [0, 1, 1, 2, 4, None]
     assert log.first_of_its_term(2) == 1

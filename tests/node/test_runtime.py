@@ -13,7 +13,14 @@ import pytest
 
 from rashomon.node.journal import Journal, JournalFailed
 from rashomon.node.protocol import Outcome, Request
-from rashomon.node.runtime import EXIT_HANDLER_RAISED, EXIT_JOURNAL_FAILED, Busy, Mailbox, Received, rng_for_incarnation
+from rashomon.node.runtime import (
+    EXIT_HANDLER_RAISED,
+    EXIT_JOURNAL_FAILED,
+    Busy,
+    EventQueue,
+    Received,
+    rng_for_incarnation,
+)
 from tests.support.replica_protocols import DurableReplica, NeverAnswers, RuntimeFixture, read, write
 from tests.support.waiting import wait_for
 
@@ -310,7 +317,7 @@ def test_a_runtime_that_stops_tells_its_clients_that_it_does_not_know(tmp_path: 
 
 
 def test_a_mailbox_takes_all_or_nothing() -> None:
-    mailbox = Mailbox(3)
+    mailbox = EventQueue(3)
     letters = [Received("n2", {"n": n}) for n in range(4)]
     assert not mailbox.offer(letters)
     assert mailbox.offer(letters[:2])

@@ -6,11 +6,11 @@ The write may still be on its way. The next read, at another replica, returns an
 from __future__ import annotations
 
 from rashomon.node.protocol import replica_number
-from rashomon.node.protocols.quorum import Quorum, Task
+from rashomon.node.protocols.quorum import Quorum, QuorumOperation
 
 
 class TrustsItsOwnWrites(Quorum):
-    def _store_newest(self, task: Task) -> None:
+    def _store_newest(self, task: QuorumOperation) -> None:
         super()._store_newest(task)
         if task.storing and task.storing.version[1] == replica_number(self.io.id):
             task.stored_by = set(self.io.replicas)

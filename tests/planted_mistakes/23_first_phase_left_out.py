@@ -6,11 +6,11 @@ Another replica may have written since. Then the acknowledged write has the lowe
 from __future__ import annotations
 
 from rashomon.node.protocol import replica_number
-from rashomon.node.protocols.quorum import Quorum, Task
+from rashomon.node.protocols.quorum import Quorum, QuorumOperation
 
 
 class LeavesOutTheFirstPhase(Quorum):
-    def _advance(self, task: Task) -> None:
+    def _advance(self, task: QuorumOperation) -> None:
         copy = self._copy(task.operation["key"])
         if task.id is not None and task.storing is None and copy.version[1] == replica_number(self.io.id):
             task.copies[self.io.id] = copy

@@ -5,11 +5,11 @@ If a newer copy comes meanwhile, the read returns that one, and has made sure on
 
 from __future__ import annotations
 
-from rashomon.node.protocols.quorum import Quorum, Task
+from rashomon.node.protocols.quorum import Quorum, QuorumOperation
 
 
 class NotesItsOwnCopy(Quorum):
-    def _advance(self, task: Task) -> None:
+    def _advance(self, task: QuorumOperation) -> None:
         if task.storing is None:
             task.copies.setdefault(self.io.id, self._copy(task.operation["key"]))
             if len(task.copies) < self.read_quorum:

@@ -7,7 +7,7 @@ from pathlib import Path
 from click.testing import CliRunner
 
 from rashomon.harness.cli.main import main
-from rashomon.harness.report.compare import Row, align, find_parting
+from rashomon.harness.report.compare import ComparedStep, align, find_parting
 from rashomon.harness.report.story import Moment
 
 ASKED = Moment(1, "request", "client asks n1: read x", "n1")
@@ -25,30 +25,30 @@ def leads(replica, time=5):
 def test_what_both_runs_have_stands_in_one_row():
     message = Moment(2, "message", "n1 -> n2: accept", "n1")
     rows = align([ASKED, answered(1)], [ASKED, message, answered(2)])
-    assert rows == [Row(ASKED, ASKED), Row(None, message), Row(answered(1), answered(2))]
+    assert rows == [ComparedStep(ASKED, ASKED), ComparedStep(None, message), ComparedStep(answered(1), answered(2))]
 
 
 def test_runs_part_at_the_takeover_before_the_first_answer_that_differs():
     first, second = [KILLED, leads("n2"), answered("null")], [KILLED, leads("n3"), answered(1)]
     rows = align(first, second)
-    assert rows[find_parting(rows)] == Row(leads("n2"), leads("n3"))
+    assert rows[find_parting(rows)] == ComparedStep(leads("n2"), leads("n3"))
 
 
 def test_a_takeover_by_another_replica_than_the_one_that_answered_is_not_where_runs_part():
     rows = align([KILLED, leads("n3"), answered("ok")], [KILLED, leads("n3"), answered("not the leader")])
-    assert rows[find_parting(rows)] == Row(answered("ok"), answered("not the leader"))
+    assert rows[find_parting(rows)] == ComparedStep(answered("ok"), answered("not the leader"))
 
 
 def test_without_a_takeover_runs_part_at_the_answer():
     rows = align([KILLED, answered("null")], [KILLED, answered(1)])
-    assert rows[find_parting(rows)] == Row(answered("null"), answered(1))
+    assert rows[find_parting(rows)] == ComparedStep(answered("null"), answered(1))
 
 
 def test_runs_with_the_same_answers_part_at_the_first_event_that_one_lacks():
     message = Moment(2, "message", "n1 -> n2: accept", "n1")
     assert find_parting(align([ASKED, answered(1)], [ASKED, message, answered(1)])) is None
     rows = align([ASKED, answered(1)], [ASKED, KILLED, answered(1)])
-    assert rows[find_parting(rows)] == Row(None, KILLED)
+    assert rows[find_parting(rows)] == ComparedStep(None, KILLED)
 
 
 def test_the_command_plays_a_scenario_on_two_systems(tmp_path):

@@ -19,7 +19,7 @@ from rashomon.harness.history.faults import RecordedInjection, find_injections
 from rashomon.harness.report import write_report
 from rashomon.harness.report.fault_timeline import read_notes, read_roles
 from rashomon.harness.report.finding_picture import draw_picture, read_findings
-from rashomon.harness.report.operations import Operation, read_operations
+from rashomon.harness.report.operations import DisplayedOperation, read_operations
 from rashomon.harness.report.page import report_page
 from rashomon.harness.report.page_data import script_json
 from rashomon.harness.report.run_folder import LOG_LINES, read_run_folder
@@ -394,10 +394,12 @@ def test_a_picture_keeps_labels_apart_and_inside(violation: Path) -> None:
             assert all(0 <= bar.left <= bar.left + bar.width <= 100.001 for bar in row)
 
 
-def operation(process: str, call_ms: float, took_ms: float | None, outcome: str = "ok", value: str = "1") -> Operation:
+def operation(
+    process: str, call_ms: float, took_ms: float | None, outcome: str = "ok", value: str = "1"
+) -> DisplayedOperation:
     call = int(call_ms * 1e6)
     returned = None if took_ms is None else call + int(took_ms * 1e6)
-    return Operation(process, "write", "k", outcome, call, returned, value, None, None, "n1", None)
+    return DisplayedOperation(process, "write", "k", outcome, call, returned, value, None, None, "n1", None)
 
 
 def test_a_long_pause_between_operations_becomes_a_break() -> None:

@@ -23,7 +23,7 @@ from rashomon.harness.studies.availability.estimate import (
     variants_of,
 )
 from rashomon.harness.studies.availability.failures import Failures, Span
-from rashomon.harness.studies.availability.outages import CAUSES, Lost, Measured, Variant, measure
+from rashomon.harness.studies.availability.outages import CAUSES, AvailabilityVariant, Lost, Measured, measure
 from rashomon.harness.studies.availability.picture import draw
 from rashomon.node.protocol import Message, Outcome, Protocol, Record, Request, Status
 from rashomon.node.protocols import PROTOCOLS
@@ -89,7 +89,7 @@ def test_a_faster_repair_does_not_shorten_a_failover() -> None:
 # ---- simulated outages
 
 
-def lost_by_each_replica(variant: Variant, replay_seconds: float = 0.1) -> list[Lost]:
+def lost_by_each_replica(variant: AvailabilityVariant, replay_seconds: float = 0.1) -> list[Lost]:
     """Kill n3, n2 and n1 in turn, each for an hour. This would never end if the month between were simulated."""
     spans = [
         span
@@ -110,13 +110,13 @@ def test_every_shipped_protocol_is_measured(name: str) -> None:
 
 
 def test_primary_backup_waits_for_its_failure_detector() -> None:
-    variant = Variant("slow", "primary-backup", {"failure_timeout_seconds": 3})
+    variant = AvailabilityVariant("slow", "primary-backup", {"failure_timeout_seconds": 3})
     for lost in lost_by_each_replica(variant):
         assert 2.8 < lost["detection"] <= sum(lost.values()) < 3.4
 
 
 def test_a_lease_costs_what_is_left_of_it_after_the_detection() -> None:
-    variant = Variant("long", "leased-primary", {"lease_seconds": 4, "max_drift": 0})
+    variant = AvailabilityVariant("long", "leased-primary", {"lease_seconds": 4, "max_drift": 0})
     outages = [lost for lost in lost_by_each_replica(variant) if lost]
     assert outages
     for lost in outages:
@@ -124,7 +124,9 @@ def test_a_lease_costs_what_is_left_of_it_after_the_detection() -> None:
 
 
 def test_two_phase_commit_waits_for_every_repair() -> None:
-    assert lost_by_each_replica(Variant("2PC", "two-phase-commit")) == [{"repair": pytest.approx(3_600)}] * 3
+    assert (
+        lost_by_each_replica(AvailabilityVariant("2PC", "two-phase-commit")) == [{"repair": pytest.approx(3_600)}] * 3
+    )
 
 
 def test_only_a_cold_standby_replays() -> None:
@@ -134,8 +136,10 @@ def test_only_a_cold_standby_replays() -> None:
     assert slow[2]["replay"] == pytest.approx(10 * fast[2]["replay"])
 
 
-@pytest.mark.parametrize("variant", [Variant("raft", "raft"), COLD_STANDBY], ids=lambda variant: variant.title)
-def test_leaving_time_out_changes_little(variant: Variant) -> None:
+@pytest.mark.parametrize(
+    "variant", [AvailabilityVariant("raft", "raft"), COLD_STANDBY], ids=lambda variant: variant.title
+)
+def test_leaving_time_out_changes_little(variant: AvailabilityVariant) -> None:
     comparison = compare(variant, Failures(240, 20, replicas=3, seed=1), 400, 0.1)
     assert comparison.whole_seconds > 1
     assert abs(comparison.difference) < 0.1

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from rashomon.harness.errors import BadInput
-from rashomon.harness.studies.interleavings import ANOMALIES, Interleavings, Level
+from rashomon.harness.studies.interleavings import ANOMALIES, Interleavings, LevelResult
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.described import DescribedSystem
 from rashomon.harness.systems.programs import clients
@@ -161,4 +161,4 @@ def test_an_error_in_commit_that_proves_nothing_leaves_it_open(start: Start) -> 
 def test_a_level_between_two_of_the_literature() -> None:
     prevented = {"G0", "G1a", "G1b", "G1c", "OTV", "PMP", "P4", "G-single", "G2-item"}
     found = {anomaly.symbol: "hides" if anomaly.symbol in prevented else "possible" for anomaly in ANOMALIES}
-    assert Level("", found).literature == "repeatable read and snapshot isolation"
+    assert LevelResult("", found).literature == "repeatable read and snapshot isolation"

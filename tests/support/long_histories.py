@@ -13,7 +13,7 @@ from typing import Any, Protocol
 
 from msgspec.structs import replace
 
-from rashomon.harness.history.operations import Operation
+from rashomon.harness.history.operations import HistoryOperation
 from tests.support.brute import operation
 
 WrongEnd = list[tuple[str, Any, Any]]
@@ -131,14 +131,14 @@ MACHINES: dict[str, Callable[[], Machine]] = {
 
 def long_history(
     machine: Machine, operations: int, processes: int, crashed: float = 0.0, key: str = "x", seed: int = 1
-) -> list[Operation]:
+) -> list[HistoryOperation]:
     """Return a linearizable history on one key. `crashed` is the share of operations with an unknown outcome."""
     rng = random.Random(seed)
     roll = rng.random
     names, next_name, clock = list(range(processes)), processes, 0
-    busy: list[Operation | None] = [None] * processes
+    busy: list[HistoryOperation | None] = [None] * processes
     happened = [False] * processes
-    made: list[Operation] = []
+    made: list[HistoryOperation] = []
     open_ones = 0
     while len(made) < operations or open_ones:
         slot = int(roll() * processes)
@@ -171,7 +171,7 @@ def long_history(
     return made
 
 
-def with_wrong_end(history: list[Operation], wrong_end: WrongEnd) -> list[Operation]:
+def with_wrong_end(history: list[HistoryOperation], wrong_end: WrongEnd) -> list[HistoryOperation]:
     """Return a copy of the history with these operations at its end."""
     end = max(max(one.began, one.ended or 0) for one in history) + 1
     added = []

@@ -9,7 +9,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from rashomon.harness.checkers.models.revisions import revision_of
-from rashomon.harness.history.operations import Operation
+from rashomon.harness.history.operations import HistoryOperation
 from tests.support.long_histories import WrongEnd, long_history
 
 
@@ -76,7 +76,9 @@ class _StoreMachine:
         return answer
 
 
-def long_store_history(operations: int, clients: int, crashed: float, keys: int = 10, seed: int = 1) -> list[Operation]:
+def long_store_history(
+    operations: int, clients: int, crashed: float, keys: int = 10, seed: int = 1
+) -> list[HistoryOperation]:
     """Return a linearizable history. `crashed` is the share of operations with an unknown outcome."""
     history = long_history(_StoreMachine(keys), operations, clients, crashed, seed=seed)
     for one in history:
@@ -84,7 +86,7 @@ def long_store_history(operations: int, clients: int, crashed: float, keys: int 
     return history
 
 
-def with_old_revision(history: list[Operation]) -> list[Operation]:
+def with_old_revision(history: list[HistoryOperation]) -> list[HistoryOperation]:
     """A read gets the whole answer of an earlier one, though a newer revision had been shown before it."""
     late = _late(history, lambda one: one.f == "get")
     early = [
@@ -94,20 +96,20 @@ def with_old_revision(history: list[Operation]) -> list[Operation]:
     return _with(history, late, result=next(one.result for one in reversed(early) if revision_of(one) < shown))
 
 
-def with_wrong_value(history: list[Operation]) -> list[Operation]:
+def with_wrong_value(history: list[HistoryOperation]) -> list[HistoryOperation]:
     """A read returns another value than the one that was put at the revision it names."""
     late = _late(history, lambda one: one.f == "get" and one.result[1] > 0)
     return _with(history, late, result=[late.result[0] - 1, *late.result[1:]])
 
 
-def with_wrong_transaction(history: list[Operation]) -> list[Operation]:
+def with_wrong_transaction(history: list[HistoryOperation]) -> list[HistoryOperation]:
     """A transaction was carried out though it expected the revision before the last change of its key."""
     late = _late(history, lambda one: one.f == "txn" and one.result[0] is True and one.value[0] > 0)
     revisions = [one.result for one in history if one.f == "put" and one.type == "ok" and one.key == late.key]
     return _with(history, late, value=[max(one for one in revisions if one < late.value[0]), *late.value[1:]])
 
 
-def with_gap(history: list[Operation], missing: int | None = None) -> list[Operation]:
+def with_gap(history: list[HistoryOperation], missing: int | None = None) -> list[HistoryOperation]:
     """So many revisions are missing: by default, more than there are operations of unknown outcome."""
     first = revision_of(_late(history, lambda one: one.f == "put"))
     jump = missing or 1 + sum(one.type == "info" for one in history)
@@ -115,7 +117,7 @@ def with_gap(history: list[Operation], missing: int | None = None) -> list[Opera
     def move(part: Any) -> Any:
         return part + jump if isinstance(part, int) and not isinstance(part, bool) and part >= first else part
 
-    def moved(one: Operation) -> Operation:
+    def moved(one: HistoryOperation) -> HistoryOperation:
         value = [move(one.value[0]), *one.value[1:]] if one.f == "txn" else one.value
         result = one.result
         if one.f == "put":
@@ -130,7 +132,7 @@ def with_gap(history: list[Operation], missing: int | None = None) -> list[Opera
     return [moved(one) for one in history]
 
 
-VIOLATIONS: dict[str, Callable[[list[Operation]], list[Operation]]] = {
+VIOLATIONS: dict[str, Callable[[list[HistoryOperation]], list[HistoryOperation]]] = {
     "old revision": with_old_revision,
     "wrong value": with_wrong_value,
     "wrong transaction": with_wrong_transaction,
@@ -139,9 +141,9 @@ VIOLATIONS: dict[str, Callable[[list[Operation]], list[Operation]]] = {
 """By name: returns a copy of a long history with one error at about nine tenths of it."""
 
 
-def _late(history: list[Operation], fits: Callable[[Operation], bool]) -> Operation:
+def _late(history: list[HistoryOperation], fits: Callable[[HistoryOperation], bool]) -> HistoryOperation:
     return next(one for one in history[len(history) * 9 // 10 :] if one.type == "ok" and fits(one))
 
 
-def _with(history: list[Operation], changed: Operation, **fields: Any) -> list[Operation]:
+def _with(history: list[HistoryOperation], changed: HistoryOperation, **fields: Any) -> list[HistoryOperation]:
     return [replace(one, **(fields if one is changed else {})) for one in history]

@@ -21,7 +21,7 @@ IDLE_SECONDS = 60.0
 """How long a connection may stay open without a request."""
 
 
-class Request(NamedTuple):
+class HttpRequest(NamedTuple):
     method: str
     parts: tuple[str, ...]
     """The decoded path: `/proxies/a` is `("proxies", "a")`, and `/proxies/` is `("proxies", "")`."""
@@ -34,7 +34,7 @@ class Answer(NamedTuple):
     """A JSON value; None for no content."""
 
 
-Handler = Callable[[Request], Awaitable[Answer]]
+Handler = Callable[[HttpRequest], Awaitable[Answer]]
 
 
 class _Head(NamedTuple):
@@ -114,7 +114,7 @@ class HttpServer:
         *folders, last = head.target.partition("?")[0].split("/")
         parts = tuple(unquote(part) for part in [*filter(None, folders), last])
         try:
-            return await self._handler(Request(head.method, parts, body))
+            return await self._handler(HttpRequest(head.method, parts, body))
         except ApiError as error:
             return _error_answer(error)
 

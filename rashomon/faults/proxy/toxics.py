@@ -134,7 +134,7 @@ class Effect:
         return False
 
 
-class Latency(Effect):
+class LatencyEffect(Effect):
     """Delays each chunk by `latency`, plus or minus up to `jitter`. Chunks stay in order."""
 
     def restart(self, now: float) -> None:
@@ -255,7 +255,7 @@ class ToxicType(NamedTuple):
 
 
 TOXIC_TYPES: dict[str, ToxicType] = {
-    "latency": ToxicType(Latency, ("latency", "jitter")),
+    "latency": ToxicType(LatencyEffect, ("latency", "jitter")),
     "bandwidth": ToxicType(Bandwidth, ("rate",)),
     "slow_close": ToxicType(SlowClose, ("delay",)),
     "timeout": ToxicType(Timeout, ("timeout",)),

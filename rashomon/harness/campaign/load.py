@@ -276,7 +276,7 @@ def _parse_choice(item: Any) -> tuple[FaultChoice, dict[str, Any]]:
 # Files
 
 
-class _Entry(BaseModel):
+class _CampaignEntry(BaseModel):
     """The keys of a campaign file and of each entry of its `cases`."""
 
     model_config = ConfigDict(extra="forbid", strict=True)
@@ -473,8 +473,10 @@ def _cases_of(document: Document, path: Path, overrides: Overrides | None) -> li
             sentence = f"this file describes a system: name it in a campaign, as `systems: {path.name}`"
             raise document.error(sentence, (key,))
     for key in top:
-        if key not in _Entry.model_fields:
-            raise document.error(str(unknown_name("key", key, [*_File.model_fields, *_Entry.model_fields])), (key,))
+        if key not in _CampaignEntry.model_fields:
+            raise document.error(
+                str(unknown_name("key", key, [*_File.model_fields, *_CampaignEntry.model_fields])), (key,)
+            )
     try:
         file = _File.model_validate(own)
     except ValidationError as error:
@@ -489,9 +491,9 @@ def _cases_of(document: Document, path: Path, overrides: Overrides | None) -> li
         for system_number, merged in overrides.by_system(located):
             try:
                 merged, parts = _split_parts(merged)
-                specs += _make_cases(name, _Entry.model_validate(merged), entry, parts, MOST_CASES - len(specs))
+                specs += _make_cases(name, _CampaignEntry.model_validate(merged), entry, parts, MOST_CASES - len(specs))
             except ValidationError as error:
-                sentence, place = explain(error, _Entry)
+                sentence, place = explain(error, _CampaignEntry)
                 if place[:2] == ("systems", 0):
                     place = ("systems", system_number, *place[2:])
                 inside = file.cases and place and place[0] in entry
@@ -561,7 +563,7 @@ def _locate_systems(entry: dict[str, Any], folder: Path) -> dict[str, Any]:
 
 
 def _make_cases(
-    campaign: str, entry: _Entry, own: Mapping[str, Any], parts: Mapping[str, int], most: int
+    campaign: str, entry: _CampaignEntry, own: Mapping[str, Any], parts: Mapping[str, int], most: int
 ) -> Iterator[RunSpec]:
     """Yield a case for each combination of the axes: `most` at most.
 
@@ -596,7 +598,7 @@ def _make_cases(
             yield case.model_copy(update={"seed": seed, "case": f"{name}, seed {seed}"})
 
 
-def _check_entry(entry: _Entry, own: Mapping[str, Any]) -> None:
+def _check_entry(entry: _CampaignEntry, own: Mapping[str, Any]) -> None:
     """Refuse keys that exclude each other, clusters that a system doesn't have, and unknown checkers."""
     if entry.until_violation and entry.expect.verdict != "violation":
         raise validation_error("`until_violation` needs `expect: violation`", "until_violation")
@@ -614,7 +616,7 @@ def _check_entry(entry: _Entry, own: Mapping[str, Any]) -> None:
     check_checker_options(entry.checks, "checks", "options")
 
 
-def _count_replicas(entry: _Entry, named: SystemSpec, system: System, *place: str | int) -> int:
+def _count_replicas(entry: _CampaignEntry, named: SystemSpec, system: System, *place: str | int) -> int:
     """Return how many replicas the case has. Some systems have a number of their own; `check-client` uses one of them."""
     number = system.replicas
     if number is None or entry.replicas == 1:

@@ -20,7 +20,7 @@ from rashomon.harness.checkers.isolation.models import LEVELS, MODEL_OF
 from rashomon.harness.checkers.isolation.of_runs import Isolation, LevelOptions
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.history.events import BadHistory, Event
-from rashomon.harness.history.operations import TRANSACTION, Operation, pair_events
+from rashomon.harness.history.operations import TRANSACTION, HistoryOperation, pair_events
 from rashomon.harness.history.values import show
 
 _MOST_FINDINGS = 10
@@ -57,11 +57,11 @@ class Bank(Isolation):
         return CheckResult(self.name, "violation", sentence, findings, statistics)
 
 
-def _accounts(look: Operation) -> dict[str, Any]:
+def _accounts(look: HistoryOperation) -> dict[str, Any]:
     return {key: value for _, key, value in look.result}
 
 
-def _reads_accounts(operation: Operation) -> bool:
+def _reads_accounts(operation: HistoryOperation) -> bool:
     return len(operation.value) > 1 and all(f == "r" for f, _, _ in operation.value)
 
 
@@ -73,7 +73,7 @@ def _balance(account: Any) -> Any:
     return sum(_movements(account))
 
 
-def _explain(look: Operation, operations: Iterable[Operation]) -> Finding:
+def _explain(look: HistoryOperation, operations: Iterable[HistoryOperation]) -> Finding:
     """Return the finding of a wrong total, with a transfer of which only a part was seen."""
     accounts = _accounts(look)
     total = sum(map(_balance, accounts.values()))

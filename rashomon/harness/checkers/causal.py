@@ -59,7 +59,7 @@ from rashomon.harness.checkers.result import CheckResult, Finding, Verdict
 from rashomon.harness.checkers.single_pass.base import MOST_FINDINGS
 from rashomon.harness.checkers.written_values import NO_VALUE, READS, ambiguous_keys, problem_of_origin, written_value
 from rashomon.harness.history.events import BadHistory, Event
-from rashomon.harness.history.operations import Operation, PairedOperations, pair_events
+from rashomon.harness.history.operations import HistoryOperation, PairedOperations, pair_events
 from rashomon.harness.history.values import canonical, show
 
 _MINIMIZED = ("overwritten in its past", "replicas disagree", "causal cycle")
@@ -69,7 +69,7 @@ _MINIMIZED = ("overwritten in its past", "replicas disagree", "causal cycle")
 class Node:
     """An operation in the graph of causes."""
 
-    operation: Operation
+    operation: HistoryOperation
     session: int
     number: int
     """In its session, from 1."""
@@ -107,7 +107,7 @@ class CausalGraph:
         """`final_from` is the position in the history at which the final reads begin."""
         self.skipped = ambiguous_keys(record.operations)
         self.nodes: list[Node] = []
-        self.unexplained: list[tuple[Anomaly, str, Node, list[Operation]]] = []
+        self.unexplained: list[tuple[Anomaly, str, Node, list[HistoryOperation]]] = []
         """Reads without a source: what is wrong, also as the end of a sentence, the read, and the operations that prove it."""
         self.sessions = 0
         self._writes_by_value: dict[tuple[str, Hashable], Node] = {}
@@ -294,7 +294,7 @@ class Causal(Checker):
 
     # ---- findings
 
-    def _add(self, anomaly: Anomaly, sentence: str, key: str, proof: Iterable[Operation]) -> None:
+    def _add(self, anomaly: Anomaly, sentence: str, key: str, proof: Iterable[HistoryOperation]) -> None:
         if len(self._findings) >= MOST_FINDINGS:
             return
         operations = sorted(
@@ -309,7 +309,7 @@ class Causal(Checker):
         as_json = [operation.as_json() for operation in operations]
         self._findings.append(Finding(self.name, anomaly, sentence, key, as_json, prefix_end=end))
 
-    def _minimal_finding(self, anomaly: Anomaly, operations: Sequence[Operation]) -> Finding | None:
+    def _minimal_finding(self, anomaly: Anomaly, operations: Sequence[HistoryOperation]) -> Finding | None:
         """Return the same finding with fewer operations; None if it needs all of them."""
         kept, smaller = list(operations), None
         place = 0
@@ -432,7 +432,7 @@ def final_reads_position(history: Sequence[Event]) -> float:
     return float("inf") if position is None else position
 
 
-def _read_value(operation: Operation) -> Any:
+def _read_value(operation: HistoryOperation) -> Any:
     """Return the value that an `ok` operation saw, or `NO_VALUE`."""
     if operation.f in READS:
         return operation.result

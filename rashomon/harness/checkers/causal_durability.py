@@ -11,15 +11,15 @@ from typing import NamedTuple
 
 from rashomon.harness.checkers.describe import via, who
 from rashomon.harness.checkers.written_values import NO_VALUE, READS, ambiguous_keys, written_value
-from rashomon.harness.history.operations import Operation
+from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import canonical, show
 
 
-class MissingWrite(NamedTuple):
-    write: Operation
-    reads: Sequence[Operation]
+class MissingCausalWrite(NamedTuple):
+    write: HistoryOperation
+    reads: Sequence[HistoryOperation]
     """The last final read of the key on each replica."""
-    earlier: Sequence[Operation]
+    earlier: Sequence[HistoryOperation]
     """The operations with which the writer had read or written the values that those reads returned."""
 
     def describe(self) -> str:
@@ -34,16 +34,16 @@ class MissingWrite(NamedTuple):
         )
 
 
-def find_missing_writes(operations: Sequence[Operation], final_from: float) -> Iterator[MissingWrite]:
+def find_missing_writes(operations: Sequence[HistoryOperation], final_from: float) -> Iterator[MissingCausalWrite]:
     """Yield at most one missing write of each key. The final reads begin at the position `final_from`."""
     acknowledged = [operation for operation in operations if operation.type == "ok"]
     skipped = ambiguous_keys(operations)
-    final_reads: dict[str, list[Operation]] = {}
+    final_reads: dict[str, list[HistoryOperation]] = {}
     for operation in acknowledged:
         if operation.began > final_from and operation.f in READS and operation.key not in skipped:
             final_reads.setdefault(operation.key, []).append(operation)
     final_values = {key: {canonical(read.result) for read in reads} - {None} for key, reads in final_reads.items()}
-    known: dict[tuple[int | str, str], dict[Hashable, Operation]] = {}
+    known: dict[tuple[int | str, str], dict[Hashable, HistoryOperation]] = {}
     """For each process and key, those of the final values that the process has read or written."""
     for operation in acknowledged:
         if operation.key not in final_reads or operation.began > final_from:
@@ -52,7 +52,7 @@ def find_missing_writes(operations: Sequence[Operation], final_from: float) -> I
         written = written_value(operation)
         if written is not NO_VALUE and written is not None and len(seen) == len(final_values[operation.key]):
             last_reads = {read.replica: read for read in final_reads.pop(operation.key)}
-            yield MissingWrite(operation, list(last_reads.values()), list(seen.values()))
+            yield MissingCausalWrite(operation, list(last_reads.values()), list(seen.values()))
         value = operation.result if operation.f in READS else written
         if value is not NO_VALUE and canonical(value) in final_values[operation.key]:
             seen.setdefault(canonical(value), operation)

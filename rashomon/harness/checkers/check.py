@@ -47,7 +47,7 @@ from rashomon.harness.history.formats.jepsen import JEPSEN_FORMATS, is_read_of_n
 from rashomon.harness.history.formats.python import record_from
 from rashomon.harness.history.formats.rows import interpret_results
 from rashomon.harness.history.formats.transactions import look_for_transactions
-from rashomon.harness.history.operations import Operation, PairedOperations
+from rashomon.harness.history.operations import HistoryOperation, PairedOperations
 from rashomon.harness.history.values import show
 from rashomon.node.registry import unknown_name
 
@@ -58,8 +58,8 @@ __all__ = ["AUTO", "Finding", "History", "Result", "check"]
 
 AUTO = "auto"
 Result = CheckResult
-History = str | PathLike[str] | PairedOperations | Iterable[Mapping[str, Any] | Operation]
-_Locate = Callable[[Operation], str]
+History = str | PathLike[str] | PairedOperations | Iterable[Mapping[str, Any] | HistoryOperation]
+_Locate = Callable[[HistoryOperation], str]
 """Says where an operation is: `history.edn:7`."""
 _MAY_BE_REENTRANT = (
     "a holder was given the lock again, which is right only if the lock is re-entrant: say which it is, with --model lock or "
@@ -287,13 +287,13 @@ class _ReadingProgress:
                 raise _Cancelled
 
 
-def _iterable(history: object) -> Iterable[Mapping[str, Any] | Operation]:
+def _iterable(history: object) -> Iterable[Mapping[str, Any] | HistoryOperation]:
     if not isinstance(history, Iterable):
         raise BadInput(f"a history is the path of a file, or a list of operations or events, not {history!r:.80}")
     return history
 
 
-def _locate_event(operation: Operation) -> str:
+def _locate_event(operation: HistoryOperation) -> str:
     return f"event {operation.index} of the history"
 
 

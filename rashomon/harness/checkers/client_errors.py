@@ -107,7 +107,7 @@ _REMOVED = ", does `connect` or a time limit remove values, or has each connecti
 _CAS_QUESTION = "does `cas` return True though it was refused, or does the client compare, not the system?"
 
 
-class _Question(NamedTuple):
+class _ClientQuestion(NamedTuple):
     """What to ask about the client if a violation has one of these names, since such a mistake looks like it."""
 
     anomalies: str
@@ -121,72 +121,74 @@ class _Question(NamedTuple):
 
 
 _QUESTIONS = (
-    _Question(
+    _ClientQuestion(
         "lost write, lost mail",
         "does a write return only if it is committed, and the answer says so (its status, its error fields)?",
         _REFUSAL,
     ),
-    _Question(
+    _ClientQuestion(
         "lost element, lost entry",
         "does the system add the value, not the client, and does the method return only if the answer says that it was done?",
         _REFUSAL,
     ),
-    _Question(
+    _ClientQuestion(
         "counter too low",
         "does the system do the sum, not the client, and does `add` return only if the answer says that it was done?",
         _REFUSAL,
     ),
-    _Question(
+    _ClientQuestion(
         "dequeued twice, popped twice",
         "does the system take a value out as it answers, and does the client, or its library, never ask again by itself?",
         _AGAIN,
     ),
-    _Question(
+    _ClientQuestion(
         "stale read, order reversed, overwritten in its past, causal cycle, replicas disagree, value changed, "
         "empty although it was not",
         "does a read ask the replica anew each time, in a new transaction, for the newest value, and return an empty value as "
         "it is?",
         _NEWEST,
     ),
-    _Question("two CAS from one value, cas on a stale value, cas in a circle", _CAS_QUESTION, _REFUSAL),
-    _Question("logs differ, no such place", "does a read return the whole log, its first entry first?", _NEWEST),
-    _Question("out of order", "does `dequeue` take the oldest value?", _REFUSAL),
-    _Question(
+    _ClientQuestion("two CAS from one value, cas on a stale value, cas in a circle", _CAS_QUESTION, _REFUSAL),
+    _ClientQuestion("logs differ, no such place", "does a read return the whole log, its first entry first?", _NEWEST),
+    _ClientQuestion("out of order", "does `dequeue` take the oldest value?", _REFUSAL),
+    _ClientQuestion(
         "two holders, acquired twice, release refused wrongly, fencing token went back",
         "does `acquire` return a token though the lock was refused, or can a time limit free it?",
         _REFUSAL,
     ),
-    _Question("released without holding", "does `release` return True for a lock that another owner holds?", _REFUSAL),
-    _Question(
+    _ClientQuestion(
+        "released without holding", "does `release` return True for a lock that another owner holds?", _REFUSAL
+    ),
+    _ClientQuestion(
         "cas refused wrongly",
         "does `cas` pass on the old value as the old one, and return False only if the system itself has compared them?",
         _RETURNS_FALSE,
     ),
-    _Question(
+    _ClientQuestion(
         "write refused wrongly, acquire refused wrongly",
         "does a method return False without being sure, as after a second attempt?",
         _AGAIN,
     ),
-    _Question(
+    _ClientQuestion(
         "counter too high, appended twice, written twice, resurrected element, log position taken twice",
         "does the client, or its library, send an operation again by itself?",
         _AGAIN,
     ),
-    _Question(
+    _ClientQuestion(
         "value from nowhere, value from the future, phantom element, mark from nowhere",
         'does a read return the value of its whole key as written, 5 and not "5", and no late answer to another request?',
         _AGAIN,
     ),
-    _Question("failed write seen", _NOT_DONE, _NOT_DONE),
-    _Question(NO_PROGRESS, "does `close` end the connection, and `connect` open a new one?", ""),
-    _Question(CRASHED, "", ""),
+    _ClientQuestion("failed write seen", _NOT_DONE, _NOT_DONE),
+    _ClientQuestion(NO_PROGRESS, "does `close` end the connection, and `connect` open a new one?", ""),
+    _ClientQuestion(CRASHED, "", ""),
 )
 _QUESTION = {anomaly: question for question in _QUESTIONS for anomaly in question.anomalies.split(", ")}
 _TRANSACTION_QUESTION = (
     "does `transaction` run at the level that the option `isolation` names, and send one COMMIT, at the end?"
 )
 _COMMIT_QUESTION = "does `transaction` return only after its COMMIT has succeeded?"
-_ANY_QUESTION = _Question(
+_ANY_QUESTION = _ClientQuestion(
     "", "does each method return what the answer says, and raise an error if there is none?", _REFUSAL
 )
 _NEVER_REFUSED = frozenset({"write", "append", "enqueue", "send"})

@@ -17,21 +17,21 @@ from collections.abc import Sequence
 from decimal import Decimal
 from typing import Any
 
-from rashomon.harness.history.operations import Operation
+from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import show
 
 
-def who(operation: Operation) -> str:
+def who(operation: HistoryOperation) -> str:
     """The process: `p7`, or its name."""
     return f"p{operation.process}" if isinstance(operation.process, int) else operation.process
 
 
-def via(operation: Operation) -> str:
+def via(operation: HistoryOperation) -> str:
     """The replica that answered, or was asked last: ` (n3)`."""
     return f" ({operation.replica})" if operation.replica else ""
 
 
-def what(operation: Operation) -> str:
+def what(operation: HistoryOperation) -> str:
     """The operation as a noun: `p2's write of 18 (n1)`."""
     if operation.f == "cas":
         name = f"cas {change(operation)}"
@@ -40,12 +40,12 @@ def what(operation: Operation) -> str:
     return f"{who(operation)}'s {name}{via(operation)}"
 
 
-def change(operation: Operation) -> str:
+def change(operation: HistoryOperation) -> str:
     """The values of a compare-and-set: `17 -> 18`."""
     return f"{show(operation.value[0])} -> {show(operation.value[1])}"
 
 
-def did(operation: Operation) -> str:
+def did(operation: HistoryOperation) -> str:
     """The operation as a sentence: `p2 wrote 18 (n1)`, `p7 read 17 (n3)`."""
     return f"{who(operation)} {_verb_phrase(operation)}{via(operation)}"
 
@@ -65,7 +65,7 @@ _PAST = {
 _PAST_WITH_RESULT = {"read": "read", "get": "read", "dequeue": "dequeued", "pop": "popped"}
 
 
-def _verb_phrase(operation: Operation) -> str:
+def _verb_phrase(operation: HistoryOperation) -> str:
     f, value, result = operation.f, operation.value, operation.result
     if f == "cas":
         if result is False:
@@ -107,7 +107,7 @@ REENTRANT_LOCK = (
 )
 
 
-def doubt_failures(failed: Sequence[Operation]) -> str:
+def doubt_failures(failed: Sequence[HistoryOperation]) -> str:
     """Ask whether operations that count as failed certainly did nothing, with the errors for which the client says so."""
     errors = [show(error, _MAX_ERROR_LENGTH) for error in dict.fromkeys(one.error for one in failed) if error]
     if not errors:
@@ -146,15 +146,15 @@ def round_times(sentence: str, are_compared: bool = True) -> str:
     return _TIME.sub(replace, sentence)
 
 
-def called(operation: Operation) -> str:
+def called(operation: HistoryOperation) -> str:
     return seconds(operation.call_ns)
 
 
-def returned(operation: Operation) -> str:
+def returned(operation: HistoryOperation) -> str:
     return "an unknown time" if operation.return_ns is None else seconds(operation.return_ns)
 
 
-def span(operation: Operation) -> str:
+def span(operation: HistoryOperation) -> str:
     """The interval: `1.000 s to 2.000 s`, or `from 1.000 s, outcome unknown`."""
     if operation.return_ns is None:
         return f"from {called(operation)}, outcome unknown"

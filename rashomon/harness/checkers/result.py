@@ -8,7 +8,7 @@ from typing import Any, Literal
 
 from rashomon.harness.checkers.describe import round_times
 from rashomon.harness.checkers.finding_text import draw_bars
-from rashomon.harness.history.operations import Operation
+from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import show
 
 Verdict = Literal["valid", "violation", "unknown"]
@@ -82,7 +82,7 @@ class CheckResult:
     findings: list[Finding] = field(default_factory=list)
     statistics: dict[str, Any] = field(default_factory=dict)
     """JSON values by name."""
-    linearization: dict[str, list[Operation]] | None = None
+    linearization: dict[str, list[HistoryOperation]] | None = None
     """For each key an order of its operations that explains them all. Only of a `valid` history, and if asked for."""
     gone: str = ""
     """How many acknowledged operations are gone, and when they were acknowledged, in words. Empty if none certainly is."""

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from rashomon.harness.checkers.checker import Checker, CheckOptions, ExpectedOperation
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.history.events import Event
-from rashomon.harness.history.operations import Operation, pair_events
+from rashomon.harness.history.operations import HistoryOperation, pair_events
 from rashomon.harness.history.values import canonical, show
 
 
@@ -24,7 +24,7 @@ class ScenarioChecker(Checker):
         if options.scenario is None:
             return CheckResult(self.name, "unknown", "the run has no scenario: leave this checker out")
         record = pair_events(history)
-        by_process: dict[int | str, deque[Operation]] = defaultdict(deque)
+        by_process: dict[int | str, deque[HistoryOperation]] = defaultdict(deque)
         for operation in sorted([*record.operations, *record.failed], key=lambda operation: operation.began):
             by_process[operation.process].append(operation)
         checked = 0
@@ -44,7 +44,7 @@ class ScenarioChecker(Checker):
         return CheckResult(self.name, "valid", sentence, statistics={"checked": checked})
 
 
-def _difference(expected: ExpectedOperation, operation: Operation | None) -> str | None:
+def _difference(expected: ExpectedOperation, operation: HistoryOperation | None) -> str | None:
     """Return how the operation differs from the scenario, as the end of a sentence; None if it doesn't."""
     if operation is None:
         return "was not begun"

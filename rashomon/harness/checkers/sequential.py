@@ -39,7 +39,7 @@ from rashomon.harness.checkers.models.user_model import guard_model
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.checkers.written_values import NO_VALUE, READS, written_value
 from rashomon.harness.history.events import BadHistory, Event
-from rashomon.harness.history.operations import NEVER, Operation, PairedOperations, pair_events
+from rashomon.harness.history.operations import NEVER, HistoryOperation, PairedOperations, pair_events
 from rashomon.harness.history.values import canonical
 
 MAX_OPERATIONS = 300
@@ -96,7 +96,7 @@ class Sequential(OperationsChecker):
         if len(operations) > MAX_OPERATIONS:
             sentence = f"{len(operations):,} operations are too many: shorten the history to {MAX_OPERATIONS} at most"
             return CheckResult(self.name, "unknown", sentence, statistics=statistics)
-        search = _Search(operations, model, Budget(limits), final_from)
+        search = _SequentialSearch(operations, model, Budget(limits), final_from)
         try:
             without_order = _find_without_order(search, answered)
         except Stopped as stopped:
@@ -108,7 +108,7 @@ class Sequential(OperationsChecker):
         sentence = "no order that keeps that of each process explains what the clients saw"
         return CheckResult(self.name, "violation", sentence, [self._explain(search, without_order)], statistics)
 
-    def _explain(self, search: _Search, needed: list[Operation]) -> Finding:
+    def _explain(self, search: _SequentialSearch, needed: list[HistoryOperation]) -> Finding:
         """Find a few operations that have no order, whichever of the others happened and whatever these returned."""
         search.steps, is_minimal = 0, False
         with suppress(Stopped):
@@ -143,7 +143,7 @@ class Sequential(OperationsChecker):
         )
 
 
-def _find_without_order(search: _Search, answered: list[Operation]) -> list[Operation] | None:
+def _find_without_order(search: _SequentialSearch, answered: list[HistoryOperation]) -> list[HistoryOperation] | None:
     """Return operations that have no order; None if all have one. Raises `Stopped`.
 
     If the search of all keys reaches its limit, one or two keys alone may still prove a violation.
@@ -159,10 +159,10 @@ def _find_without_order(search: _Search, answered: list[Operation]) -> list[Oper
         raise
 
 
-class _Search:
+class _SequentialSearch:
     """A depth-first search for an order. Sets of operations are numbers: bit i stands for `operations[i]`."""
 
-    def __init__(self, operations: Sequence[Operation], model: Model, budget: Budget, final_from: float) -> None:
+    def __init__(self, operations: Sequence[HistoryOperation], model: Model, budget: Budget, final_from: float) -> None:
         self.operations = operations
         self.steps = 0
         self._model = model
@@ -179,7 +179,7 @@ class _Search:
         ]
         """For each operation, those of its process that come before it."""
 
-    def has_order(self, answered: Collection[Operation]) -> bool:
+    def has_order(self, answered: Collection[HistoryOperation]) -> bool:
         """Whether an order explains these operations. All others count as of unknown outcome. Raises `Stopped`."""
         chosen = set(answered)
         required = [i for i, one in enumerate(self.operations) if one in chosen]
@@ -227,7 +227,7 @@ class _Search:
                 found += following
         return found
 
-    def _step(self, states: _States, i: int, operation: Operation) -> Iterator[_States]:
+    def _step(self, states: _States, i: int, operation: HistoryOperation) -> Iterator[_States]:
         self.steps += 1
         part = self._part[i]
         after = self._model.step(states[part], operation)
@@ -235,14 +235,14 @@ class _Search:
             yield (*states[:part], state, *states[part + 1 :])
 
 
-def _is_earlier(first: Operation, second: Operation) -> bool:
+def _is_earlier(first: HistoryOperation, second: HistoryOperation) -> bool:
     """Whether one process did both, in this order. In a table it may call the second at the time when the first returns."""
     if first.process != second.process or first.return_ns is None:
         return False
     return first.began < second.began and first.return_ns <= second.call_ns
 
 
-def _describe(operations: Sequence[Operation]) -> str:
+def _describe(operations: Sequence[HistoryOperation]) -> str:
     """`p1 wrote 1 (n1) in x, then read null (n1) in y; p2 ...`"""
     if len(operations) > _MOST_TOLD:
         return f"{len(operations)} operations"

@@ -43,7 +43,7 @@ from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.checkers.single_pass.base import KeyHistory, SinglePassChecker
 from rashomon.harness.checkers.written_values import NO_VALUE, READS, ambiguous_keys, problem_of_origin, written_value
 from rashomon.harness.history.events import Event
-from rashomon.harness.history.operations import Operation
+from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import canonical, show
 
 
@@ -61,7 +61,7 @@ _NEVER = _Moment(float("inf"), float("inf"))
 class _WrittenValue:
     """A value that was written once: by which operation, and the moments that are known for certain."""
 
-    write: Operation
+    write: HistoryOperation
     written_by: _Moment = _NEVER
     """The value had certainly been written by then."""
     replaced_by: _Moment = _NEVER
@@ -168,7 +168,7 @@ class Staleness(SinglePassChecker):
             elif operation.result is not False:
                 known.append(_Seen(canonical(written_value(operation)), True))
 
-    def _has_origin(self, history: KeyHistory, values: _Values, read: Operation) -> bool:
+    def _has_origin(self, history: KeyHistory, values: _Values, read: HistoryOperation) -> bool:
         """Return whether the value that was read can come from a write; if not, add a finding."""
         value = canonical(read.result)
         if value is None:
@@ -185,7 +185,7 @@ class Staleness(SinglePassChecker):
             self.add_finding(anomaly, sentence, history, proof)
         return problem is None
 
-    def _measure(self, history: KeyHistory, values: _Values, read: Operation, known: list[_Seen]) -> None:
+    def _measure(self, history: KeyHistory, values: _Values, read: HistoryOperation, known: list[_Seen]) -> None:
         """Measure how stale a read is. `known` has the values that its process knew before; the read is added."""
         value = canonical(read.result)
         overwritten = values.overwritten_by(value)
@@ -206,7 +206,7 @@ class Staleness(SinglePassChecker):
             known.append(_Seen(value, False))
 
     def _add_too_stale(
-        self, history: KeyHistory, values: _Values, read: Operation, overwritten: _Moment, stale_ms: float
+        self, history: KeyHistory, values: _Values, read: HistoryOperation, overwritten: _Moment, stale_ms: float
     ) -> None:
         value = canonical(read.result)
         write = [] if value is None else [values.by_value[value].write]
@@ -241,12 +241,12 @@ def _find_values(history: KeyHistory) -> _Values | None:
     return _Values(by_value)
 
 
-def _past_action(operation: Operation) -> str:
+def _past_action(operation: HistoryOperation) -> str:
     """`read 5` or `written 5`, to follow `had`."""
     return f"read {show(operation.result)}" if operation.f in READS else f"written {show(written_value(operation))}"
 
 
-def _return_of(operation: Operation) -> _Moment:
+def _return_of(operation: HistoryOperation) -> _Moment:
     if operation.ended is None or operation.return_ns is None:
         return _NEVER
     return _Moment(operation.ended, operation.return_ns)

@@ -7,7 +7,7 @@ from typing import Any
 
 from rashomon.harness.checkers.anomalies import Anomaly
 from rashomon.harness.checkers.describe import called, doubt_failures, who
-from rashomon.harness.history.operations import Operation, precedes
+from rashomon.harness.history.operations import HistoryOperation, precedes
 from rashomon.harness.history.values import canonical
 
 READS = ("read", "get")
@@ -16,7 +16,7 @@ NO_VALUE = object()
 """In place of the value that an operation read or wrote, if it did not read or write any."""
 
 
-def written_value(operation: Operation) -> Any:
+def written_value(operation: HistoryOperation) -> Any:
     """Return the value that an operation wrote, or may have written, or `NO_VALUE`."""
     if operation.type == "ok" and operation.result is False:
         return NO_VALUE
@@ -26,7 +26,7 @@ def written_value(operation: Operation) -> Any:
     return operation.value[1] if operation.f == "cas" and is_pair else NO_VALUE
 
 
-def ambiguous_keys(operations: Iterable[Operation]) -> set[str]:
+def ambiguous_keys(operations: Iterable[HistoryOperation]) -> set[str]:
     """Return the keys where the origin of a value may be unclear: it was written twice, or by other functions."""
     written: dict[str, set[Hashable]] = {}
     found = set()
@@ -44,7 +44,9 @@ def ambiguous_keys(operations: Iterable[Operation]) -> set[str]:
     return found
 
 
-def problem_of_origin(read: Operation, write: Operation | None, failed: Operation | None) -> tuple[Anomaly, str] | None:
+def problem_of_origin(
+    read: HistoryOperation, write: HistoryOperation | None, failed: HistoryOperation | None
+) -> tuple[Anomaly, str] | None:
     """Return what is wrong with the origin of a value that was read, and the end of a sentence about it; None if it is right.
 
     `write` wrote the value, `failed` tried to: None if there is no such operation.

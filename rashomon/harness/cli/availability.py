@@ -27,14 +27,14 @@ from rashomon.harness.studies.availability.estimate import (
     COLD_STANDBY,
     HOT_STANDBY,
     YEAR_SECONDS,
-    Comparison,
     Estimate,
+    PeriodComparison,
     compare,
     estimate,
     variants_of,
 )
 from rashomon.harness.studies.availability.failures import Failures
-from rashomon.harness.studies.availability.outages import CAUSES, Variant
+from rashomon.harness.studies.availability.outages import CAUSES, AvailabilityVariant
 from rashomon.harness.studies.availability.picture import draw, format_seconds
 
 T = TypeVar("T")
@@ -177,7 +177,7 @@ def _describe_unwritable(picture: Path, reason: str | None) -> str:
 
 
 def _simulate(
-    out: Console, call: Callable[[Variant], T], variants: Sequence[Variant], jobs: int | None
+    out: Console, call: Callable[[AvailabilityVariant], T], variants: Sequence[AvailabilityVariant], jobs: int | None
 ) -> tuple[list[T], Mapping[str, str]]:
     """Return the results of the calls, and by title why the others have none."""
     with LocalExecutor(min(jobs or usable_cores(), len(variants)), _TIME_LIMIT_SECONDS, estimate) as executor:
@@ -232,7 +232,7 @@ def _print_estimates(out: Console, estimates: Sequence[Estimate], replay_seconds
         )
 
 
-def _print_comparisons(out: Console, comparisons: Sequence[Comparison]) -> bool:
+def _print_comparisons(out: Console, comparisons: Sequence[PeriodComparison]) -> bool:
     """Return whether all agree."""
     table = plain_table()
     table.add_column("seconds without an answer", overflow="fold")

@@ -17,7 +17,7 @@ from rashomon.harness.cli.terminal import VERDICT_STYLE, console, plain_table
 from rashomon.harness.errors import BadInput
 from rashomon.harness.files import write_atomically
 from rashomon.harness.report import write_index
-from rashomon.harness.report.compare import Lane, align, comparison_page, find_parting, read_lane
+from rashomon.harness.report.compare import ComparedRun, align, comparison_page, find_parting, read_lane
 from rashomon.harness.report.index import COMPARISON
 from rashomon.harness.runs.run import NoProgress, make_run_folder, run
 
@@ -85,7 +85,7 @@ def _compare(out: Console, folders: tuple[Path, Path], page: Path, title: str = 
     out.print(f"\nIn a browser: {write_atomically(page, comparison_page(title, lanes, page.parent))}", soft_wrap=True)
 
 
-def print_comparison(out: Console, lanes: tuple[Lane, Lane]) -> None:
+def print_comparison(out: Console, lanes: tuple[ComparedRun, ComparedRun]) -> None:
     """Print both stories, side by side where there is room."""
     rows = align(lanes[0].moments, lanes[1].moments)
     parting = find_parting(rows)
@@ -111,5 +111,5 @@ def print_comparison(out: Console, lanes: tuple[Lane, Lane]) -> None:
     out.print(table)
 
 
-def _headline(lane: Lane) -> Text:
+def _headline(lane: ComparedRun) -> Text:
     return Text(lane.headline, VERDICT_STYLE[lane.verdict])

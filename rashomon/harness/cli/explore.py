@@ -37,7 +37,7 @@ from rashomon.harness.cli.terminal import VERDICT_STYLE, LiveDisplay, console, c
 from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.explore.coverage import Coverage
 from rashomon.harness.explore.draw_run import describe_contradictions, draw_run, without_seed
-from rashomon.harness.explore.exploration import Budget, CaseResult, DistinctFinding, Exploration
+from rashomon.harness.explore.exploration import CaseResult, DistinctFinding, Exploration, ExplorationBudget
 from rashomon.harness.explore.option_values import describe_undrawn
 from rashomon.harness.explore.save import SAVE_SECONDS, at_most_every, replay_command, save_run, shrink_command
 from rashomon.harness.explore.selftest.cases import promised_keys
@@ -110,7 +110,7 @@ def explore_command(
             raise BadInput("runs on real replicas take turns on this machine: leave out --jobs and --executor")
         from rashomon.harness.cli.explore_real import MINUTES, explore_real  # not on Windows
 
-        budget = Budget(runs, MINUTES if runs is None and minutes is None else minutes)
+        budget = ExplorationBudget(runs, MINUTES if runs is None and minutes is None else minutes)
         sys.exit(explore_real(campaign, only, budget, seed, results, print_json=print_json, dry_run=dry_run))
     cases = select_cases(cases_of(campaign), only)
     if dry_run:
@@ -118,7 +118,7 @@ def explore_command(
             click.echo(f"--- # {case.case}")
             click.echo(draw_run(case, case.seed if seed is None else seed).as_yaml(), nl=False)
         return
-    budget = Budget(runs, 1.0 if runs is None and minutes is None else minutes, keep_going)
+    budget = ExplorationBudget(runs, 1.0 if runs is None and minutes is None else minutes, keep_going)
     with interruptible() as interrupt, executor_and_jobs(executor, jobs) as (workers, at_once):
         summary, code = explore_campaign(
             cases, budget, results, interrupt, jobs=at_once, executor=workers, first_seed=seed, quiet=print_json
@@ -147,7 +147,7 @@ def cases_of(campaign: Path) -> list[RunSpec]:
 
 def explore_campaign(
     cases: Sequence[RunSpec],
-    budget: Budget,
+    budget: ExplorationBudget,
     results: Path,
     interrupt: threading.Event,
     *,

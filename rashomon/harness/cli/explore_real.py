@@ -27,10 +27,10 @@ from rashomon.harness.errors import (
     BadInput,
     RashomonError,
 )
-from rashomon.harness.explore.exploration import Budget
+from rashomon.harness.explore.exploration import ExplorationBudget
 from rashomon.harness.explore.real.moments import MomentCounter
 from rashomon.harness.explore.real.saved import STATE, campaign_path, find_state, fingerprint, save_state
-from rashomon.harness.explore.real.search import Finding, Outcome, Search, SearchState, Trial
+from rashomon.harness.explore.real.search import RealFinding, RunOutcome, Search, SearchState, Trial
 from rashomon.harness.explore.real.subject import Subject, load_entry, subjects_of
 from rashomon.harness.runs.run import NoProgress, make_results_folder, make_run_folder, run
 from rashomon.harness.spec import is_described
@@ -43,7 +43,7 @@ _MOST_FAILURES_IN_A_ROW = 3
 def explore_real(
     campaign: Path,
     only: str | None,
-    budget: Budget,
+    budget: ExplorationBudget,
     seed: int | None,
     results: Path,
     *,
@@ -97,7 +97,7 @@ def _subjects(out: Console, campaign: Path, only: str | None) -> list[Subject]:
 
 
 def _explore(
-    out: Console, search: Search, budget: Budget, folder: Path, results: Path, interrupt: threading.Event
+    out: Console, search: Search, budget: ExplorationBudget, folder: Path, results: Path, interrupt: threading.Event
 ) -> bool:
     """Do runs until the budget is used up; the last one ends by itself. Returns whether it gave up, since runs keep failing."""
     state, began = search.state, time.monotonic()
@@ -125,7 +125,7 @@ def _explore(
     return failures >= _MOST_FAILURES_IN_A_ROW
 
 
-def _run(out: Console, trial: Trial, results: Path, interrupt: threading.Event) -> Outcome:
+def _run(out: Console, trial: Trial, results: Path, interrupt: threading.Event) -> RunOutcome:
     (case,) = load_entry(trial.entry)
     folder, moments = make_run_folder(results, case), MomentCounter()
     observe = moments.observe if trial.purpose == "shape" or case.replicas == 1 else None
@@ -133,8 +133,8 @@ def _run(out: Console, trial: Trial, results: Path, interrupt: threading.Event) 
         with RunProgress(out, case.duration_seconds, interrupt) as progress:
             result = run(case, folder, progress if out.is_terminal else NoProgress(), interrupt, observe=observe)
     except RashomonError as error:
-        return Outcome("failed", str(error), str(folder))
-    return Outcome(result["verdict"], result["reason"], str(folder), result["anomalies"], moments.counts)
+        return RunOutcome("failed", str(error), str(folder))
+    return RunOutcome(result["verdict"], result["reason"], str(folder), result["anomalies"], moments.counts)
 
 
 def _describe(trial: Trial) -> str:
@@ -148,7 +148,7 @@ def _describe(trial: Trial) -> str:
     return f"{case.case} {size}"
 
 
-def _print_plan(out: Console, search: Search, budget: Budget) -> None:
+def _print_plan(out: Console, search: Search, budget: ExplorationBudget) -> None:
     state = search.state
     limits = [counted(budget.runs, "run")] if budget.runs is not None else []
     limits += [f"{budget.minutes:g} min"] if budget.minutes is not None else []
@@ -166,7 +166,9 @@ def _print_plan(out: Console, search: Search, budget: Budget) -> None:
             print_indented(out, f"  [dim]left out: {escape(shapes)} ({escape(reason)})[/]", "    ")
 
 
-def _print_outcome(out: Console, state: SearchState, trial: Trial, outcome: Outcome, finding: Finding | None) -> None:
+def _print_outcome(
+    out: Console, state: SearchState, trial: Trial, outcome: RunOutcome, finding: RealFinding | None
+) -> None:
     verdict = f"[{VERDICT_STYLE.get(outcome.verdict, 'bold red')}]{outcome.verdict}[/]"
     if trial.purpose in ("repetition", "reduction") and outcome.verdict == "violation":
         out.print(f"  {verdict}: {escape(', '.join(outcome.anomalies))}")

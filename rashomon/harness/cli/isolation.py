@@ -18,7 +18,7 @@ from rashomon.harness.cli.terminal import LiveDisplay, console, plain_table, pri
 from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_UNKNOWN, BadInput, RunFailed
 from rashomon.harness.runs.run import create_cluster
 from rashomon.harness.spec import is_described
-from rashomon.harness.studies.interleavings import ANOMALIES, Interleavings, Level
+from rashomon.harness.studies.interleavings import ANOMALIES, Interleavings, LevelResult
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.described import DescribedSystem
 from rashomon.node.registry import UnknownName
@@ -52,7 +52,7 @@ def isolation_command(system: str, explain: bool, as_json: bool) -> None:
     """
     described = _find_system(system)
     out = console()
-    levels: list[Level] = []
+    levels: list[LevelResult] = []
     with LiveDisplay(out, lambda: Text(f"level {len(levels)}" if levels else f"starting {system}")) as display:
         try:
             with create_cluster("local", described.replicas or 1, described) as cluster:
@@ -95,7 +95,7 @@ def _find_system(name: str) -> DescribedSystem:
     return system
 
 
-def _print(out: Console, levels: Sequence[Level], not_possible: Mapping[str, str]) -> None:
+def _print(out: Console, levels: Sequence[LevelResult], not_possible: Mapping[str, str]) -> None:
     judged = [level for level in levels if level.found]
     table = plain_table()
     table.add_column("")

@@ -32,7 +32,7 @@ from rashomon.harness.cli.options import (
 )
 from rashomon.harness.cli.terminal import LiveDisplay, console, counted, plain_table
 from rashomon.harness.errors import RunFailed
-from rashomon.harness.explore.exploration import Budget, CaseResult, DistinctFinding
+from rashomon.harness.explore.exploration import CaseResult, DistinctFinding, ExplorationBudget
 from rashomon.harness.explore.save import SAVE_SECONDS, at_most_every, replay_command, save_run, shrink_command
 from rashomon.harness.explore.selftest.attribution import Attribution
 from rashomon.harness.explore.selftest.cases import SORTS, Case, cases, focus_faults
@@ -41,8 +41,8 @@ from rashomon.harness.explore.selftest.table import (
     FALSE_ALARM,
     FOUND,
     NO_FALSE_ALARM,
-    Row,
-    Summary,
+    SelftestRow,
+    SelftestSummary,
     exit_code,
     make_row,
     summarize,
@@ -112,7 +112,7 @@ def selftest_command(
             click.echo(f"{case.sort:<9} {case.title}")
         return
     with interruptible() as interrupt, executor_and_jobs(executor, jobs) as (workers, at_once):
-        budget = Budget(RUNS if runs is None and minutes is None else runs, minutes)
+        budget = ExplorationBudget(RUNS if runs is None and minutes is None else runs, minutes)
         seconds = SHRINK_SECONDS if shrink else 0.0
         _, code = selftest_simulated(
             chosen,
@@ -129,7 +129,7 @@ def selftest_command(
 
 def selftest_simulated(
     cases: Sequence[Case],
-    budget: Budget,
+    budget: ExplorationBudget,
     results: Path,
     interrupt: threading.Event,
     *,
@@ -137,7 +137,7 @@ def selftest_simulated(
     executor: Executor | None = None,
     first_seed: int | None = None,
     shrink_seconds: float = 0.0,
-) -> tuple[Summary, int]:
+) -> tuple[SelftestSummary, int]:
     """Run the cases on the simulated cluster; print and write the table. Returns it, and the exit code.
 
     Each finding is shrunk for at most `shrink_seconds`.
@@ -157,8 +157,8 @@ def selftest_simulated(
     def view() -> Text:
         return Text(f"  {figures(selftest)}", style="bold", no_wrap=True, overflow="ellipsis")
 
-    def summary_so_far(interrupted: bool) -> Summary:
-        return Summary(
+    def summary_so_far(interrupted: bool) -> SelftestSummary:
+        return SelftestSummary(
             started=started.isoformat(timespec="seconds"),
             jobs=jobs,
             interrupted=interrupted,
@@ -187,13 +187,13 @@ def selftest_simulated(
     return summary, exit_code(summary)
 
 
-def make_rows(selftest: Selftest) -> list[Row]:
+def make_rows(selftest: Selftest) -> list[SelftestRow]:
     """The rows of the table, one for each case."""
     numbered = enumerate(zip(selftest.cases, selftest.case_results, strict=True))
     return [_make_row(case, result, selftest.attributions.get(number)) for number, (case, result) in numbered]
 
 
-def _make_row(case: Case, result: CaseResult, attribution: Attribution | None) -> Row:
+def _make_row(case: Case, result: CaseResult, attribution: Attribution | None) -> SelftestRow:
     findings = list(result.findings.values())
     effort: dict[str, Any] = {"verdict": result.verdict, "runs": result.runs, "seconds": round(result.seconds, 2)}
     if not findings:
@@ -250,7 +250,7 @@ def _print_finding(out: Console, case: Case, result: CaseResult, finding: Distin
         out.print(f"    [yellow]{escape(finding.problem)}[/]")
 
 
-def _publish(summary: Summary, folder: Path) -> None:
+def _publish(summary: SelftestSummary, folder: Path) -> None:
     """Write the table to the folder, and print it."""
     out = console(TABLE_COLUMNS)
     data, page = write(folder, summary)
@@ -258,7 +258,7 @@ def _publish(summary: Summary, folder: Path) -> None:
     out.print(f"The table: {page}, and as JSON {data}", markup=False, soft_wrap=True)
 
 
-def _print_tables(out: Console, summary: Summary) -> None:
+def _print_tables(out: Console, summary: SelftestSummary) -> None:
     for part in tables(summary.rows):
         table = plain_table(title=part.title, title_justify="left", title_style="bold")
         for column in part.columns:

@@ -55,7 +55,7 @@ from rashomon.faults.targets import reported_members
 from rashomon.harness.clusters import failed_starts
 from rashomon.harness.clusters.cleanup import find_detached, present_folder
 from rashomon.harness.clusters.hosts.host import Host, LogTimes
-from rashomon.harness.clusters.networks.network import Network
+from rashomon.harness.clusters.networks.network import ClusterNetwork
 from rashomon.harness.clusters.waiting import POLL_SECONDS, wait_until
 from rashomon.harness.files import LEAST_FREE_BYTES
 from rashomon.harness.systems.client import Client, Connections
@@ -80,10 +80,10 @@ _STARTS = 3
 
 
 @final
-class Cluster:
+class RealCluster:
     """Joins a host, a network and a system. Thread-safe, except `__enter__`, `__exit__` and `begin_run`."""
 
-    def __init__(self, host: Host, network: Network, system: System, replicas: int, kind: str = "local") -> None:
+    def __init__(self, host: Host, network: ClusterNetwork, system: System, replicas: int, kind: str = "local") -> None:
         self.kind = kind
         self.host = host
         self.network = network

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from rashomon.harness.clusters.cluster import Cluster
+from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.clusters.hosts.containers import TOXIPROXY, Containers, StartedParts
 from rashomon.harness.clusters.hosts.docker import compose
 from rashomon.harness.clusters.networks.proxies_in_container import ProxiesInContainer
@@ -19,6 +19,8 @@ def clean_up_containers(facts: Mapping[str, Any]) -> str:
         compose.down(started.project)
         return "took its containers down"
     host = Containers([part for part in started.parts if part != TOXIPROXY], repairs=started.project)
-    Cluster(host, ProxiesInContainer(host), ShippedReplicas("multi-paxos"), len(host.replicas), kind="docker").repair()
+    RealCluster(
+        host, ProxiesInContainer(host), ShippedReplicas("multi-paxos"), len(host.replicas), kind="docker"
+    ).repair()
     started.remove_started()
     return "its containers run again and every link is clear"

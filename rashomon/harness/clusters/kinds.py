@@ -19,7 +19,7 @@ from collections.abc import Callable
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters.abilities import has_networks
 from rashomon.harness.clusters.children import Children
-from rashomon.harness.clusters.cluster import Cluster, names
+from rashomon.harness.clusters.cluster import RealCluster, names
 from rashomon.harness.clusters.hosts.processes import Processes
 from rashomon.harness.clusters.hosts.running import Running
 from rashomon.harness.clusters.networks import wire_process
@@ -34,11 +34,11 @@ from rashomon.harness.systems.system import System
 _PORT = 8000
 """Of each shipped replica that has a network of its own."""
 
-Make = Callable[[int, System, bool], Cluster]
+Make = Callable[[int, System, bool], RealCluster]
 """Makes a cluster of so many replicas of a system; the last argument says whether it can outlive this process."""
 
 
-def make_cluster(kind: str, replicas: int, system: System, detached: bool = False) -> Cluster:
+def make_cluster(kind: str, replicas: int, system: System, detached: bool = False) -> RealCluster:
     """Return a cluster of the kind `local` or `docker`. Raises `ClusterError` if it can't be had."""
     if detached and isinstance(system, ShippedReplicas) and kind == "local":
         # Their addresses are to be reached from the user's own network, with `curl`.
@@ -56,18 +56,18 @@ def _maker(kind: str, system: System) -> Make:
     return processes_in_namespaces if has_networks(kind, system) else processes_behind_proxies
 
 
-def processes_behind_proxies(replicas: int, system: System, detached: bool = False) -> Cluster:
+def processes_behind_proxies(replicas: int, system: System, detached: bool = False) -> RealCluster:
     children = Children(system, replicas, detached)
-    return Cluster(Processes(children), Proxies(names(replicas), children), system, replicas)
+    return RealCluster(Processes(children), Proxies(names(replicas), children), system, replicas)
 
 
-def processes_in_namespaces(replicas: int, system: System, detached: bool = False) -> Cluster:
+def processes_in_namespaces(replicas: int, system: System, detached: bool = False) -> RealCluster:
     children = Children(system, replicas, detached)
     network = Namespaces(names(replicas), children, None if isinstance(system, DescribedSystem) else _PORT)
-    return Cluster(Processes(children, network.enter), network, system, replicas)
+    return RealCluster(Processes(children, network.enter), network, system, replicas)
 
 
-def services(replicas: int, system: System, detached: bool = False) -> Cluster:
+def services(replicas: int, system: System, detached: bool = False) -> RealCluster:
     from rashomon.harness.clusters.hosts.compose_services import Services
     from rashomon.harness.clusters.networks.between_containers import NamespacesOfServices
 
@@ -76,18 +76,18 @@ def services(replicas: int, system: System, detached: bool = False) -> Cluster:
         raise ClusterError(f"{system.path} has {len(listed)} replicas, not {replicas}")
     children = Children(system, replicas, detached)
     host = Services(dict(zip(names(replicas), listed, strict=False)), children, system)
-    return Cluster(host, NamespacesOfServices(host, children), system, replicas)
+    return RealCluster(host, NamespacesOfServices(host, children), system, replicas)
 
 
-def running_replicas(replicas: int, system: System, detached: bool = False) -> Cluster:
+def running_replicas(replicas: int, system: System, detached: bool = False) -> RealCluster:
     addresses, children = _addresses(replicas, system), Children(system, replicas, detached)
-    return Cluster(Running(addresses, children), NamespacesToRunning(addresses, children), system, replicas)
+    return RealCluster(Running(addresses, children), NamespacesToRunning(addresses, children), system, replicas)
 
 
-def running_behind_proxies(replicas: int, system: System, detached: bool = False) -> Cluster:
+def running_behind_proxies(replicas: int, system: System, detached: bool = False) -> RealCluster:
     assert isinstance(system, DescribedSystem)
     addresses, children = _addresses(replicas, system), Children(system, replicas, detached)
-    return Cluster(Running(addresses, children), ProxiesToRunning(addresses, children, system), system, replicas)
+    return RealCluster(Running(addresses, children), ProxiesToRunning(addresses, children, system), system, replicas)
 
 
 def _addresses(replicas: int, system: System) -> dict[str, str]:
@@ -97,9 +97,9 @@ def _addresses(replicas: int, system: System) -> dict[str, str]:
     return dict(zip(names(replicas), listed, strict=False))
 
 
-def containers(replicas: int, system: System, detached: bool = False) -> Cluster:
+def containers(replicas: int, system: System, detached: bool = False) -> RealCluster:
     from rashomon.harness.clusters.hosts.containers import Containers
     from rashomon.harness.clusters.networks.proxies_in_container import ProxiesInContainer
 
     host = Containers(names(replicas))
-    return Cluster(host, ProxiesInContainer(host), system, replicas, kind="docker")
+    return RealCluster(host, ProxiesInContainer(host), system, replicas, kind="docker")

@@ -31,7 +31,7 @@ from typing import NamedTuple
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters.programs.inside import STRACE
 from rashomon.harness.clusters.tracing.disk import birth_time, copy_content, have_same_content
-from rashomon.harness.clusters.tracing.files import UNSEEN, Change, File, apply_changes
+from rashomon.harness.clusters.tracing.files import UNSEEN, File, FileChange, apply_changes
 from rashomon.harness.clusters.tracing.names import files_in
 from rashomon.harness.clusters.tracing.replay import NOT_CREATED, Replay
 from rashomon.harness.files import LEAST_FREE_BYTES
@@ -128,7 +128,7 @@ def _regular_files(folder: Path) -> Iterator[Path]:
                 yield path
 
 
-def _lost_changes(file: File, paths: Sequence[Path], record: Path) -> list[Change]:
+def _lost_changes(file: File, paths: Sequence[Path], record: Path) -> list[FileChange]:
     """Return the changes that the power loss undoes in a file with these real paths. Raises `_CannotRollBack`."""
     if file.unknown or file.synced is None:
         raise _CannotRollBack(file.unknown)
@@ -161,7 +161,7 @@ def _lost_changes(file: File, paths: Sequence[Path], record: Path) -> list[Chang
     raise _CannotRollBack(UNSEEN)
 
 
-def _only_extend(changes: Sequence[Change], size: int) -> bool:
+def _only_extend(changes: Sequence[FileChange], size: int) -> bool:
     """Whether each change adds to the end of a file of this size, and leaves all earlier bytes as they are."""
     for change in changes:
         if change.offset < size:
@@ -170,6 +170,6 @@ def _only_extend(changes: Sequence[Change], size: int) -> bool:
     return True
 
 
-def _subsets(changes: Sequence[Change]) -> Iterator[tuple[Change, ...]]:
+def _subsets(changes: Sequence[FileChange]) -> Iterator[tuple[FileChange, ...]]:
     for count in range(len(changes) + 1):
         yield from combinations(changes, count)

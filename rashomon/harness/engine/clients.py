@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Sequence
 
 from rashomon.harness.engine.ordering import StepOrder
-from rashomon.harness.engine.runtime import Runtime
+from rashomon.harness.engine.runtime import TaskRuntime
 from rashomon.harness.engine.scenario import scenario_clients
 from rashomon.harness.history.events import Event
 from rashomon.harness.spec import ClientsSpec, ScenarioSpec
@@ -29,7 +29,7 @@ class Clients:
         replicas: Sequence[str],
         seed: int,
         append: Callable[[Event], Event],
-        runtime: Runtime,
+        runtime: TaskRuntime,
         scenario: ScenarioSpec | None = None,
         order: StepOrder | None = None,
         resend_unknown: bool = True,

@@ -25,7 +25,7 @@ from rashomon.harness.engine.final_reads import PatientFinalReads
 from rashomon.harness.engine.monitor import Leaders, LinkPings, RunCluster, role_of
 from rashomon.harness.engine.nemesis import Nemesis
 from rashomon.harness.engine.ordering import StepOrder
-from rashomon.harness.engine.runtime import History, Runtime
+from rashomon.harness.engine.runtime import History, TaskRuntime
 from rashomon.harness.engine.scenario import planned_injections
 from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.history.events import FINAL_READS, WORK_OVER
@@ -42,7 +42,7 @@ _POWER_SECONDS = 90.0
 """In addition, for a described system that loses power: all that its replicas have written is read first."""
 
 
-class Progress(Protocol):
+class ProgressDisplay(Protocol):
     """Shows how a run is getting on. Called from the run's own thread; its exceptions are logged and ignored."""
 
     def phase(self, name: str) -> None:
@@ -62,9 +62,9 @@ class Phases:
         workload: Workload,
         cluster: RunCluster,
         history: History,
-        runtime: Runtime,
+        runtime: TaskRuntime,
         monitoring: Task[None],
-        progress: Progress | None = None,
+        progress: ProgressDisplay | None = None,
         order: StepOrder | None = None,
         after_healing: Callable[[], None] = lambda: None,
         is_enough: Callable[[], bool] = lambda: False,
@@ -307,7 +307,7 @@ class Phases:
         return not self._must_end()
 
 
-def show_phase(progress: Progress | None, phase: str) -> None:
+def show_phase(progress: ProgressDisplay | None, phase: str) -> None:
     """Tell `progress` that a phase begins. Its exceptions are logged: a closed terminal must not end the run."""
     if progress is None:
         return

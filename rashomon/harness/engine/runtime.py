@@ -68,7 +68,7 @@ class History(Protocol):
         """Return the events so far."""
 
 
-class Runtime(ABC):
+class TaskRuntime(ABC):
     """The clock of one run, and its tasks."""
 
     error: BaseException | None = None
@@ -92,7 +92,7 @@ class Runtime(ABC):
         """Let time pass until the condition holds, if there is one. Returns whether it holds."""
 
 
-class ThreadRuntime(Runtime):
+class ThreadRuntime(TaskRuntime):
     """True time, and a thread for each task."""
 
     def __init__(self, interrupt: threading.Event, connect: Callable[[], Connections]) -> None:

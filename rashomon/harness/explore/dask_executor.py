@@ -145,10 +145,10 @@ class DaskExecutor(RemoteExecutor):
                     break
                 batch.append(call)
             modules = _imported_from_user() if modules is None else modules
-            session = Session(self._token, code_digest(), self.timeout_seconds, modules)
+            session = ExecutorSession(self._token, code_digest(), self.timeout_seconds, modules)
             self._send(session, [call for call, _ in batch], [future for _, future in batch])
 
-    def _send(self, session: Session, calls: Sequence[Call], futures: Sequence[Future[Any]]) -> None:
+    def _send(self, session: ExecutorSession, calls: Sequence[Call], futures: Sequence[Future[Any]]) -> None:
         def on_done(done: Future[tuple[float, Results]]) -> None:
             if done.cancelled():
                 results: Results = [(None, WorkersLost("the Dask cluster was lost"))] * len(futures)
@@ -206,7 +206,7 @@ def _imported_from_user() -> dict[str, bytes]:
 
 
 @dataclass(frozen=True)
-class Session:
+class ExecutorSession:
     """What the calls of one executor have in common."""
 
     token: str
@@ -220,7 +220,7 @@ class Session:
 class _Batch(NamedTuple):
     """Becomes the result of `carry_out` when it is unpickled."""
 
-    session: Session
+    session: ExecutorSession
     calls: Sequence[Call]
 
     def __reduce__(self) -> tuple[Callable[..., Any], tuple[Any, ...]]:
@@ -230,7 +230,7 @@ class _Batch(NamedTuple):
 class _Processes:
     """The processes of one worker for one session."""
 
-    def __init__(self, session: Session) -> None:
+    def __init__(self, session: ExecutorSession) -> None:
         from distributed import get_worker
 
         # Dask's workers are daemonic, which Python allows no processes of their own. These end with their parent by themselves.
@@ -254,7 +254,7 @@ _processes: dict[tuple[str, float], _Processes] = {}
 _lock = threading.Lock()
 
 
-def carry_out(session: Session, calls: Sequence[Call]) -> tuple[float, Results]:
+def carry_out(session: ExecutorSession, calls: Sequence[Call]) -> tuple[float, Results]:
     """Carry out the calls on this worker. Returns the seconds that each took on average, and each result or error."""
     if session.code != code_digest():  # a worker that joined later
         raise RuntimeError("its version of Rashomon is another one")

@@ -40,7 +40,7 @@ RunFunction = Callable[[RunSpec, int], RunResult]
 
 
 @dataclass(frozen=True)
-class Budget:
+class ExplorationBudget:
     """When to stop exploring. At least one of `runs` and `minutes` is given."""
 
     runs: int | None = None
@@ -202,7 +202,7 @@ class Exploration:
     def __init__(
         self,
         cases: Sequence[RunSpec],
-        budget: Budget,
+        budget: ExplorationBudget,
         *,
         jobs: int,
         first_seed: int | None = None,

@@ -7,7 +7,7 @@ from collections import deque
 from collections.abc import Sequence
 from concurrent.futures import Future, wait
 
-from rashomon.harness.engine.phases import Progress, show_phase
+from rashomon.harness.engine.phases import ProgressDisplay, show_phase
 from rashomon.harness.explore.executor import POLL_SECONDS, RemoteExecutor, as_rashomon_error
 from rashomon.harness.simulator.run import SimulationResult, simulate
 from rashomon.harness.spec import RunSpec
@@ -24,7 +24,7 @@ class SimulateAhead:
         self._left = deque(case for case in cases if case.cluster == "simulated")
         self._running: deque[tuple[RunSpec, Future[SimulationResult]]] = deque()
 
-    def __call__(self, spec: RunSpec, progress: Progress, interrupt: threading.Event) -> SimulationResult:
+    def __call__(self, spec: RunSpec, progress: ProgressDisplay, interrupt: threading.Event) -> SimulationResult:
         """Return the result of the next case, `spec`. After an interrupt it is that of a run that was ended at once."""
         show_phase(progress, "simulating")
         while self._left and len(self._running) < 2 * self._executor.jobs:

@@ -1,4 +1,4 @@
-"""The operations of a history: an invocation and its completion make one `Operation`.
+"""The operations of a history: an invocation and its completion make one `HistoryOperation`.
 
 An operation takes effect at one moment of its interval, depending on its type::
 
@@ -33,7 +33,7 @@ TXN = "txn"
 """Elle's name for that function, and the default in a history of transactions."""
 
 
-class Operation(Struct, eq=False, gc=False):
+class HistoryOperation(Struct, eq=False, gc=False):
     """One operation of one process. It is only equal to itself, and is not changed once the history is read.
 
     A `Struct` is made three times as fast as a dataclass. The garbage collector skips it: its values refer to no operation.
@@ -77,17 +77,13 @@ class Operation(Struct, eq=False, gc=False):
         }
 
 
-HistoryOperation = Operation
-"""Exported as `rashomon.HistoryOperation`, since `rashomon.Operation` is the request of a client."""
-
-
 @dataclass
 class PairedOperations:
     """The operations of a history, in the order of their invocations."""
 
-    operations: list[Operation] = field(default_factory=list)
+    operations: list[HistoryOperation] = field(default_factory=list)
     """The operations that are `ok` or `info`."""
-    failed: list[Operation] = field(default_factory=list)
+    failed: list[HistoryOperation] = field(default_factory=list)
     """The operations that are `fail`. They are only needed to explain violations."""
     is_of_rows: bool = False
     """Whether it comes from a table or list of operations, in which results may be written in other ways."""
@@ -105,9 +101,9 @@ class PairedOperations:
 
 def pair_events(
     events: Iterable[Event],
-    wanted: Callable[[Operation], object] | None = None,
+    wanted: Callable[[HistoryOperation], object] | None = None,
     *,
-    finished: Callable[[Operation, int], None] | None = None,
+    finished: Callable[[HistoryOperation, int], None] | None = None,
     needs_invocations: bool = True,
 ) -> PairedOperations:
     """Return the operations of the clients. Events of the nemesis and of the harness are skipped.
@@ -119,9 +115,9 @@ def pair_events(
     Raises `BadHistory`, with the index of the event, if a process completes an operation that it didn't invoke, or invokes one
     while another is open, if an event lacks a field, or if time runs back.
     """
-    open_operations: dict[Any, Operation] = {}
+    open_operations: dict[Any, HistoryOperation] = {}
     """By process."""
-    operations: list[Operation] = []
+    operations: list[HistoryOperation] = []
     last_time = 0
     first_uninvoked = ""
     """The error for the first completion of a history that has had no invocation so far."""
@@ -179,7 +175,7 @@ def _describe_uninvoked(event: Event, position: int) -> str:
     return f"{_event_name(event, position)}: process {process} completes {f!r}, which it did not invoke"
 
 
-def without_failed(operations: list[Operation]) -> PairedOperations:
+def without_failed(operations: list[HistoryOperation]) -> PairedOperations:
     """Return the record of all operations, which sets those apart that failed."""
     failed = [operation for operation in operations if operation.type == "fail"]
     if failed:
@@ -188,11 +184,11 @@ def without_failed(operations: list[Operation]) -> PairedOperations:
 
 
 BYTES_PER_OPERATION = 400
-"""About what an `Operation` takes, with its values."""
+"""About what an `HistoryOperation` takes, with its values."""
 
 
 def pair_events_in_parts(
-    events: Sequence[Event], partition: Callable[[Operation], str], max_operations: int
+    events: Sequence[Event], partition: Callable[[HistoryOperation], str], max_operations: int
 ) -> Iterator[PairedOperations]:
     """Yield the operations of a long history in parts, each with all operations of some partitions.
 
@@ -219,7 +215,7 @@ def _event_name(event: Event, position: int) -> str:
     return f"event {event.get('index', position)}"
 
 
-def _open_operation(event: Event, position: int, time: int) -> Operation:
+def _open_operation(event: Event, position: int, time: int) -> HistoryOperation:
     process, f = event.get("process"), event.get("f")
     if not isinstance(process, int | str) or isinstance(process, bool):
         raise BadHistory(f"{_event_name(event, position)}: process {process!r} is neither a number nor a name")
@@ -238,11 +234,17 @@ def _open_operation(event: Event, position: int, time: int) -> Operation:
     if type(index) is int and index == position:
         position = index  # one object for both: saves 30 MB in a million operations
     # Keyword arguments would take half a second more for a million operations.
-    return Operation(process, f, key, value, None, "info", time, None, replica, index, position, None)
+    return HistoryOperation(process, f, key, value, None, "info", time, None, replica, index, position, None)
 
 
 def complete(
-    operation: Operation, kind: str, result: Any, replica: str | None, position: int, time: int, error: Any = None
+    operation: HistoryOperation,
+    kind: str,
+    result: Any,
+    replica: str | None,
+    position: int,
+    time: int,
+    error: Any = None,
 ) -> None:
     """Set what the completion tells: an event of the type ok, fail or info."""
     if replica is not None and replica != operation.replica:
@@ -260,7 +262,7 @@ def complete(
     operation.ended = position
 
 
-def set_positions_by_time(intervals: Sequence[Operation]) -> list[Operation]:
+def set_positions_by_time(intervals: Sequence[HistoryOperation]) -> list[HistoryOperation]:
     """Set the positions of operations by their times, and return them in order of invocation.
 
     Of equal times invocations come first, so that the operations are concurrent. Raises `BadHistory` if an operation returns
@@ -291,12 +293,12 @@ def set_positions_by_time(intervals: Sequence[Operation]) -> list[Operation]:
 NEVER = math.inf
 
 
-def end_of(operation: Operation | None) -> float:
+def end_of(operation: HistoryOperation | None) -> float:
     """Return the position of the completion: `NEVER` if the outcome is unknown, or if the operation is None."""
     return NEVER if operation is None or operation.ended is None else operation.ended
 
 
-def precedes(first: Operation, second: Operation) -> bool:
+def precedes(first: HistoryOperation, second: HistoryOperation) -> bool:
     """Whether the first operation had returned when the second one was called."""
     return first.ended is not None and first.ended < second.began
 

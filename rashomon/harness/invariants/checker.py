@@ -36,7 +36,7 @@ OF_ANOTHER_FORM = (KeyError, TypeError, ValueError, IndexError, AttributeError)
 """Raised for a message or a record that a protocol has changed, so that its lemmas can't read it."""
 
 
-class Judge:
+class InvariantMonitor:
     """Judges what the replicas of one cluster do."""
 
     def __init__(

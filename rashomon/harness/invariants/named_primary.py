@@ -17,7 +17,7 @@ from rashomon.node.protocol import Record
 NOTHING_LOST = "a new primary has everything that was decided before"
 
 
-class Log:
+class JournaledLog:
     """What the journal of a replica says."""
 
     def __init__(self) -> None:
@@ -35,7 +35,7 @@ class NamedPrimaryLemmas(LogLemmas):
         self, replicas: Sequence[str], machine: type[Machine], options: Any, violated: Violated, agreed: AddState
     ) -> None:
         super().__init__(replicas, machine, options, violated, agreed)
-        self.logs = {replica: Log() for replica in replicas}
+        self.logs = {replica: JournaledLog() for replica in replicas}
         self.views: dict[int, Mapping[str, Any]] = {}
         """By number: primary and members, as the map has named them."""
         self.add_view({"number": 1, "primary": replicas[0], "members": list(replicas)})
@@ -69,7 +69,7 @@ class NamedPrimaryLemmas(LogLemmas):
             log.last = record["index"]
         log.view = view
 
-    def _begin_view(self, replica: str, log: Log, view: int) -> None:
+    def _begin_view(self, replica: str, log: JournaledLog, view: int) -> None:
         """The replica takes over what the primary of the view has; the primary keeps what it had."""
         primary = self.views[view]["primary"]
         if replica != primary:

@@ -55,7 +55,7 @@ def name_with_disk(replica: str, disk: int) -> str:
     return f"{replica} with disk {disk}" if disk else replica
 
 
-class Journal:
+class JournalState:
     """What the journal of a replica says."""
 
     def __init__(self, replica: str, disk: int = 0) -> None:
@@ -79,7 +79,7 @@ class RaftLemmas(LogLemmas):
         self, replicas: Sequence[str], machine: type[Machine], options: Any, violated: Violated, agreed: AddState
     ) -> None:
         super().__init__(replicas, machine, options, violated, agreed)
-        self.journals = {replica: Journal(replica) for replica in replicas}
+        self.journals = {replica: JournalState(replica) for replica in replicas}
         self.incarnations = dict.fromkeys(replicas, 0)
         self.last_lives = dict.fromkeys(replicas, 0)
         """By replica: its last incarnation with a disk that it has lost."""
@@ -120,18 +120,18 @@ class RaftLemmas(LogLemmas):
 
     def on_newcomer(self, replica: str) -> None:
         self.lost_disks.add(self.journals[replica].owner)
-        self.journals[replica] = Journal(replica, UNKNOWN_DISK)
+        self.journals[replica] = JournalState(replica, UNKNOWN_DISK)
         self.last_lives[replica] = self.incarnations[replica]
 
     def on_start(self, replica: str, records: Sequence[Record]) -> None:
         self.incarnations[replica] += 1
-        self.journals[replica] = Journal(replica, self.journals[replica].disk)
+        self.journals[replica] = JournalState(replica, self.journals[replica].disk)
         for record in records:
             self.on_record(replica, record)
 
     def on_compact(self, replica: str, records: Sequence[Record]) -> None:
         before = self.journals[replica]
-        after = self.journals[replica] = Journal(replica, before.disk)
+        after = self.journals[replica] = JournalState(replica, before.disk)
         for record in records:
             self.on_record(replica, record)
         if after.term < before.term or (after.term == before.term and before.voted not in (None, after.voted)):
@@ -174,7 +174,7 @@ class RaftLemmas(LogLemmas):
                     )
                     self.violated(NEW_REPLICA, sentence, replica)
 
-    def _on_entries(self, replica: str, journal: Journal, first: int, entries: Sequence[Entry]) -> None:
+    def _on_entries(self, replica: str, journal: JournalState, first: int, entries: Sequence[Entry]) -> None:
         log = journal.log
         if first <= log.last_removed or first > log.last_index + 1:
             self.violated(
@@ -210,7 +210,7 @@ class RaftLemmas(LogLemmas):
         if previous == term:
             self._commit(replica, journal, term, log.last_index)
 
-    def _commit(self, replica: str, journal: Journal, term: int, index: int) -> None:
+    def _commit(self, replica: str, journal: JournalState, term: int, index: int) -> None:
         """In this term the replica has the leader's log up to an entry of the term. Commit what a majority has now."""
         held, owner = self.held.setdefault(term, {}), journal.owner
         if index <= held.get(owner, 0):
@@ -251,7 +251,7 @@ class RaftLemmas(LogLemmas):
 
     # ---- members
 
-    def _members_of(self, journal: Journal) -> list[str]:
+    def _members_of(self, journal: JournalState) -> list[str]:
         """The members that the log of a replica names last."""
         if journal.log.members:
             return [name_with_disk(*member) for member in journal.log.members[max(journal.log.members)].items()]
@@ -261,7 +261,7 @@ class RaftLemmas(LogLemmas):
         """The members that committed entries up to this one name last; None if none of them names any."""
         return self.committed_members.get(max((place for place in self.committed_members if place <= index), default=0))
 
-    def _check_change(self, leader: str, journal: Journal, index: int, entry: Entry) -> None:
+    def _check_change(self, leader: str, journal: JournalState, index: int, entry: Entry) -> None:
         """Check new members when their leader writes the entry that names them."""
         term, earlier = entry[0], [place for place in journal.log.members if place < index]
         last = journal.log.members[max(earlier)] if earlier else dict.fromkeys(self.first_members, 0)
@@ -279,7 +279,7 @@ class RaftLemmas(LogLemmas):
                 sentence = f"{who}, and the log of {newcomer}, which joins, ends with entry {theirs.log.last_index}"
                 self.violated(CAUGHT_UP, sentence, leader, newcomer)
 
-    def _check_candidate(self, replica: str, journal: Journal, term: int) -> None:
+    def _check_candidate(self, replica: str, journal: JournalState, term: int) -> None:
         """Check that a replica that has left enters a new term only if the members that it knows would vote for it."""
         owner, known = journal.owner, self._members_of(journal)
         members = self._members_named_by(len(self.committed)) or dict.fromkeys(self.first_members, 0)
@@ -319,7 +319,7 @@ class RaftLemmas(LogLemmas):
             case "snapshot":
                 self._check_snapshot(replica, journal, message)
 
-    def _check_snapshot(self, replica: str, journal: Journal, snapshot: Message) -> None:
+    def _check_snapshot(self, replica: str, journal: JournalState, snapshot: Message) -> None:
         index, term = snapshot["index"], snapshot["index_term"]
         if index >= len(self.committed):
             self._report_uncommitted(replica, index)
@@ -336,7 +336,7 @@ class RaftLemmas(LogLemmas):
         else:
             self.check_snapshot(replica, index, snapshot["machine"], snapshot["clients"])
 
-    def _on_vote(self, replica: str, candidate: str, journal: Journal, term: int) -> None:
+    def _on_vote(self, replica: str, candidate: str, journal: JournalState, term: int) -> None:
         if self.votes.get((term, journal.owner)) != candidate:
             sentence = f"{replica} votes for {candidate} in term {term}, and has no such vote on disk"
             self.violated(ONE_VOTE, sentence, replica)
@@ -379,7 +379,7 @@ class RaftLemmas(LogLemmas):
                 replica,
             )
 
-    def _on_appended(self, replica: str, journal: Journal, term: int, match: int) -> None:
+    def _on_appended(self, replica: str, journal: JournalState, term: int, match: int) -> None:
         """A follower says that its log equals the leader's up to `match`."""
         own = journal.log
         if match > own.last_index:
@@ -452,7 +452,7 @@ class RaftLemmas(LogLemmas):
     def trusts_reads(self) -> bool:
         return not self.clocks_wrong
 
-    def _report_log(self, replica: str, told: str, journal: Journal) -> None:
+    def _report_log(self, replica: str, told: str, journal: JournalState) -> None:
         log = journal.log
         sentence = (
             f"{replica} says that {told}; on its disk the log ends with entry {log.last_index} of term {log.last_term}"

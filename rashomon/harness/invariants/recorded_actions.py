@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
-from rashomon.harness.invariants.checker import Judge
+from rashomon.harness.invariants.checker import InvariantMonitor
 from rashomon.harness.invariants.observations import InvariantChecker
 from rashomon.harness.invariants.service import model_of
 from rashomon.harness.spec import RunSpec
@@ -28,7 +28,7 @@ def judge_acts(spec: RunSpec, files: Mapping[str, Path], until_ns: int) -> Invar
     invariants = InvariantChecker(machine.is_query, machine.weakly_durable)
     options = protocol.Options.model_validate(spec.system.options)
     model = model_of(spec.workload.name)
-    judge = Judge(protocol, machine, options, spec.replica_names, invariants, model, spec.first_members)
+    judge = InvariantMonitor(protocol, machine, options, spec.replica_names, invariants, model, spec.first_members)
     starts = itertools.count(1)
     offsets: dict[str, int] = {}  # every start of a replica counts its tokens from 1; the lemmas need unique ones
     for time_ns, replica, line in heapq.merge(*(_lines(replica, path) for replica, path in files.items())):
@@ -48,18 +48,18 @@ def judge_acts(spec: RunSpec, files: Mapping[str, Path], until_ns: int) -> Invar
     return invariants
 
 
-class _Line(dict[str, Any]):
+class _ActionLine(dict[str, Any]):
     """A line of a file. Lines are never compared, also if their times and replicas are equal."""
 
     def __lt__(self, other: object) -> bool:
         return False
 
 
-def _lines(replica: str, path: Path) -> Iterator[tuple[int, str, _Line]]:
+def _lines(replica: str, path: Path) -> Iterator[tuple[int, str, _ActionLine]]:
     with path.open("rb") as file:
         for text in file:
             try:
-                line = _Line(json.loads(text))
+                line = _ActionLine(json.loads(text))
             except ValueError:  # torn by a kill: nothing of it has left the replica
                 continue
             yield line["time"], replica, line

@@ -15,7 +15,7 @@ from typing import Any
 from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.checkers.models.model import Model, State
 from rashomon.harness.checkers.models.user_model import guard_model
-from rashomon.harness.history.operations import Operation as HistoryOperation
+from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.node.codec import copy
 from rashomon.node.machine import Machine, Operation

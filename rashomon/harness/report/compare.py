@@ -33,7 +33,7 @@ _MOST_MOMENTS = 500
 
 
 @dataclass(frozen=True)
-class Lane:
+class ComparedRun:
     """One of the two runs."""
 
     folder: Path
@@ -47,7 +47,7 @@ class Lane:
     """At most the first 500."""
 
 
-class Row(NamedTuple):
+class ComparedStep(NamedTuple):
     """What happened in both runs at this place of the story; None where one of them has nothing like it."""
 
     first: Moment | None
@@ -68,7 +68,7 @@ class Row(NamedTuple):
         return first is not None and second is not None and first.kind == "answer" and first.text != second.text
 
 
-def read_lane(folder: Path) -> Lane:
+def read_lane(folder: Path) -> ComparedRun:
     """Read a run from its folder. Raises `BadInput` if that has links."""
     run = read_run_folder(folder)
     summary = summarize(folder, run.results, run.spec)
@@ -76,7 +76,7 @@ def read_lane(folder: Path) -> Lane:
     protocol = find_protocol(str(as_dictionary(run.spec.get("system")).get("name")))
     steps = read_steps(folder) or ()
     moments = tell_story(steps, run.events, run.statuses, protocol)
-    return Lane(
+    return ComparedRun(
         folder=folder,
         case=summary.case,
         name=_system(summary.case, str(as_dictionary(run.spec.get("workload")).get("name"))),
@@ -94,16 +94,19 @@ def _system(case: str, workload: str) -> str:
     )
 
 
-def align(first: Sequence[Moment], second: Sequence[Moment]) -> list[Row]:
+def align(first: Sequence[Moment], second: Sequence[Moment]) -> list[ComparedStep]:
     """Return the moments of both runs in rows: what both have stands in one row, everything else in one of its own."""
-    rows: list[Row] = []
+    rows: list[ComparedStep] = []
     matcher = SequenceMatcher(None, [_event(moment) for moment in first], [_event(moment) for moment in second], False)
     for same, from_first, to_first, from_second, to_second in matcher.get_opcodes():
         left, right = first[from_first:to_first], second[from_second:to_second]
         if same == "equal":
-            rows += map(Row, left, right)
+            rows += map(ComparedStep, left, right)
         else:
-            alone = [*(Row(moment, None) for moment in left), *(Row(None, moment) for moment in right)]
+            alone = [
+                *(ComparedStep(moment, None) for moment in left),
+                *(ComparedStep(None, moment) for moment in right),
+            ]
             rows += sorted(alone, key=lambda row: row.time_ns)
     return rows
 
@@ -115,7 +118,7 @@ def _event(moment: Moment) -> tuple[str, str]:
     return moment.kind, "" if moment.kind == "role" else moment.text
 
 
-def find_parting(rows: Sequence[Row]) -> int | None:
+def find_parting(rows: Sequence[ComparedStep]) -> int | None:
     """Return the row at which the runs part; None if all clients were answered the same."""
     differing = next((number for number, row in enumerate(rows) if row.has_other_answer), None)
     if differing is None:
@@ -130,7 +133,7 @@ def find_parting(rows: Sequence[Row]) -> int | None:
     return takeovers[-1] if takeovers else differing
 
 
-def comparison_page(title: str, lanes: tuple[Lane, Lane], folder: Path) -> str:
+def comparison_page(title: str, lanes: tuple[ComparedRun, ComparedRun], folder: Path) -> str:
     """Return the HTML page that shows both runs, and has links from `folder` to their reports."""
     rows = align(lanes[0].moments, lanes[1].moments)
     return render(

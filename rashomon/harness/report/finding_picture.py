@@ -19,7 +19,7 @@ from typing import Any
 
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.report.fault_timeline import replica_order
-from rashomon.harness.report.operations import OUTCOME_NAMES, Operation, operation_of_finding
+from rashomon.harness.report.operations import OUTCOME_NAMES, DisplayedOperation, operation_of_finding
 from rashomon.harness.report.summary import as_dictionaries
 from rashomon.harness.report.text import as_integer, format_duration, format_seconds, format_time, plain_text
 
@@ -90,7 +90,7 @@ class Gap:
 
 
 @dataclass(frozen=True)
-class Arrow:
+class DependencyArrow:
     """From a transaction to one that must come after it. `left` and `right` are percentages of the width, `top` and `bottom`
     pixels; it begins at `left` and `top`."""
 
@@ -109,7 +109,7 @@ class Picture:
     bands: list[Band]
     gaps: list[Gap]
     ticks: list[tuple[float, str]]
-    arrows: list[Arrow]
+    arrows: list[DependencyArrow]
 
 
 @dataclass(frozen=True)
@@ -121,7 +121,7 @@ class FindingView:
     anomaly: str
     sentence: str
     key: str | None
-    operations: list[Operation]
+    operations: list[DisplayedOperation]
     prefix_end: int | None
     began: int
     ended: int
@@ -131,7 +131,7 @@ class FindingView:
 
 def read_findings(
     results_checks: Sequence[dict[str, Any]],
-    operations: Sequence[Operation],
+    operations: Sequence[DisplayedOperation],
     faults: Sequence[RecordedInjection],
     end: int,
     field: str = "findings",
@@ -151,7 +151,7 @@ def _view(
     number: int,
     checker: str,
     finding: dict[str, Any],
-    operations: Sequence[Operation],
+    operations: Sequence[DisplayedOperation],
     faults: Sequence[RecordedInjection],
     end: int,
 ) -> FindingView:
@@ -179,7 +179,7 @@ def _view(
 
 
 def draw_picture(
-    proof: Sequence[Operation], around: Sequence[Operation], faults: Sequence[RecordedInjection]
+    proof: Sequence[DisplayedOperation], around: Sequence[DisplayedOperation], faults: Sequence[RecordedInjection]
 ) -> Picture:
     """Draw the operations in `proof` with labels, and those in `around` that overlap in time in grey."""
     axis = _TimeAxis(proof)
@@ -209,7 +209,7 @@ def draw_picture(
     return Picture(lanes, bands, axis.gaps(), axis.ticks(), _arrows(lanes, proof))
 
 
-def _arrows(lanes: Sequence[Lane], proof: Sequence[Operation]) -> list[Arrow]:
+def _arrows(lanes: Sequence[Lane], proof: Sequence[DisplayedOperation]) -> list[DependencyArrow]:
     """Return the arrows between transactions, each at another place along the bars."""
     places: dict[str, tuple[Bar, float]] = {}
     """By name, the bar and where its middle is."""
@@ -228,16 +228,18 @@ def _arrows(lanes: Sequence[Lane], proof: Sequence[Operation]) -> list[Arrow]:
         left, right = source.left + share * source.width, target.left + share * target.width
         half = _HALF_BAR_PX if begin < end else -_HALF_BAR_PX if begin > end else 0
         arrows.append(
-            Arrow(round(left, 3), begin + half, round(right, 3), end - half, f"{name} must come before {later}")
+            DependencyArrow(
+                round(left, 3), begin + half, round(right, 3), end - half, f"{name} must come before {later}"
+            )
         )
     return arrows
 
 
-def _operations_of(process: str, operations: Sequence[Operation]) -> list[Operation]:
+def _operations_of(process: str, operations: Sequence[DisplayedOperation]) -> list[DisplayedOperation]:
     return [operation for operation in operations if operation.process == process]
 
 
-def _certain_end(operation: Operation) -> int | None:
+def _certain_end(operation: DisplayedOperation) -> int | None:
     """When the operation ended; None for an unknown outcome, which may take effect at any later time."""
     return None if operation.outcome == "info" else operation.returned
 
@@ -258,7 +260,7 @@ class _TimeAxis:
     breaks; elsewhere the axis is linear.
     """
 
-    def __init__(self, proof: Sequence[Operation]) -> None:
+    def __init__(self, proof: Sequence[DisplayedOperation]) -> None:
         busy = _merge([(operation.call, _certain_end(operation) or operation.call) for operation in proof])
         groups = _merge(busy, _longest_even_gap(busy))
         even = sum(ended - began for began, ended in groups)
@@ -358,7 +360,7 @@ def _round_step(least: float) -> int:
         size *= 10
 
 
-def _bar(axis: _TimeAxis, operation: Operation, label: str = "") -> Bar:
+def _bar(axis: _TimeAxis, operation: DisplayedOperation, label: str = "") -> Bar:
     left, width = axis.span(operation.call, _certain_end(operation))
     duration = format_duration(operation.call, operation.returned)
     title = (

@@ -18,7 +18,7 @@ from rashomon.faults.cluster import CLIENT
 from rashomon.harness.history.faults import RecordedInjection, find_injections
 from rashomon.harness.report.fault_timeline import RoleInterval, read_roles
 from rashomon.harness.report.finding_picture import FindingView, read_findings
-from rashomon.harness.report.operations import Operation, last_time, read_operations
+from rashomon.harness.report.operations import DisplayedOperation, last_time, read_operations
 from rashomon.harness.report.run_folder import RunFolder
 from rashomon.harness.report.story import stored_before_answer
 from rashomon.harness.report.summary import Summary, as_dictionary, checks
@@ -123,14 +123,14 @@ class Causes:
         replicas = {interval.replica for interval in self.intervals}.union(*ends)
         return 0 < len(replicas) <= 2 * len(lost)
 
-    def _stayed_leader(self, lost: Operation, last: Operation) -> str | None:
+    def _stayed_leader(self, lost: DisplayedOperation, last: DisplayedOperation) -> str | None:
         """Return who missed the lost value as a leader, if it had led on, cut off, while another replica acknowledged it."""
         leading = [one for one in self.intervals if one.is_leader and one.replica == last.replica != lost.replica]
         times = (lost.returned or 0, last.returned or 0)
         has_led = all(any(one.began <= time <= one.ended for one in leading) for time in times)
         return last.replica if has_led and self._cut_off(last.replica, lost.returned) else None
 
-    def _successor(self, operations: Sequence[Operation], last: Operation) -> str | None:
+    def _successor(self, operations: Sequence[DisplayedOperation], last: DisplayedOperation) -> str | None:
         """Return who led when the lost value was missed, if it had taken over from another leader since it was acknowledged.
 
         Nobody, if several led at one of these times, and have no terms: each may lead a part of the keys.
@@ -150,7 +150,7 @@ class Causes:
         return None
 
 
-def read_causes(run: RunFolder, operations: Sequence[Operation] = ()) -> Causes:
+def read_causes(run: RunFolder, operations: Sequence[DisplayedOperation] = ()) -> Causes:
     """Return the findings of a run, its faults, and who led. The pictures of findings show the `operations` around them."""
     end = last_time([*run.events, *run.statuses])
     faults = find_injections(run.events)
@@ -185,7 +185,7 @@ def _gone_by_key(results: dict[str, Any]) -> dict[str, int]:
     return {key: as_integer(count) or 0 for found in gone for key, count in as_dictionary(found.get("by_key")).items()}
 
 
-def _gone_writes(operations: Sequence[Operation], gone: Mapping[str, int]) -> set[int | None]:
+def _gone_writes(operations: Sequence[DisplayedOperation], gone: Mapping[str, int]) -> set[int | None]:
     """Return the indexes of the writes that are gone: of each key the last ones that were acknowledged."""
     changes: dict[str, list[int | None]] = {}
     for one in operations:  # in the order of their calls
@@ -213,7 +213,7 @@ def why_lost(finding: FindingView, steps: Iterable[Mapping[str, Any]]) -> str:
     return f"{lost.replica} answered before another replica had it on disk" if stored == (lost.replica,) else ""
 
 
-def _acknowledged(operations: Sequence[Operation]) -> Operation | None:
+def _acknowledged(operations: Sequence[DisplayedOperation]) -> DisplayedOperation | None:
     """Return the operation of a finding that was lost: the last one that was acknowledged."""
     changes = [one for one in operations if one.outcome == "ok" and one.value is not None]
     return max(changes, key=lambda operation: operation.returned or 0, default=None)

@@ -20,7 +20,7 @@ OUTCOME_NAMES = {"ok": "ok", "fail": "fail", "info": "unknown outcome"}
 
 
 @dataclass(frozen=True)
-class Operation:
+class DisplayedOperation:
     """One operation of a client. Times are nanoseconds since the run began; values are texts, ready for display."""
 
     process: str
@@ -52,10 +52,10 @@ class Operation:
         return text if self.result is None else f"{text} → {self.result}"
 
 
-def read_operations(events: Iterable[Event]) -> list[Operation]:
+def read_operations(events: Iterable[Event]) -> list[DisplayedOperation]:
     """The clients' operations, ordered by the time of the call. Events that belong to no operation are skipped."""
     opened: dict[str, Event] = {}
-    operations: list[Operation] = []
+    operations: list[DisplayedOperation] = []
     for event in events:
         process = event.get("process")
         if process in (NEMESIS, HARNESS) or not isinstance(process, int | str) or as_integer(event.get("time")) is None:
@@ -72,12 +72,12 @@ def read_operations(events: Iterable[Event]) -> list[Operation]:
     return sorted(operations, key=lambda operation: operation.call)
 
 
-def operation_of_finding(described: dict[str, Any]) -> Operation:
+def operation_of_finding(described: dict[str, Any]) -> DisplayedOperation:
     """Convert an operation of a finding (see `rashomon.harness.checkers.result.Finding`)."""
     outcome = described.get("type")
     result = described.get("result")
     steps = _steps(described, described)
-    return Operation(
+    return DisplayedOperation(
         process=plain_text(described.get("process"), 40),
         f=plain_text(described.get("f"), 60),
         key=_optional(described.get("key"), 200),
@@ -99,10 +99,10 @@ def _reads(described: dict[str, Any]) -> bool:
     return described.get("type") == "ok" and described.get("value") is None
 
 
-def _operation(process: str, invoked: Event, completed: Event | None) -> Operation:
+def _operation(process: str, invoked: Event, completed: Event | None) -> DisplayedOperation:
     last = completed or {}
     steps = _steps(invoked, last)
-    return Operation(
+    return DisplayedOperation(
         process=process,
         f=plain_text(invoked.get("f"), 60),
         key=_optional(invoked.get("key"), 200),

@@ -16,7 +16,7 @@ from rashomon.harness.report.finding_picture import FindingView, read_findings
 from rashomon.harness.report.headline import headline, read_causes, why_lost
 from rashomon.harness.report.log_lines import Entry, chronicle, read_log_lines
 from rashomon.harness.report.log_summary import warning_sentences
-from rashomon.harness.report.operations import Operation, read_operations
+from rashomon.harness.report.operations import DisplayedOperation, read_operations
 from rashomon.harness.report.page_data import page_data, script_json
 from rashomon.harness.report.render import policy, render, scripts, style
 from rashomon.harness.report.run_folder import RunFolder
@@ -133,7 +133,7 @@ def report_page(run: RunFolder, most_operations: int = MOST_OPERATIONS) -> tuple
     return html, summary
 
 
-def _operations_to_draw(run: RunFolder, most: int) -> list[Operation]:
+def _operations_to_draw(run: RunFolder, most: int) -> list[DisplayedOperation]:
     """Return all operations, or, if there are more than `most`, those around the first finding."""
     if len(run.events) <= 2 * most:
         return read_operations(run.events)

@@ -21,7 +21,7 @@ from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.report.fault_timeline import Note, RoleInterval, final_reads_begin
 from rashomon.harness.report.finding_picture import FindingView
 from rashomon.harness.report.log_lines import LogLine
-from rashomon.harness.report.operations import OUTCOMES, Operation
+from rashomon.harness.report.operations import OUTCOMES, DisplayedOperation
 from rashomon.harness.report.text import plain_text
 
 
@@ -44,7 +44,7 @@ class _TextList:
 
 
 def page_data(
-    operations: Sequence[Operation],
+    operations: Sequence[DisplayedOperation],
     faults: Sequence[RecordedInjection],
     intervals: Sequence[RoleInterval],
     notes: Sequence[Note],
@@ -87,14 +87,14 @@ def _micro(nanoseconds: int) -> int:
     return round(nanoseconds / 1000)
 
 
-def _covered(operations: Sequence[Operation], total: int) -> list[int] | None:
+def _covered(operations: Sequence[DisplayedOperation], total: int) -> list[int] | None:
     """The time that the operations cover; None if they are all operations of the run."""
     if len(operations) == total or not operations:
         return None
     return [_micro(operations[0].call), _micro(operations[-1].call)]
 
 
-def _columns(operations: Sequence[Operation], texts: dict[str, _TextList]) -> dict[str, list[int]]:
+def _columns(operations: Sequence[DisplayedOperation], texts: dict[str, _TextList]) -> dict[str, list[int]]:
     columns: dict[str, list[int]] = {
         name: []
         for name in ("call", "took", "outcome", "index", "process", "f", "key", "replica", "value", "result", "error")
@@ -147,7 +147,7 @@ def _role(interval: RoleInterval) -> dict[str, Any]:
     }
 
 
-def _finding(finding: FindingView, shown: Sequence[Operation], keys: _TextList) -> dict[str, Any]:
+def _finding(finding: FindingView, shown: Sequence[DisplayedOperation], keys: _TextList) -> dict[str, Any]:
     wanted = {(operation.process, _micro(operation.call)) for operation in finding.operations}
     rows = [row for row, operation in enumerate(shown) if (operation.process, _micro(operation.call)) in wanted]
     return {

@@ -52,7 +52,7 @@ Step = dict[str, Any]
 
 
 @dataclass
-class Arrow:
+class MessageArrow:
     """A message. The arrow of a lost message ends half way."""
 
     x1: float
@@ -75,7 +75,7 @@ class Mark:
 
 
 @dataclass
-class Line:
+class LaneSegment:
     """A part of a lane, during which the replica was `up`, `paused` or `down`."""
 
     x: float
@@ -93,8 +93,8 @@ class Diagram:
     lanes: list[tuple[float, str]]
     names_at: list[float]
     """Where the names of the lanes are written: at the top, and in a long diagram below it too."""
-    lines: list[Line] = field(default_factory=list)
-    arrows: list[Arrow] = field(default_factory=list)
+    lines: list[LaneSegment] = field(default_factory=list)
+    arrows: list[MessageArrow] = field(default_factory=list)
     marks: list[Mark] = field(default_factory=list)
     times: list[tuple[float, str]] = field(default_factory=list)
     gaps: list[tuple[float, str]] = field(default_factory=list)
@@ -214,7 +214,7 @@ class _Drawer:
         self.diagram = Diagram(width, 0, lanes, [_NAMES_AT], left_out=self.left_out)
         self.y = float(_TOP)
         self.sent: dict[str, tuple[float, Step]] = {}
-        self.lines = {name: Line(x, _TOP - 14, 0, "up") for name, x in self.lane.items()}
+        self.lines = {name: LaneSegment(x, _TOP - 14, 0, "up") for name, x in self.lane.items()}
         for step in self.earlier_steps:
             self._change_state(step, _TOP - 14)
         last: int | None = None
@@ -276,9 +276,9 @@ class _Drawer:
             return
         line = self.lines[step["replica"]]
         self._end_line(line, y)
-        self.lines[step["replica"]] = Line(line.x, y, 0, state)
+        self.lines[step["replica"]] = LaneSegment(line.x, y, 0, state)
 
-    def _end_line(self, line: Line, y: float) -> None:
+    def _end_line(self, line: LaneSegment, y: float) -> None:
         line.y2 = y
         if line.y2 > line.y1:
             self.diagram.lines.append(line)
@@ -291,7 +291,9 @@ class _Drawer:
         label = text if len(text) <= longest else text[: longest - 1] + "…"
         route = f"{step['replica']} to {step['peer']}"
         title = plain_text(f"{route}, sent at {step['time'] / 1e9:.6f} s, {delivery}: {text}", 600)
-        self.diagram.arrows.append(Arrow(x1, y1, x2, y2, delivery.replace(" ", "-"), plain_text(label, 200), title))
+        self.diagram.arrows.append(
+            MessageArrow(x1, y1, x2, y2, delivery.replace(" ", "-"), plain_text(label, 200), title)
+        )
 
     def _describe(self, step: Step) -> str:
         message = step["message"]

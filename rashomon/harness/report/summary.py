@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from rashomon.harness.report.operations import OUTCOMES, Operation
+from rashomon.harness.report.operations import OUTCOMES, DisplayedOperation
 from rashomon.harness.report.run_folder import read_results, read_spec
 from rashomon.harness.report.text import as_integer, as_number, name_with_options, plain_text
 
@@ -86,7 +86,7 @@ def read_summary(folder: Path) -> Summary:
 
 
 def summarize(
-    folder: Path, results: dict[str, Any], spec: dict[str, Any], operations: Iterable[Operation] = ()
+    folder: Path, results: dict[str, Any], spec: dict[str, Any], operations: Iterable[DisplayedOperation] = ()
 ) -> Summary:
     """Summarize a run. Values missing in `results` are taken from `spec`, missing counts from `operations`."""
     known = {**spec, **results}
@@ -197,7 +197,7 @@ def _replicas(value: Any) -> int | None:
     return len(value) if isinstance(value, list) else as_integer(value)
 
 
-def _outcomes(results: dict[str, Any], operations: Iterable[Operation]) -> dict[str, int]:
+def _outcomes(results: dict[str, Any], operations: Iterable[DisplayedOperation]) -> dict[str, int]:
     recorded = as_dictionary(results.get("operations"))
     if any(as_integer(recorded.get(outcome)) is not None for outcome in OUTCOMES):
         return {outcome: as_integer(recorded.get(outcome)) or 0 for outcome in OUTCOMES}

@@ -19,7 +19,7 @@ from typing import Any, NamedTuple
 from rashomon.harness.errors import RunFailed
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.faults import RecordedInjection, find_injections
-from rashomon.harness.history.operations import Operation, pair_events
+from rashomon.harness.history.operations import HistoryOperation, pair_events
 from rashomon.harness.history.values import canonical
 from rashomon.harness.report.story import stored_before_answer
 from rashomon.harness.report.text import value_text
@@ -36,7 +36,7 @@ _WIPED_SECONDS = 0.05
 class KeptWrite(NamedTuple):
     """An acknowledged write, the accident of the replica that acknowledged it, and the replicas that kept it."""
 
-    write: Operation
+    write: HistoryOperation
     acknowledged_by: str
     accident: RecordedInjection
     kept_by: tuple[str, ...]
@@ -111,7 +111,7 @@ def without_disks(spec: RunSpec, accident: RecordedInjection, replicas: Collecti
     return spec.model_copy(update={"scenario": scenario})
 
 
-def _endangered_write(events: Sequence[Event]) -> tuple[Operation, RecordedInjection] | None:
+def _endangered_write(events: Sequence[Event]) -> tuple[HistoryOperation, RecordedInjection] | None:
     """Return the first write after which the replica that acknowledged it had an accident, and which was read during that."""
     operations = [operation for operation in pair_events(events).operations if operation.type == "ok"]
     for accident in find_injections(events):
@@ -129,7 +129,7 @@ def _endangered_write(events: Sequence[Event]) -> tuple[Operation, RecordedInjec
     return None
 
 
-def _later_results(events: Sequence[Event], write: Operation, accident: RecordedInjection) -> list[Any]:
+def _later_results(events: Sequence[Event], write: HistoryOperation, accident: RecordedInjection) -> list[Any]:
     """Return what was read of the key while the replica that acknowledged the write could not answer."""
     assert accident.applied_at is not None
     until = accident.healed_at or float("inf")
@@ -145,12 +145,12 @@ def _later_results(events: Sequence[Event], write: Operation, accident: Recorded
     ]
 
 
-def _shows(result: Any, write: Operation) -> bool:
+def _shows(result: Any, write: HistoryOperation) -> bool:
     """Whether the result is what was written, or contains it, as a set or a log does."""
     written = canonical(write.value)
     return canonical(result) == written or (isinstance(result, list) and written in map(canonical, result))
 
 
-def _ended(operation: Operation) -> int:
+def _ended(operation: HistoryOperation) -> int:
     assert operation.return_ns is not None
     return operation.return_ns

@@ -45,7 +45,7 @@ from rashomon.harness.checkers.client_errors import requests_sent, shared_state
 from rashomon.harness.checkers.invariants import BROKEN_INVARIANT, INVARIANTS_KEPT
 from rashomon.harness.checkers.liveness import STALL_IN_LOGS, observation
 from rashomon.harness.checkers.result import worst
-from rashomon.harness.clusters.cluster import Cluster
+from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.clusters.process_ids import allow_open_files
 from rashomon.harness.engine.monitor import (
     Leaders,
@@ -56,7 +56,7 @@ from rashomon.harness.engine.monitor import (
     time_logs,
 )
 from rashomon.harness.engine.ordering import step_order
-from rashomon.harness.engine.phases import Phases, Progress, show_phase
+from rashomon.harness.engine.phases import Phases, ProgressDisplay, show_phase
 from rashomon.harness.engine.runtime import ThreadRuntime
 from rashomon.harness.errors import BadInput, RashomonError, RunFailed
 from rashomon.harness.history.events import HARNESS, Event, HistoryWriter, SavedHistory
@@ -110,7 +110,7 @@ def _save_system(spec: RunSpec, folder: Path) -> None:
 
 
 class NoProgress:
-    """A `Progress` that shows nothing."""
+    """A `ProgressDisplay` that shows nothing."""
 
     def phase(self, name: str) -> None:
         pass
@@ -158,27 +158,27 @@ def _no_folder_in(parent: Path, error: OSError) -> RunFailed:
     return RunFailed(f"cannot make a folder in {parent} ({error.strerror}): choose another folder for results")
 
 
-def create_cluster(kind: str, replicas: int, system: System) -> Cluster:
+def create_cluster(kind: str, replicas: int, system: System) -> RealCluster:
     from rashomon.harness.clusters.kinds import make_cluster  # not on Windows, where simulated runs work all the same
 
     return make_cluster(kind, replicas, system)
 
 
-Simulate = Callable[[RunSpec, Progress, threading.Event], SimulationResult]
-Observe = Callable[[Cluster], Task[None]]
+Simulate = Callable[[RunSpec, ProgressDisplay, threading.Event], SimulationResult]
+Observe = Callable[[RealCluster], Task[None]]
 """Returns a task that watches real replicas from the start of the clients to the end of the final reads."""
 
 
-def simulate_here(spec: RunSpec, progress: Progress, interrupt: threading.Event) -> SimulationResult:
+def simulate_here(spec: RunSpec, progress: ProgressDisplay, interrupt: threading.Event) -> SimulationResult:
     return simulate(spec, progress=progress, interrupt=interrupt)
 
 
 def run(
     spec: RunSpec,
     folder: Path,
-    progress: Progress,
+    progress: ProgressDisplay,
     interrupt: threading.Event,
-    create: Callable[[str, int, System], Cluster] = create_cluster,
+    create: Callable[[str, int, System], RealCluster] = create_cluster,
     simulate: Simulate = simulate_here,
     observe: Observe | None = None,
 ) -> dict[str, Any]:
@@ -213,9 +213,9 @@ class _Run:
         self,
         spec: RunSpec,
         folder: Path,
-        progress: Progress,
+        progress: ProgressDisplay,
         interrupt: threading.Event,
-        create: Callable[[str, int, System], Cluster],
+        create: Callable[[str, int, System], RealCluster],
         simulate: Simulate,
         observe: Observe | None,
     ) -> None:
@@ -365,7 +365,7 @@ class _Run:
                 if is_judged:
                     self._judge_acts(history, until_ns)
 
-    def _run_phases(self, cluster: Cluster, system: System, workload: Workload, history: HistoryWriter) -> None:
+    def _run_phases(self, cluster: RealCluster, system: System, workload: Workload, history: HistoryWriter) -> None:
         spec = self.spec
         cluster.begin_run(secrets.token_hex(8), spec.seed)
         runtime = ThreadRuntime(self.interrupt, partial(cluster.connect, spec.clients.timeout_seconds))
@@ -435,7 +435,7 @@ class _Run:
                     "any of them; if only one can lead, mend the client's `role`"
                 )
 
-    def _save_logs(self, cluster: Cluster, history: HistoryWriter) -> None:
+    def _save_logs(self, cluster: RealCluster, history: HistoryWriter) -> None:
         """Save what is lost when the cluster stops."""
         logs = self.folder / "logs"
         try:
@@ -447,7 +447,7 @@ class _Run:
         except (OSError, ClusterError) as error:
             self._note(f"the replicas' logs could not be saved: {error}")
 
-    def _explain_stall(self, cluster: Cluster, history: HistoryWriter) -> None:
+    def _explain_stall(self, cluster: RealCluster, history: HistoryWriter) -> None:
         """Add to a standstill what the replicas logged when it began, and that their disk is full."""
         if self._stalled_since is None:
             return
@@ -539,7 +539,7 @@ class _Run:
         return round(time.monotonic() - self._began, 3)
 
 
-def _must_follow_leader(spec: RunSpec, cluster: Cluster) -> bool:
+def _must_follow_leader(spec: RunSpec, cluster: RealCluster) -> bool:
     """Whether the harness has to tell clients who leads. The replicas of described systems don't; a scenario names replicas."""
     is_asked = spec.clients.mode == "leader" and spec.scenario is None
     return is_asked and is_described(spec.system.name) and cluster.leader_role is not None

@@ -16,12 +16,11 @@ from contextlib import ExitStack, closing, suppress
 from pathlib import PurePath
 from typing import Any, cast
 
-from rashomon.faults.cluster import Cluster as FaultCluster
-from rashomon.faults.cluster import ClusterError
+from rashomon.faults.cluster import Cluster, ClusterError
 from rashomon.faults.schedule import MIN_INJECTION_SECONDS, PlannedInjection, named_streams, subseed
 from rashomon.faults.targets import names_role
 from rashomon.harness.checkers.fault_evidence import never_triggered
-from rashomon.harness.clusters.cluster import Cluster
+from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.clusters.watches import FolderWatch, LogWatch
 from rashomon.harness.engine.nemesis import Cause, Nemesis
 from rashomon.harness.engine.runtime import History
@@ -41,7 +40,7 @@ _NEAREST = 3
 _MOST_CHARACTERS = 160
 
 
-def triggered_streams(spec: RunSpec, cluster: Cluster, history: History) -> list[Callable[[Nemesis], Task[None]]]:
+def triggered_streams(spec: RunSpec, cluster: RealCluster, history: History) -> list[Callable[[Nemesis], Task[None]]]:
     """Return a task for each stream of the run that waits for a log or a file."""
     return [
         _TriggeredStream(name, stream, spec, cluster, history).run
@@ -61,7 +60,7 @@ def contains(text: str, pattern: str) -> bool:
 
 
 class _TriggeredStream:
-    def __init__(self, name: str, stream: FaultStream, spec: RunSpec, cluster: Cluster, history: History) -> None:
+    def __init__(self, name: str, stream: FaultStream, spec: RunSpec, cluster: RealCluster, history: History) -> None:
         assert stream.trigger is not None
         self._name = name
         self._stream = stream
@@ -175,7 +174,7 @@ class _TriggeredStream:
         seed = subseed(spec.seed, self._name, "injection", self._injected)
         until = min(at + choice.for_seconds, spec.duration_seconds)
         needs_roles = names_role(str(options.get("target", "one")), spec.replica_names, spec.parts)
-        cluster = self._cluster if needs_roles else cast(FaultCluster, _WithoutQuestions(self._cluster))
+        cluster = self._cluster if needs_roles else cast(Cluster, _WithoutQuestions(self._cluster))
         planned = PlannedInjection(began + at, began + until, choice.fault, options, 0, seed)
         yield from nemesis.inject_after(planned, Cause(f"{replica} {event}", before_ns, cluster))
 
@@ -228,7 +227,7 @@ def _nearest(pattern: str, events: Sequence[str]) -> list[str]:
 class _WithoutQuestions:
     """A cluster that tells roles and members as they were reported last. To ask the replicas would delay the fault."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: RealCluster) -> None:
         self._cluster = cluster
         self.status = cluster.last_status
 

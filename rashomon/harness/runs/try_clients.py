@@ -17,7 +17,7 @@ from collections.abc import Collection, Iterator, Mapping
 from contextlib import closing
 
 from rashomon.harness.checkers.client_errors import asked_replicas, found_apart, repeated_reads
-from rashomon.harness.clusters.cluster import Cluster
+from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.history.events import Event
 from rashomon.harness.systems.client import Connections, RequestId
 from rashomon.harness.systems.programs.clients import PROBE_KEY
@@ -39,7 +39,7 @@ _REPEATED = 3
 """A read that finds nothing may need some more requests, but not so many times as many."""
 
 
-def try_clients(cluster: Cluster, functions: Collection[str], timeout_seconds: float) -> Iterator[Event]:
+def try_clients(cluster: RealCluster, functions: Collection[str], timeout_seconds: float) -> Iterator[Event]:
     """Send a few operations with `functions` of the workload, and yield events for what is strange.
 
     To be called when all clients have stopped, and all faults are healed. Writes only to keys that no workload uses.
@@ -56,7 +56,7 @@ def try_clients(cluster: Cluster, functions: Collection[str], timeout_seconds: f
 
 
 class _Trial:
-    def __init__(self, cluster: Cluster, connections: Connections, write: str, read: str) -> None:
+    def __init__(self, cluster: RealCluster, connections: Connections, write: str, read: str) -> None:
         self._cluster = cluster
         self._connections = connections
         self._write, self._read = write, read

@@ -29,7 +29,12 @@ from rashomon.harness.simulator.event_loop import SECOND
 from rashomon.harness.simulator.network import VirtualNetwork
 from rashomon.harness.simulator.world import World
 from rashomon.harness.systems.death import Death
-from rashomon.harness.systems.member_changes import ASK_SECONDS, Ask, ask_until_confirmed, change_operation
+from rashomon.harness.systems.member_changes import (
+    ASK_SECONDS,
+    SendChangeRequest,
+    ask_until_confirmed,
+    change_operation,
+)
 from rashomon.node.codec import copy
 from rashomon.node.protocol import Outcome
 
@@ -38,7 +43,11 @@ class _Asking:
     """Asks for a change of members while virtual time passes."""
 
     def __init__(
-        self, world: World, change: MemberChange, questions: Generator[Ask, Outcome, None], timeout_seconds: float
+        self,
+        world: World,
+        change: MemberChange,
+        questions: Generator[SendChangeRequest, Outcome, None],
+        timeout_seconds: float,
     ) -> None:
         self._world = world
         self._change = change
@@ -46,7 +55,7 @@ class _Asking:
         world.loop.call_later(round(timeout_seconds * SECOND), self._end)
         self._ask(next(questions))
 
-    def _ask(self, question: Ask) -> None:
+    def _ask(self, question: SendChangeRequest) -> None:
         delay = round(question.delay_seconds * SECOND)
         operation = change_operation(self._change.f, self._change.replica)
         self._world.loop.call_later(

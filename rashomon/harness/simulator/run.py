@@ -28,7 +28,7 @@ from rashomon.faults.schedule import PlannedInjection
 from rashomon.harness.checkers.invariants import BROKEN_INVARIANT, INVARIANTS_KEPT
 from rashomon.harness.checkers.liveness import PROGRESS, STALLED, observation
 from rashomon.harness.engine.monitor import SAMPLE_SECONDS, Sample, monitor_replicas
-from rashomon.harness.engine.phases import Phases, Progress
+from rashomon.harness.engine.phases import Phases, ProgressDisplay
 from rashomon.harness.errors import RunFailed
 from rashomon.harness.history.events import HARNESS, Event
 from rashomon.harness.invariants.invariants import CATCHES_UP
@@ -36,7 +36,7 @@ from rashomon.harness.invariants.observations import InvariantViolation
 from rashomon.harness.simulator.cluster import SimulatedCluster
 from rashomon.harness.simulator.event_loop import SECOND, TooManyEvents
 from rashomon.harness.simulator.last_request import send_last_requests
-from rashomon.harness.simulator.runtime import SimulatedRuntime, Stopped
+from rashomon.harness.simulator.runtime import EventLoopStopped, SimulatedRuntime
 from rashomon.harness.simulator.trace import Step, Trace
 from rashomon.harness.simulator.triggers import Triggers
 from rashomon.harness.simulator.world import World
@@ -100,7 +100,7 @@ def simulate(
     statuses: bool = True,
     sample_seconds: float = SAMPLE_SECONDS,
     until_ns: int | None = None,
-    progress: Progress | None = None,
+    progress: ProgressDisplay | None = None,
     interrupt: threading.Event | None = None,
 ) -> SimulationResult:
     """Run the spec on a simulated cluster.
@@ -127,7 +127,7 @@ def _rare_garbage_collection() -> Iterator[None]:
         gc.set_threshold(*before)
 
 
-class _History:
+class _InMemoryHistory:
     """The history of a simulated run, in memory; see `rashomon.harness.history.events.HistoryWriter`."""
 
     error: str | None = None
@@ -161,7 +161,7 @@ class _Simulation:
         spec: RunSpec,
         trace: bool,
         stop_at_violation: bool,
-        progress: Progress | None,
+        progress: ProgressDisplay | None,
         interrupt: threading.Event | None,
         statuses: bool,
         sample_seconds: float,
@@ -170,7 +170,7 @@ class _Simulation:
         self.world = World(spec, trace=Trace() if trace else None, stop_at_violation=stop_at_violation)
         self.world.on_violation = self._on_violation
         self.cluster = SimulatedCluster(self.world)
-        self.history = _History(self.world)
+        self.history = _InMemoryHistory(self.world)
         self.runtime = SimulatedRuntime(self.world.loop, self.world.send, interrupt)
         self.samples: list[Sample] = []
         self.stalled: Stalled | None = None
@@ -206,7 +206,7 @@ class _Simulation:
             self._test_last_requests()
             world.end_run()
             self.history.note_observation(INVARIANTS_KEPT, world.invariants.summary(self.spec.system.name))
-        except Stopped:
+        except EventLoopStopped:
             pass
         except TooManyEvents as error:
             raise RunFailed(str(error)) from error

@@ -6,7 +6,7 @@ import threading
 from collections.abc import Callable
 from typing import Any
 
-from rashomon.harness.engine.runtime import Runtime, Tasks, Tick
+from rashomon.harness.engine.runtime import TaskRuntime, Tasks, Tick
 from rashomon.harness.simulator.event_loop import MILLISECOND, SECOND, EventLoop
 from rashomon.harness.workloads.client_process import Send, Task, Wait
 from rashomon.node.machine import Operation
@@ -19,12 +19,12 @@ SendOperation = Callable[[str, str, int, Operation, Callable[[Outcome], None]], 
 """Sends an operation to a replica once, as `Send` says, and calls back with its outcome."""
 
 
-class Stopped(Exception):
+class EventLoopStopped(Exception):
     """The event loop was stopped: nothing more happens in this run."""
 
 
-class SimulatedRuntime(Runtime):
-    """Virtual time. Waiting raises `Stopped` once the event loop is stopped or the user interrupts the run."""
+class SimulatedRuntime(TaskRuntime):
+    """Virtual time. Waiting raises `EventLoopStopped` once the event loop is stopped or the user interrupts the run."""
 
     interrupted = False  # an interrupted simulation ends at once: there is nothing to heal
 
@@ -55,10 +55,10 @@ class SimulatedRuntime(Runtime):
                 next_tick += _TICK_MS * MILLISECOND
                 tick((end - loop.now) / SECOND)
                 if self._interrupt is not None and self._interrupt.is_set():
-                    raise Stopped
+                    raise EventLoopStopped
             loop.run(min(end, loop.now + every_ms * MILLISECOND))
             if loop.stopped:
-                raise Stopped
+                raise EventLoopStopped
         return True
 
 

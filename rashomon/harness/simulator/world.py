@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable
 from rashomon.faults.cluster import Mode
 from rashomon.faults.partitions import Partition
 from rashomon.faults.randomness import random_share_for
-from rashomon.harness.invariants.checker import Act, Judge
+from rashomon.harness.invariants.checker import Act, InvariantMonitor
 from rashomon.harness.invariants.observations import InvariantChecker, InvariantViolation
 from rashomon.harness.invariants.service import model_of
 from rashomon.harness.simulator.event_loop import MAX_EVENTS, MILLISECOND, SECOND, EventLoop
@@ -77,7 +77,7 @@ class World:
         names = spec.replica_names
         self.parts = spec.part_of
         model = model_of(spec.workload.name)
-        self.judge = Judge(
+        self.judge = InvariantMonitor(
             self.protocol, self._machine, self._options, names, self.invariants, model, spec.first_members
         )
         self.judge.lemmas.clock = lambda name: self.replicas[name].elapsed_seconds()

@@ -27,7 +27,7 @@ Reads = Mapping[int, Sequence[Any]]
 """What each transaction has read, in order; of those that were committed only. 0 is one that runs after all others."""
 
 
-class Variant(NamedTuple):
+class InterleavingVariant(NamedTuple):
     turns: str
     happened: Callable[[Reads], bool]
 
@@ -36,7 +36,7 @@ class Anomaly(NamedTuple):
     symbol: str
     """Its name in the literature."""
     title: str
-    variants: tuple[Variant, ...]
+    variants: tuple[InterleavingVariant, ...]
     """A second one is for transactions that also write."""
 
 
@@ -51,47 +51,47 @@ def _is_torn(seen: Sequence[Any]) -> bool:
 
 ANOMALIES: Final = (
     Anomaly("G0", "dirty write", (
-        Variant("1 w x 11, 2 w x 12, 2 w y 22, 1 w y 21, 1 commit, 2 commit",
+        InterleavingVariant("1 w x 11, 2 w x 12, 2 w y 22, 1 w y 21, 1 commit, 2 commit",
                 lambda reads: reads[0] in ([11, 22], [12, 21])),
     )),
     Anomaly("G1a", "aborted read", (
-        Variant("1 w x 101, 2 r x, 1 rollback, 2 r x, 2 commit",
+        InterleavingVariant("1 w x 101, 2 r x, 1 rollback, 2 r x, 2 commit",
                 lambda reads: 101 in reads.get(2, ())),
     )),
     Anomaly("G1b", "intermediate read", (
-        Variant("1 w x 101, 2 r x, 1 w x 11, 1 commit, 2 r x, 2 commit",
+        InterleavingVariant("1 w x 101, 2 r x, 1 w x 11, 1 commit, 2 r x, 2 commit",
                 lambda reads: 101 in reads.get(2, ())),
     )),
     Anomaly("G1c", "circular flow", (
-        Variant("1 w x 11, 2 w y 22, 1 r y, 2 r x, 1 commit, 2 commit",
+        InterleavingVariant("1 w x 11, 2 w y 22, 1 r y, 2 r x, 1 commit, 2 commit",
                 lambda reads: (reads.get(1), reads.get(2)) == ([22], [11])),
     )),
     Anomaly("OTV", "vanishing writes", (
-        Variant("1 w x 11, 1 w y 19, 2 w x 12, 1 commit, 3 r x, 3 r y, 2 w y 18, 2 commit, 3 r y, 3 r x, 3 commit",
+        InterleavingVariant("1 w x 11, 1 w y 19, 2 w x 12, 1 commit, 3 r x, 3 r y, 2 w y 18, 2 commit, 3 r y, 3 r x, 3 commit",
                 lambda reads: _is_torn(reads.get(3, ()))),
     )),
     Anomaly("PMP", "phantom", (
-        Variant("1 find 30, 2 w z 30, 2 commit, 1 find 30, 1 commit",
+        InterleavingVariant("1 find 30, 2 w z 30, 2 commit, 1 find 30, 1 commit",
                 lambda reads: 1 in reads and reads[1][0] != reads[1][1]),
-        Variant("1 find [10], 2 append a 11, 2 commit, 1 append a 12, 1 find [10,11,12], 1 commit",
+        InterleavingVariant("1 find [10], 2 append a 11, 2 commit, 1 append a 12, 1 find [10,11,12], 1 commit",
                 lambda reads: 1 in reads and all(reads[1])),
     )),
     Anomaly("P4", "lost update", (
-        Variant("1 r x, 2 r x, 1 w x 11, 2 w x 12, 1 commit, 2 commit",
+        InterleavingVariant("1 r x, 2 r x, 1 w x 11, 2 w x 12, 1 commit, 2 commit",
                 lambda reads: _both(reads, [10])),
     )),
     Anomaly("G-single", "read skew", (
-        Variant("1 r x, 2 w x 12, 2 w y 18, 2 commit, 1 r y, 1 commit",
+        InterleavingVariant("1 r x, 2 w x 12, 2 w y 18, 2 commit, 1 r y, 1 commit",
                 lambda reads: reads.get(1) == [10, 18]),
-        Variant("1 r a, 2 append a 12, 2 append b 18, 2 commit, 1 append b 21, 1 r b, 1 commit",
+        InterleavingVariant("1 r a, 2 append a 12, 2 append b 18, 2 commit, 1 append b 21, 1 r b, 1 commit",
                 lambda reads: reads.get(1) == [[10], [20, 18, 21]]),
     )),
     Anomaly("G2-item", "write skew", (
-        Variant("1 r x, 1 r y, 2 r x, 2 r y, 1 w x 11, 2 w y 21, 1 commit, 2 commit",
+        InterleavingVariant("1 r x, 1 r y, 2 r x, 2 r y, 1 w x 11, 2 w y 21, 1 commit, 2 commit",
                 lambda reads: _both(reads, [10, 20])),
     )),
     Anomaly("G2", "phantom write skew", (
-        Variant("1 find 30, 2 find 30, 1 w z 30, 2 w u 30, 1 commit, 2 commit",
+        InterleavingVariant("1 find 30, 2 find 30, 1 w z 30, 2 w u 30, 1 commit, 2 commit",
                 lambda reads: _both(reads, [[]])),
     )),
 )  # fmt: skip
@@ -119,7 +119,7 @@ _SCALE = 1000
 """By so much the values of one interleaving differ from those of the next, so that `find` finds no others."""
 
 
-class Level(NamedTuple):
+class LevelResult(NamedTuple):
     """What was found out about one level of a database."""
 
     name: str
@@ -157,7 +157,7 @@ class Interleavings:
         own = self._system.options.model_dump().get("isolation")
         return [""] if own is None else list(dict.fromkeys([*_LEVELS, own]))
 
-    def judge(self, level: str) -> Level:
+    def judge(self, level: str) -> LevelResult:
         """Play all interleavings at one level."""
         options = {"isolation": level} if level else {}
         try:
@@ -170,8 +170,8 @@ class Interleavings:
                 self._examine_client(options)
                 self._is_examined = True
         except _Failed as error:
-            return Level(level, {}, str(error))
-        return Level(level, {anomaly.symbol: self._try(anomaly, options) for anomaly in ANOMALIES})
+            return LevelResult(level, {}, str(error))
+        return LevelResult(level, {anomaly.symbol: self._try(anomaly, options) for anomaly in ANOMALIES})
 
     def _stage(self, options: Mapping[str, Any]) -> _Stage:
         self._number += 1
@@ -184,7 +184,7 @@ class Interleavings:
             return "not tried"
         return "reads only" if found[0] != "possible" and "possible" in found else found[0]
 
-    def _play(self, variant: Variant, options: Mapping[str, Any]) -> How:
+    def _play(self, variant: InterleavingVariant, options: Mapping[str, Any]) -> How:
         for patience in _PATIENCE_SECONDS:
             stage = self._stage(options)
             try:

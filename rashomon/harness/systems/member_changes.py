@@ -22,7 +22,7 @@ ASK_SECONDS = 2.0
 _BACKOFF_SECONDS = 0.1
 
 
-class Ask(NamedTuple):
+class SendChangeRequest(NamedTuple):
     """Ask `replica` once, after a delay."""
 
     replica: str
@@ -33,11 +33,11 @@ def change_operation(f: Literal["join", "leave"], replica: str) -> Operation:
     return Operation(f=f, key=replica, value=None)
 
 
-def ask_until_confirmed(change: MemberChange, replicas: Sequence[str]) -> Generator[Ask, Outcome, None]:
+def ask_until_confirmed(change: MemberChange, replicas: Sequence[str]) -> Generator[SendChangeRequest, Outcome, None]:
     """Ask one replica after the other, those that they name as leader first, and complete the change when one confirms it."""
     index, delay_seconds = 0, 0.0
     while True:
-        outcome = yield Ask(replicas[index], delay_seconds)
+        outcome = yield SendChangeRequest(replicas[index], delay_seconds)
         if outcome.type == "ok":
             change.outcome = "confirmed"
             return

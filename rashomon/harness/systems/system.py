@@ -96,7 +96,8 @@ class ProgramEnded(ClusterError):
 
 
 RunClients = Callable[[str, Sequence[str], Mapping[str, str]], Path]
-"""Runs a program where `client` or `harness` is: see `rashomon.harness.clusters.networks.network.Network.run_clients`."""
+"""Runs a program where `client` or `harness` is: see
+`rashomon.harness.clusters.networks.network.ClusterNetwork.run_clients`."""
 
 
 class SystemOptions(BaseModel):

@@ -21,7 +21,7 @@ from rashomon.harness.workloads.keyed import KeyedOptions, KeyedWorkload, choose
 from rashomon.node.machine import Operation
 
 
-class CausalOptions(KeyedOptions):
+class CausalWorkloadOptions(KeyedOptions):
     processes_per_key: int = Field(default=6, ge=1, le=1_000_000, description="about how many clients share their keys")
     keys_at_once: int = Field(default=3, ge=1, le=1_000, description="among how many keys an operation chooses")
     read: float = Field(default=12.0, ge=0, le=1e6, description="how often an operation is a read, against write")
@@ -35,8 +35,8 @@ class Causal(KeyedWorkload):
     machine = "kv"
     model = "register"
     checkers = ("causal", "convergent", "availability", "faults")
-    Options = CausalOptions
-    options: CausalOptions
+    Options = CausalWorkloadOptions
+    options: CausalWorkloadOptions
 
     def plan(self, process: int, number: int) -> Operation:
         rng = self.rng(process, number)

@@ -16,7 +16,7 @@ from rashomon.node.protocols.cached.client_log import Changes, ClientLog
 from rashomon.node.protocols.cached.concurrency import Locking, Optimistic, Transaction
 from rashomon.node.protocols.cached.items import INVALID, WRITE_LOCK
 from rashomon.node.protocols.cached.protocol import Cached
-from rashomon.node.protocols.cached.server import Holder, Server, Waiting
+from rashomon.node.protocols.cached.server import CacheServer, Holder, WaitingRequest
 from rashomon.node.protocols.cached.store import Store
 
 _LOCKING = {"concurrency": "locking"}
@@ -25,7 +25,7 @@ _WRITE_BACK = {"cache": "write-back", "client_log": "replicated"}
 # ---- optimistic
 
 
-class _ValidatesWrites(Server):
+class _ValidatesWrites(CacheServer):
     def _first_changed(self, commit: Message) -> str | None:
         return super()._first_changed({"read": {key: commit["read"][key] for key in commit["written"]}})
 
@@ -36,7 +36,7 @@ class ValidatesOnlyWrites(Bug, Cached):
     server_class = _ValidatesWrites
 
 
-class _ReservesNothing(Server):
+class _ReservesNothing(CacheServer):
     def _reserved_by(self, command: Mapping[str, Any]) -> list[str]:
         return []
 
@@ -128,8 +128,8 @@ class LockOrderIgnored(Bug, Cached):
 # ---- write-through
 
 
-class _DoesNotWaitForCallbacks(Server):
-    def _call_back(self, waiting: Waiting) -> bool:
+class _DoesNotWaitForCallbacks(CacheServer):
+    def _call_back(self, waiting: WaitingRequest) -> bool:
         return super()._call_back(waiting) or waiting.message["type"] == "commit"
 
 
@@ -139,8 +139,8 @@ class CommitsBeforeInvalidated(Bug, Cached):
     server_class = _DoesNotWaitForCallbacks
 
 
-class _FillsDuringCommit(Server):
-    def _is_free(self, waiting: Waiting) -> bool:
+class _FillsDuringCommit(CacheServer):
+    def _is_free(self, waiting: WaitingRequest) -> bool:
         return self._call_back(waiting) if waiting.message["type"] == "want" else super()._is_free(waiting)
 
 
@@ -164,7 +164,7 @@ class InvalidCopyCommits(Bug, Cached):
 # ---- write-back
 
 
-class _TakesOverSoon(Server):
+class _TakesOverSoon(CacheServer):
     def _is_lease_over(self, holder: Holder) -> bool:
         is_silent = holder.has_answered and self.io.now() - holder.heard_at > self.options.failure_timeout_seconds / 2
         return is_silent or super()._is_lease_over(holder)
@@ -221,7 +221,7 @@ class CommittedBeforeCopied(Bug, Cached):
 # ---- the leased server
 
 
-class _ServesAtOnce(Server):
+class _ServesAtOnce(CacheServer):
     def _may_serve(self) -> bool:
         return True
 
@@ -233,7 +233,7 @@ class ServesDuringPoll(Bug, Cached):
     server_class = _ServesAtOnce
 
 
-class _WaitsForAnswersOnly(Server):
+class _WaitsForAnswersOnly(CacheServer):
     def _earlier_leases_end(self, renewed_at: float) -> float:
         return self.io.now() + self.options.heartbeat_seconds
 

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from rashomon.node.bugs import Bug
 from rashomon.node.protocol import Record, replica_number
-from rashomon.node.protocols.quorum import Quorum, RequestId, Task, Version
+from rashomon.node.protocols.quorum import Quorum, QuorumOperation, RequestId, Version
 
 
 class NoWriteBack(Bug, Quorum):
@@ -14,7 +14,7 @@ class NoWriteBack(Bug, Quorum):
     rule = "A read stores its value on a write quorum before it returns it. Otherwise the next read may return an older one."
     shows_under = ("latency", "partition")
 
-    def _store_newest(self, task: Task) -> None:
+    def _store_newest(self, task: QuorumOperation) -> None:
         super()._store_newest(task)
         task.stored_by = set(self.io.replicas)
 

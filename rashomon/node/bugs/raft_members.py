@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from rashomon.node.bugs import Bug
 from rashomon.node.protocols.raft import Raft
-from rashomon.node.protocols.raft_members import Change, Progress
+from rashomon.node.protocols.raft_members import MembershipChange, Progress
 
 
 class ChangesMembersTooEarly(Bug, Raft):
@@ -35,7 +35,7 @@ class CountsNewcomersAtOnce(Bug, Raft):
     )
     shows_under = ("join",)
 
-    def _has_caught_up(self, change: Change, progress: Progress) -> bool:
+    def _has_caught_up(self, change: MembershipChange, progress: Progress) -> bool:
         return True
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from rashomon.node.bugs import Bug
 from rashomon.node.protocol import Outcome, Request
-from rashomon.node.protocols.read_only_replicas import Cached, ReadOnlyReplicas
+from rashomon.node.protocols.read_only_replicas import CachedResponse, ReadOnlyReplicas
 
 
 class TimeToLiveNeverEnds(Bug, ReadOnlyReplicas):
@@ -13,7 +13,7 @@ class TimeToLiveNeverEnds(Bug, ReadOnlyReplicas):
     shows_under = ()
     needs_options = {"spread": "pull"}
 
-    def _is_fresh(self, cached: Cached, at: float | None = None) -> bool:
+    def _is_fresh(self, cached: CachedResponse, at: float | None = None) -> bool:
         return True
 
 

@@ -90,7 +90,7 @@ class LeasedPrimaryOptions(RaftOptions):
         return self
 
 
-class Round(NamedTuple):
+class HeartbeatRound(NamedTuple):
     """A round of heartbeats, and when it was sent."""
 
     round: int
@@ -117,7 +117,7 @@ class LeasedPrimary(Raft):
         """The primary that got the last lease; None if it isn't known any more."""
         self.misses_primary = False
         """Whether the election timeout has expired since this replica last granted a lease."""
-        self.rounds: deque[Round] = deque()
+        self.rounds: deque[HeartbeatRound] = deque()
         """Of the primary: its rounds of heartbeats, from the last confirmed one on."""
 
     # ---- start, timers and status
@@ -144,7 +144,7 @@ class LeasedPrimary(Raft):
 
     def _begin_round(self) -> None:
         self._drop_old_rounds()
-        self.rounds.append(Round(self.round + 1, self.io.now()))
+        self.rounds.append(HeartbeatRound(self.round + 1, self.io.now()))
         super()._begin_round()
 
     def _become_leader(self) -> None:

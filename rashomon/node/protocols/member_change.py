@@ -5,7 +5,7 @@ from __future__ import annotations
 from rashomon.node.protocol import Io, Outcome, Request
 
 
-class MemberChange:
+class PendingMemberChange:
     """The change that is under way at the replica that leads, if there is one."""
 
     def __init__(self, io: Io) -> None:

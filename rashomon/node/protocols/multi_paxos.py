@@ -87,7 +87,7 @@ from rashomon.node.observations import Agreed, Observation, is_state_compared
 from rashomon.node.protocol import Io, Message, Outcome, Protocol, Record, Request, Status, replica_number
 from rashomon.node.protocols.client_table import ClientTable
 from rashomon.node.protocols.detector import Detector, DetectorOptions
-from rashomon.node.protocols.member_change import MemberChange
+from rashomon.node.protocols.member_change import PendingMemberChange
 from rashomon.node.protocols.pending import PendingRequests
 
 Ballot = tuple[int, int]
@@ -236,7 +236,7 @@ class MultiPaxos(Protocol):
         """The last slot that may have been decided before this replica led."""
         self.queue: deque[Command] = deque()
         self.pending = PendingRequests(io, self.clients, self._leader)
-        self.change = MemberChange(io)
+        self.change = PendingMemberChange(io)
         self.disk_question = 0
         """Tells the newcomer's answer from those that it gave when it joined earlier."""
         self.newcomer_disk: int | None = None
@@ -408,12 +408,12 @@ class MultiPaxos(Protocol):
             self.awaits_members = True
             self._propose([(change.place, [[None, 0, disks]])])
 
-    def _is_known_to_a_member(self, change: MemberChange) -> bool:
+    def _is_known_to_a_member(self, change: PendingMemberChange) -> bool:
         """Whether a member has applied the change. Who has left may be gone once that is confirmed, with what only it knew."""
         peers = (self.peer_states[peer] for peer in self.other_members if peer in self.peer_states)
         return self._is_member or any(peer.applied >= (change.place or self.applied) for peer in peers)
 
-    def _has_caught_up(self, change: MemberChange) -> bool:
+    def _has_caught_up(self, change: PendingMemberChange) -> bool:
         """Whether a newcomer has all but the last slots on its present disk. One that leaves needn't."""
         newcomer = self.peer_states.get(change.replica)
         if change.f == "leave" or newcomer is None:

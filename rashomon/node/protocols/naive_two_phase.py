@@ -76,7 +76,7 @@ class NaiveTwoPhaseOptions(DetectorOptions):
 
 
 @dataclass
-class Round:
+class SlotRound:
     """The coordinator's present slot."""
 
     slot: int
@@ -88,7 +88,7 @@ class Round:
 
 
 @dataclass
-class Waiting:
+class UncommittedRequest:
     """All deliveries of a request that isn't committed yet."""
 
     since: float
@@ -133,8 +133,8 @@ class NaiveTwoPhase(RecordCountingProtocol):
         self.detector = Detector(io, options)
         self.peer_progress: dict[str, int] = {}
         """By peer: the last slot that it has executed, as of its last heartbeat."""
-        self.round: Round | None = None
-        self.waiting: dict[tuple[str, int], Waiting] = {}
+        self.round: SlotRound | None = None
+        self.waiting: dict[tuple[str, int], UncommittedRequest] = {}
         """In order of arrival, with the request of the present round."""
 
     # ---- start, timers and status
@@ -205,7 +205,7 @@ class NaiveTwoPhase(RecordCountingProtocol):
         elif len(self.waiting) >= QUEUE_LIMIT:
             self.io.reply(request, Outcome.fail("too many requests wait"))
         else:
-            self.waiting[key] = Waiting(self.io.now(), [request])
+            self.waiting[key] = UncommittedRequest(self.io.now(), [request])
             self._begin_next()
 
     def _answer(self, key: tuple[str, int], outcome: Outcome) -> None:
@@ -238,12 +238,12 @@ class NaiveTwoPhase(RecordCountingProtocol):
                 self._answer(key, known)
                 continue
             entry = [*key, self.waiting[key].requests[0].operation]
-            self.round = Round(self.applied + 1, key, entry, self.io.now())
+            self.round = SlotRound(self.applied + 1, key, entry, self.io.now())
             self._write_acked(self.round.slot, entry)
             self._propose(self.round)
             self._commit_if_enough()
 
-    def _propose(self, present: Round) -> None:
+    def _propose(self, present: SlotRound) -> None:
         message = {"type": "value", "slot": present.slot, "request": present.entry}
         for peer in self.io.peers:
             if peer not in present.acks:

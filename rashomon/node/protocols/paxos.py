@@ -113,7 +113,7 @@ class Proposal:
 
 
 @dataclass
-class Waiting:
+class UndecidedRequest:
     """A request that waits until its key is decided."""
 
     since: float
@@ -129,7 +129,7 @@ class Agreement:
     v_a: Command | None = None
     # In memory only.
     proposal: Proposal | None = None
-    waiting: list[Waiting] = field(default_factory=list)
+    waiting: list[UndecidedRequest] = field(default_factory=list)
     seen: Number = NO_NUMBER
     """The highest number that a rejection named."""
     rejections: int = 0
@@ -239,7 +239,7 @@ class Paxos(RecordCountingProtocol):
         if len(agreement.waiting) >= WAITING_PER_KEY:
             self.io.reply(request, Outcome.fail("too many requests wait for this key"))
             return
-        agreement.waiting.append(Waiting(self.io.now(), request))
+        agreement.waiting.append(UndecidedRequest(self.io.now(), request))
         if agreement.proposal is None and not agreement.is_due:
             self._prepare(key)
             self._compact_if_due()

@@ -117,7 +117,7 @@ from rashomon.node.observations import (
 from rashomon.node.protocol import Io, Message, Outcome, Record, Request, Status, replica_number
 from rashomon.node.protocols.client_table import ClientTable
 from rashomon.node.protocols.detector import Detector, DetectorOptions
-from rashomon.node.protocols.member_change import MemberChange
+from rashomon.node.protocols.member_change import PendingMemberChange
 from rashomon.node.protocols.record_counting import RecordCountingProtocol
 
 # The invariants.
@@ -283,7 +283,7 @@ class PrimaryBackup(RecordCountingProtocol):
         self.last_required = 0
         """The last update of a function that isn't weakly durable: no later answer leaves before it is acknowledged."""
         self.pending: deque[Pending] = deque()
-        self.change = MemberChange(io)
+        self.change = PendingMemberChange(io)
         # For `observe`.
         self.observed = Observed()
         self.observed_updates = Observations()
@@ -453,7 +453,7 @@ class PrimaryBackup(RecordCountingProtocol):
         elif change.is_late:
             change.end(Outcome.info(f"it isn't known yet whether {change.replica} can {change.f}"))
 
-    def _is_complete(self, change: MemberChange) -> bool:
+    def _is_complete(self, change: PendingMemberChange) -> bool:
         if change.replica == self.io.id:
             # If the last backup has died meanwhile, only this replica knows that it leaves, and what was written since.
             return change.f == "join" or any(peer in self.admitted for peer in self.progress)

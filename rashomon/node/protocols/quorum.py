@@ -102,7 +102,7 @@ NOTHING = Copy(NO_VERSION, None)
 
 
 @dataclass
-class Task:
+class QuorumOperation:
     """An unfinished read or write. It first asks all replicas for their copies, then stores one."""
 
     number: int
@@ -161,9 +161,9 @@ class Quorum(RecordCountingProtocol):
         self.numbered: dict[str, list[Any]] = {}
         """By client: the last write that this replica numbered, `[sequence, key, version, effect, result]`."""
         # In memory only.
-        self.tasks: dict[int, Task] = {}
+        self.tasks: dict[int, QuorumOperation] = {}
         self.next_task = 0
-        self.writing: dict[RequestId, Task] = {}
+        self.writing: dict[RequestId, QuorumOperation] = {}
         """The tasks of writes that this replica numbers."""
         self.forwarded: dict[RequestId, Forwarded] = {}
 
@@ -218,7 +218,7 @@ class Quorum(RecordCountingProtocol):
         if len(self.tasks) + len(self.forwarded) >= OPEN_LIMIT:
             self.io.reply(request, Outcome.fail("too many requests are open"))
         elif self.machine.is_query(request.operation):
-            self._begin(Task(0, request.operation, self.io.now(), self.io.now(), requests=[request]))
+            self._begin(QuorumOperation(0, request.operation, self.io.now(), self.io.now(), requests=[request]))
         elif request.operation["f"] != BLIND:
             self.io.reply(request, Outcome.fail("quorum offers reads and writes: anything else would need agreement"))
         elif self._numbered_by(id) == self.io.id:
@@ -276,7 +276,7 @@ class Quorum(RecordCountingProtocol):
 
     # ---- reading and writing
 
-    def _begin(self, task: Task) -> Task:
+    def _begin(self, task: QuorumOperation) -> QuorumOperation:
         """Ask all replicas for their copies."""
         self.next_task += 1
         task.number = self.next_task
@@ -286,7 +286,7 @@ class Quorum(RecordCountingProtocol):
             self._advance(task)
         return task
 
-    def _write(self, id: RequestId, operation: Operation) -> Task | None:
+    def _write(self, id: RequestId, operation: Operation) -> QuorumOperation | None:
         """The task of a write that this replica numbers, new or repeated; None if its client has sent a later write."""
         if id in self.writing:
             return self.writing[id]
@@ -294,7 +294,7 @@ class Quorum(RecordCountingProtocol):
         last = self.numbered.get(client)
         if last is not None and sequence < last[0]:
             return None
-        task = Task(0, operation, self.io.now(), self.io.now(), id)
+        task = QuorumOperation(0, operation, self.io.now(), self.io.now(), id)
         if last is not None and sequence == last[0]:
             _, _, version, effect, task.result = last
             task.storing = Copy(_version(version), effect)
@@ -302,7 +302,7 @@ class Quorum(RecordCountingProtocol):
         self.writing[id] = task
         return self._begin(task)
 
-    def _send_task(self, task: Task) -> None:
+    def _send_task(self, task: QuorumOperation) -> None:
         task.sent_at = self.io.now()
         key = task.operation["key"]
         for peer in self.io.peers:
@@ -312,7 +312,7 @@ class Quorum(RecordCountingProtocol):
                 copy = task.storing.as_json()
                 self.io.send(peer, {"type": "store", "task": task.number, "key": key, "copy": copy})
 
-    def _advance(self, task: Task) -> None:
+    def _advance(self, task: QuorumOperation) -> None:
         """Go on to the next step, if enough replicas have answered."""
         if task.storing is None:
             task.copies[self.io.id] = self._copy(task.operation["key"])
@@ -327,7 +327,7 @@ class Quorum(RecordCountingProtocol):
         if len(task.stored_by) >= self.write_quorum:
             self._finish(task)
 
-    def _store_newest(self, task: Task) -> None:
+    def _store_newest(self, task: QuorumOperation) -> None:
         """Store the newest copy. The read returns its value once a write quorum has it."""
         key = task.operation["key"]
         newest = max(task.copies.values(), key=lambda copy: copy.version)
@@ -337,7 +337,7 @@ class Quorum(RecordCountingProtocol):
         task.stored_by = {replica for replica, copy in task.copies.items() if copy.version == newest.version}
         task.stored_by.add(self.io.id)
 
-    def _store_new(self, task: Task, id: RequestId) -> None:
+    def _store_new(self, task: QuorumOperation, id: RequestId) -> None:
         """Give a write its version, above all versions that R replicas know, and store it."""
         key = task.operation["key"]
         executed = self.machine.execute(task.operation)
@@ -354,7 +354,7 @@ class Quorum(RecordCountingProtocol):
     def _new_version(self, highest: Version) -> Version:
         return highest[0] + 1, replica_number(self.io.id)
 
-    def _finish(self, task: Task) -> None:
+    def _finish(self, task: QuorumOperation) -> None:
         self._end(task)
         for request in task.requests:
             self.io.reply(request, Outcome.ok(task.result))
@@ -363,7 +363,7 @@ class Quorum(RecordCountingProtocol):
             for origin in task.forwarded_by:
                 self.io.send(origin, {"type": "done", "client": client, "sequence": sequence, "result": task.result})
 
-    def _end(self, task: Task) -> None:
+    def _end(self, task: QuorumOperation) -> None:
         self.tasks.pop(task.number, None)
         if task.id is not None:
             self.writing.pop(task.id, None)

@@ -122,7 +122,7 @@ from rashomon.node.observations import Agreed, Observation, is_state_compared
 from rashomon.node.protocol import Io, Message, Outcome, ProtocolOptions, Record, Request, Status
 from rashomon.node.protocols.client_table import ClientTable
 from rashomon.node.protocols.pending import PendingRequests
-from rashomon.node.protocols.raft_log import Entry, Log
+from rashomon.node.protocols.raft_log import Entry, RaftLog
 from rashomon.node.protocols.raft_members import ChangesMembers, InFlight, Progress
 
 # The invariants.
@@ -179,7 +179,7 @@ class Candidacy:
     votes: set[str]
 
 
-class Read(NamedTuple):
+class PendingRead(NamedTuple):
     """A read that is answered when this round of heartbeats is confirmed and `entry` is applied."""
 
     round: int
@@ -221,7 +221,7 @@ class Raft(ChangesMembers):
         self.term = 0
         self.voted: str | None = None
         """The replica that this one voted for in its term."""
-        self.log = Log()
+        self.log = RaftLog()
         # The state. Entries are applied as soon as they are known to be committed, so this is the commit index too.
         self.applied = 0
         self.clients = ClientTable()
@@ -240,7 +240,7 @@ class Raft(ChangesMembers):
         """The index of this leader's no-op."""
         self.round = 0
         """The last round of heartbeats that this leader has sent."""
-        self.reads: deque[Read] = deque()
+        self.reads: deque[PendingRead] = deque()
         self.observed_entry = 0
         """The entry after which `observe` was last called."""
 
@@ -339,7 +339,7 @@ class Raft(ChangesMembers):
     def _read(self, request: Request) -> None:
         """Answer from the own state, once a majority has confirmed that this replica led when the request had arrived."""
         is_idle = self.round == self._confirmed_round()
-        self.reads.append(Read(self.round + 1, self._read_index(), request))
+        self.reads.append(PendingRead(self.round + 1, self._read_index(), request))
         if is_idle:
             self._begin_round()
         self._answer_reads()

@@ -14,7 +14,7 @@ Entry = list[Any]
 """
 
 
-class Log:
+class RaftLog:
     """Entries `last_removed + 1` to `last_index`, in memory. Indices begin at 1; index 0, before everything, has term 0."""
 
     def __init__(self) -> None:

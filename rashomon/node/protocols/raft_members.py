@@ -16,7 +16,7 @@ from rashomon.node.machine import Machine
 from rashomon.node.members import Members
 from rashomon.node.protocol import Io, Outcome, Protocol, ProtocolOptions, Record, Request
 from rashomon.node.protocols.pending import PendingRequests
-from rashomon.node.protocols.raft_log import Entry, Log
+from rashomon.node.protocols.raft_log import Entry, RaftLog
 
 Disks = Mapping[str, int]
 """By member: the number of its disk.
@@ -108,7 +108,7 @@ class MembersInLog:
 
 
 @dataclass
-class Change:
+class MembershipChange:
     """A replica that joins or leaves, as the leader sees it."""
 
     f: str
@@ -136,7 +136,7 @@ class ChangesMembers(Protocol):
     changes_members = True
 
     options: Any
-    log: Log
+    log: RaftLog
     term: int
     applied: int
     noop_index: int
@@ -153,7 +153,7 @@ class ChangesMembers(Protocol):
         """Of the leader: what it knows of the replicas that it sends the log."""
         self.voters: list[Progress] = []
         """Those of the other members."""
-        self.change: Change | None = None
+        self.change: MembershipChange | None = None
         """The change that this replica makes, or made and was deposed."""
         self._count_members()
 
@@ -247,7 +247,7 @@ class ChangesMembers(Protocol):
             self.io.reply(request, Outcome.fail(problem, leader=self.leader))
             return
         now, disks = self.io.now(), self.members.disks
-        self.change = Change(f, replica, [request], now, self.log.last_index, now)
+        self.change = MembershipChange(f, replica, [request], now, self.log.last_index, now)
         if f == "leave":
             self._write_members({member: disk for member, disk in disks.items() if member != replica})
         elif replica in disks:  # the entry proves that it is so, and that this replica still leads
@@ -308,7 +308,7 @@ class ChangesMembers(Protocol):
 
     # ---- a newcomer catches up
 
-    def _on_newcomer(self, change: Change, progress: Progress) -> None:
+    def _on_newcomer(self, change: MembershipChange, progress: Progress) -> None:
         """The newcomer has answered. Make it a member, if it has caught up."""
         if not self._has_caught_up(change, progress):
             return
@@ -319,7 +319,7 @@ class ChangesMembers(Protocol):
         else:
             self._give_up_change(problem)
 
-    def _has_caught_up(self, change: Change, progress: Progress) -> bool:
+    def _has_caught_up(self, change: MembershipChange, progress: Progress) -> bool:
         """Whether the newcomer got all entries that were there when the round began, and in less time than an election takes.
 
         If it took longer, the next round begins: it is shorter, since only the entries that came meanwhile are missing.

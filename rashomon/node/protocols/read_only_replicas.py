@@ -125,7 +125,7 @@ class PeerRequest(NamedTuple):
 
 
 @dataclass
-class Task:
+class ForwardedRequest:
     """A client's request that was sent on to another replica."""
 
     request: Request
@@ -145,7 +145,7 @@ class Fetch:
     """The clients and replicas that wait for the answer, and since when."""
 
 
-class Cached(NamedTuple):
+class CachedResponse(NamedTuple):
     """An answer of the origin, and when the origin was asked."""
 
     result: Any
@@ -204,13 +204,13 @@ class ReadOnlyReplicas(RecordCountingProtocol):
         """Of the origin, by copy: the last update that was sent to it."""
         self.peer_numbers: dict[str, int] = {}
         """By peer: the last update that it had at its last heartbeat."""
-        self.cache: dict[str, Cached] = {}
+        self.cache: dict[str, CachedResponse] = {}
         """By operation, as JSON: the origin's last answer."""
         self.fetches: dict[str, Fetch] = {}
         """By operation, as JSON."""
         self.fetching: dict[int, str] = {}
         """By id of a question to the origin: its operation, as JSON."""
-        self.tasks: dict[int, Task] = {}
+        self.tasks: dict[int, ForwardedRequest] = {}
         """By id of the message that was sent on."""
         self.addresses: dict[str, Address] = {}
         """By client, if the balancer is `dns`."""
@@ -288,7 +288,7 @@ class ReadOnlyReplicas(RecordCountingProtocol):
             self.io.reply(request, Outcome.fail("too many requests are open"))
         elif target != self.io.id:
             self.next_id += 1
-            self.tasks[self.next_id] = Task(request, target, self.io.now(), self.io.now())
+            self.tasks[self.next_id] = ForwardedRequest(request, target, self.io.now(), self.io.now())
             self._send_task(self.next_id)
         elif query:
             self._read(request.operation, request)
@@ -440,7 +440,7 @@ class ReadOnlyReplicas(RecordCountingProtocol):
         else:
             self._fetch(key, operation, [(asker, self.io.now())])
 
-    def _is_fresh(self, cached: Cached, at: float | None = None) -> bool:
+    def _is_fresh(self, cached: CachedResponse, at: float | None = None) -> bool:
         """Whether the answer may be used for a read that was asked at this time (now, if `at` is None)."""
         return (self.io.now() if at is None else at) < cached.asked_at + self.options.ttl_seconds
 
@@ -460,7 +460,7 @@ class ReadOnlyReplicas(RecordCountingProtocol):
     def _on_fetched(self, key: str, message: Message) -> None:
         fetch = self.fetches.pop(key)
         self.cache.pop(key, None)
-        self.cache[key] = cached = Cached(message["result"], fetch.sent_at)
+        self.cache[key] = cached = CachedResponse(message["result"], fetch.sent_at)
         if len(self.cache) > CACHE_LIMIT:
             del self.cache[next(iter(self.cache))]
         for asker, since in fetch.askers:

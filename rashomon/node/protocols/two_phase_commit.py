@@ -102,14 +102,14 @@ class Prepared(NamedTuple):
 
 
 @dataclass
-class Round:
+class TransactionRound:
     """The leader's present transaction."""
 
     began: float
     votes: set[str] = field(default_factory=set)
 
 
-class Waiting(NamedTuple):
+class BlockedRead(NamedTuple):
     """A read that waits until this replica is no longer in doubt."""
 
     since: float
@@ -151,11 +151,11 @@ class TwoPhaseCommit(RecordCountingProtocol):
         self.aborted: dict[str, int] = {}
         """Of the leader, by client: the sequence number of its last aborted request."""
         # In memory only.
-        self.round: Round | None = None
+        self.round: TransactionRound | None = None
         self.queue: deque[Request] = deque()
         self.waiting: dict[tuple[str, int], list[Request]] = {}
         """By client and sequence number: all deliveries of the queued requests and of the present one."""
-        self.reads: deque[Waiting] = deque()
+        self.reads: deque[BlockedRead] = deque()
 
     # ---- start, timers and status
 
@@ -232,7 +232,7 @@ class TwoPhaseCommit(RecordCountingProtocol):
         if self.leads or self.prepared is None:
             self.io.reply(request, Outcome.ok(self.machine.execute(request.operation).result))
         elif len(self.reads) < QUEUE_LIMIT:
-            self.reads.append(Waiting(self.io.now(), request))
+            self.reads.append(BlockedRead(self.io.now(), request))
         else:
             self.io.reply(request, Outcome.fail("too many reads wait here", leader=self.leader))
 
@@ -271,7 +271,7 @@ class TwoPhaseCommit(RecordCountingProtocol):
         if request is None:
             return
         self._prepare(self.last_prepared + 1, [request.client, request.sequence, request.operation])
-        self.round = Round(self.io.now())
+        self.round = TransactionRound(self.io.now())
         self._send_prepare(self.round)
         self._decide_if_all_agree()
 
@@ -285,7 +285,7 @@ class TwoPhaseCommit(RecordCountingProtocol):
             self._answer(request.client, request.sequence, known)
         return None
 
-    def _send_prepare(self, present: Round) -> None:
+    def _send_prepare(self, present: TransactionRound) -> None:
         """Send the prepare to all replicas that haven't voted."""
         assert self.prepared is not None
         number, request = self.prepared

@@ -25,7 +25,7 @@ from rashomon.harness.checkers.isolation.transactions import (
     OK,
     Flags,
     Numbers,
-    Transactions,
+    TransactionHistory,
 )
 from rashomon.harness.checkers.limits import Budget, Stopped
 
@@ -138,7 +138,9 @@ def _same_key(key: Numbers, places: Numbers, wanted: Numbers) -> Flags:
     return is_same
 
 
-def _arrows_to_unread(history: Transactions, reads: Numbers, appends: Numbers, nodes: int) -> tuple[list[Arrows], int]:
+def _arrows_to_unread(
+    history: TransactionHistory, reads: Numbers, appends: Numbers, nodes: int
+) -> tuple[list[Arrows], int]:
     """Return arrows from the reads of all that was ever read of a key to the appends that nobody read.
 
     A transaction may be on both sides, and must get no arrow to itself. So each key has two nodes: one for the appends of
@@ -168,7 +170,7 @@ def _arrows_to_unread(history: Transactions, reads: Numbers, appends: Numbers, n
     return parts, nodes
 
 
-def session_arrows(history: Transactions, happened: Flags) -> Arrows:
+def session_arrows(history: TransactionHistory, happened: Flags) -> Arrows:
     """Return arrows from the last acknowledged transaction of each process to all that follow up to the next one."""
     present = np.flatnonzero(happened)
     present = present[np.lexsort((history.called[present], history.process[present]))]

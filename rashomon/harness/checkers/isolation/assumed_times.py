@@ -13,7 +13,7 @@ import numpy as np
 
 from rashomon.harness.checkers.isolation.arrows import Times
 from rashomon.harness.checkers.isolation.registers import Registers
-from rashomon.harness.checkers.isolation.transactions import APPEND, NOWHERE, WRITE, Flags, Transactions
+from rashomon.harness.checkers.isolation.transactions import APPEND, NOWHERE, WRITE, Flags, TransactionHistory
 
 _DEFAULT_DURATION = 64
 """How many rows a transaction is assumed to span, in a history without times, if no row of its process bounds it."""
@@ -21,7 +21,7 @@ _MAX_EARLY_READS = 0.01
 """The fraction of reads that may have returned before their value was written."""
 
 
-def initial_times(history: Transactions) -> Times:
+def initial_times(history: TransactionHistory) -> Times:
     """Return the real times as ranks. Without times, a transaction spans the rows between its neighbors in its process."""
     if history.has_times:
         return Times(history.called, history.returned).ranks()
@@ -41,12 +41,12 @@ def are_plausible(times: Times, registers: Registers) -> bool:
     return int((times.returned[readers] < times.called[writers]).sum()) <= _MAX_EARLY_READS * len(readers)
 
 
-def with_stale_reads(history: Transactions, times: Times) -> Times:
+def with_stale_reads(history: TransactionHistory, times: Times) -> Times:
     """Return times in which read-only transactions may be arbitrarily stale, as on a lagging replica."""
     return times._replace(called=np.where(_is_read_only(history), times.called.min(), times.called))
 
 
-def relax(history: Transactions, times: Times, conflicts: Sequence[Sequence[int]], margin: int) -> Times:
+def relax(history: TransactionHistory, times: Times, conflicts: Sequence[Sequence[int]], margin: int) -> Times:
     """Return times in which the writers in each conflict overlap each other and `margin` events on both sides."""
     called, returned = times.called.copy(), times.returned.copy()
     is_read_only = _is_read_only(history)
@@ -58,7 +58,7 @@ def relax(history: Transactions, times: Times, conflicts: Sequence[Sequence[int]
     return Times(called, np.where(times.returned < 0, -1, returned))
 
 
-def _is_read_only(history: Transactions) -> Flags:
+def _is_read_only(history: TransactionHistory) -> Flags:
     is_read_only = np.ones(len(history), np.bool_)
     is_read_only[history.step_transaction[np.isin(history.step_kind, (APPEND, WRITE))]] = False
     return is_read_only

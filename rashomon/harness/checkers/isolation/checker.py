@@ -13,10 +13,10 @@ from rashomon.harness.checkers.reading_notes import add_reading_notes, name_posi
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.formats import HistoryReader
-from rashomon.harness.history.operations import Operation, PairedOperations
+from rashomon.harness.history.operations import HistoryOperation, PairedOperations
 
 if TYPE_CHECKING:
-    from rashomon.harness.checkers.isolation.transactions import Transactions
+    from rashomon.harness.checkers.isolation.transactions import TransactionHistory
 
 STRONGEST: Final = "isolation"
 """In place of a model: name the strongest ones that the history fits."""
@@ -60,7 +60,7 @@ def check_file(
 
 
 def check_list(
-    history: PairedOperations | Iterable[Mapping[str, Any] | Operation],
+    history: PairedOperations | Iterable[Mapping[str, Any] | HistoryOperation],
     model: str,
     limits: Limits,
     initial: Any = None,
@@ -82,7 +82,7 @@ def check_list(
 
 
 def _check(
-    history: Transactions, name: str, model: str, limits: Limits, initial: Any, is_run: bool = False
+    history: TransactionHistory, name: str, model: str, limits: Limits, initial: Any, is_run: bool = False
 ) -> CheckResult:
     from rashomon.harness.checkers.isolation.report import check_transactions
 

@@ -17,7 +17,7 @@ _MOST_VISITS = 3_000_000
 """How many arrows are followed. Then the shortest cycle so far has to do."""
 
 
-class Link(NamedTuple):
+class CycleEdge(NamedTuple):
     """One arrow of a cycle."""
 
     source: int
@@ -29,7 +29,7 @@ class Link(NamedTuple):
 
 def shortest_cycle(
     arrows: Arrows, transactions: int, called: Numbers, shape: Shape, budget: Budget, through: int = 0
-) -> list[Link]:
+) -> list[CycleEdge]:
     """Return the shortest cycle that is found with bounded effort. It is empty if there is no cycle.
 
     Nodes from `transactions` on only save arrows, and don't count. `called` says when each transaction was called. `through`:
@@ -135,9 +135,9 @@ def _shortest_from(
     return [], visits
 
 
-def _links(arrows: Arrows, path: list[int], states: int) -> list[Link]:
+def _links(arrows: Arrows, path: list[int], states: int) -> list[CycleEdge]:
     return [
-        Link(
+        CycleEdge(
             int(arrows.source[number]) // states,
             int(arrows.target[number]) // states,
             int(arrows.kind[number]),
@@ -148,10 +148,10 @@ def _links(arrows: Arrows, path: list[int], states: int) -> list[Link]:
     ]
 
 
-def without_helpers(links: list[Link], transactions: int) -> list[Link]:
+def without_helpers(links: list[CycleEdge], transactions: int) -> list[CycleEdge]:
     """Return the links between transactions: those that lead through nodes that only save arrows become one."""
     first = next(place for place, link in enumerate(links) if link.source < transactions)
-    joined: list[Link] = []
+    joined: list[CycleEdge] = []
     for link in links[first:] + links[:first]:
         if link.source < transactions:
             joined.append(link)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from rashomon.harness.checkers.isolation.models import MODEL_OF, SUFFICIENT_MODEL_OF, Model
+from rashomon.harness.checkers.isolation.models import MODEL_OF, SUFFICIENT_MODEL_OF, IsolationModel
 
 DEFAULT_MODEL: Final = MODEL_OF["read-committed"]
 
@@ -21,12 +21,12 @@ class Demand(NamedTuple):
         return cls(name if name in MODEL_OF else "")
 
     @property
-    def model(self) -> Model:
+    def model(self) -> IsolationModel:
         """A history that does not fit this model is a violation."""
         return MODEL_OF[self.name] if self.name else DEFAULT_MODEL
 
     @property
-    def sufficient_model(self) -> Model:
+    def sufficient_model(self) -> IsolationModel:
         """A history that fits this model has the demanded level. It equals `model` for all levels that are checked exactly."""
         return SUFFICIENT_MODEL_OF.get(self.name, self.model)
 

@@ -17,7 +17,15 @@ from rashomon.harness.checkers.isolation.arrows import (
 from rashomon.harness.checkers.isolation.components import components
 from rashomon.harness.checkers.isolation.graphs import BYTES_PER_COPIED_EDGE, Graph
 from rashomon.harness.checkers.isolation.lists import Lists
-from rashomon.harness.checkers.isolation.models import ANY, CAUSAL, LEVELS, ORDER_KINDS, READ_ATOMIC, SESSION, Model
+from rashomon.harness.checkers.isolation.models import (
+    ANY,
+    CAUSAL,
+    LEVELS,
+    ORDER_KINDS,
+    READ_ATOMIC,
+    SESSION,
+    IsolationModel,
+)
 from rashomon.harness.checkers.isolation.registers import Registers
 from rashomon.harness.checkers.isolation.transactions import INFO, OK, Flags
 from rashomon.harness.checkers.isolation.versions import VersionOrders
@@ -43,7 +51,7 @@ class Dependencies:
         """The orders of the registers' versions."""
         return VersionOrders(self._registers, self._happened(FIRST_WITH_CHOICES), self._budget)
 
-    def known(self, model: Model) -> Graph:
+    def known(self, model: IsolationModel) -> Graph:
         """Return the graph of the edges that hold in every order of the writes."""
         level = READ_ATOMIC if model.level == CAUSAL else min(model.level, FIRST_WITH_CHOICES)
         if level not in self._graph_by_level:
@@ -52,14 +60,14 @@ class Dependencies:
             self._graph_by_level[level] = self._build(level, True, times, [])
         return self._graph_by_level[level].with_order(model.order)
 
-    def visibility(self, model: Model) -> Visibility:
+    def visibility(self, model: IsolationModel) -> Visibility:
         """Return the checker of read atomic and causal consistency for the model's order."""
         if model.order not in self._visibility_by_order:
             reads = find_reads(self._lists, self._registers, self._happened(READ_ATOMIC))
             self._visibility_by_order[model.order] = Visibility(self.known(model), self._lists, reads, self._budget)
         return self._visibility_by_order[model.order]
 
-    def with_choices(self, model: Model, times: Times | None, prunes: bool) -> Graph:
+    def with_choices(self, model: IsolationModel, times: Times | None, prunes: bool) -> Graph:
         """Return the graph with both orders of the writes whose order is unknown.
 
         `times` are the real times if the model includes them, otherwise assumed times or None. With `prunes`, the orders

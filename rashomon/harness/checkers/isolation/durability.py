@@ -17,28 +17,28 @@ from typing import Any, NamedTuple
 
 from rashomon.harness.checkers.final_reads import LAST_ROUND, client_bugs_by_key, final_reads_begin, harness_events
 from rashomon.harness.history.events import Event
-from rashomon.harness.history.operations import TRANSACTION, Operation, pair_events, precedes
+from rashomon.harness.history.operations import TRANSACTION, HistoryOperation, pair_events, precedes
 from rashomon.harness.history.values import canonical
 
 
-class Read(NamedTuple):
-    transaction: Operation
+class FinalRead(NamedTuple):
+    transaction: HistoryOperation
     result: Any
 
 
 class MissingWrite(NamedTuple):
     """An acknowledged write that the latest final read of at least one replica misses."""
 
-    transaction: Operation
+    transaction: HistoryOperation
     f: str
     key: str
     value: Any
-    reads: Sequence[Read]
+    reads: Sequence[FinalRead]
     """The latest final read of the key on each replica."""
-    older_writers: Sequence[Operation]
+    older_writers: Sequence[HistoryOperation]
     """For a register, the transactions whose values those reads returned."""
-    missed_by: Sequence[Read]
-    last_round: Sequence[Read]
+    missed_by: Sequence[FinalRead]
+    last_round: Sequence[FinalRead]
     """Those of the reads that were sent in the last round."""
     client_bug: str | None
     """The error in the client's own code that kept a replica's answer from being read."""
@@ -67,19 +67,19 @@ def find_missing_writes(history: Sequence[Event]) -> list[MissingWrite]:
     last_round = harness_events(history, begin).get(LAST_ROUND, len(history))
     keys = {step[1] for event in history[begin:] if _is_acknowledged(event) for step in event["value"]}
 
-    def is_relevant(operation: Operation) -> bool:
+    def is_relevant(operation: HistoryOperation) -> bool:
         is_final = operation.began > begin
         return operation.f == TRANSACTION and any(
             key in keys and (is_final or f != "r") for f, key, _ in operation.value
         )
 
     transactions = [operation for operation in pair_events(history, is_relevant).operations if operation.type == "ok"]
-    latest_reads: dict[str, dict[str | None, Read]] = {}
-    writers: dict[str, dict[Hashable, Operation]] = {}
+    latest_reads: dict[str, dict[str | None, FinalRead]] = {}
+    writers: dict[str, dict[Hashable, HistoryOperation]] = {}
     for transaction in transactions:
         for f, key, value in transaction.result if transaction.began > begin else transaction.value:
             if f == "r" and transaction.began > begin:
-                latest_reads.setdefault(key, {})[transaction.replica] = Read(transaction, value)
+                latest_reads.setdefault(key, {})[transaction.replica] = FinalRead(transaction, value)
             elif f == "w":
                 writers.setdefault(key, {})[canonical(value)] = transaction
     states = {key: _FinalState(list(reads.values()), writers.get(key, {})) for key, reads in latest_reads.items()}
@@ -125,13 +125,13 @@ def keys_with_unseen_appends(history: Iterable[Event]) -> list[str]:
 class _FinalState:
     """What the replicas returned last for one key."""
 
-    def __init__(self, reads: Sequence[Read], writers_by_value: dict[Hashable, Operation]) -> None:
+    def __init__(self, reads: Sequence[FinalRead], writers_by_value: dict[Hashable, HistoryOperation]) -> None:
         self.reads = reads
         self._elements = [_elements(read.result) for read in reads]
         self._writers = [writers_by_value.get(canonical(read.result)) for read in reads]
         self.writers = [writer for writer in dict.fromkeys(self._writers) if writer is not None]
 
-    def misses(self, transaction: Operation, f: str, key: str, value: Any) -> list[Read]:
+    def misses(self, transaction: HistoryOperation, f: str, key: str, value: Any) -> list[FinalRead]:
         """Return the reads that miss a write of the transaction."""
         if f == "append":
             element = canonical(value)

@@ -16,13 +16,13 @@ from rashomon.harness.checkers.isolation.arrows import expand_ranges
 from rashomon.harness.checkers.isolation.lists import Lists
 from rashomon.harness.checkers.isolation.models import CAUSAL, READ_ATOMIC
 from rashomon.harness.checkers.isolation.registers import Registers
-from rashomon.harness.checkers.isolation.transactions import NOWHERE, READ_LIST, READ_VALUE, Numbers, Transactions
+from rashomon.harness.checkers.isolation.transactions import NOWHERE, READ_LIST, READ_VALUE, Numbers, TransactionHistory
 
 
 class Excerpt(NamedTuple):
     """A history of its own, with the numbers that its transactions and steps have in the original history."""
 
-    history: Transactions
+    history: TransactionHistory
     transactions: Numbers
     steps: Numbers
 

@@ -7,27 +7,27 @@ from dataclasses import replace
 from typing import Any, Final
 
 from rashomon.harness.checkers.describe import round_times
-from rashomon.harness.checkers.isolation.cycles import Link
-from rashomon.harness.checkers.isolation.judge import Judge
-from rashomon.harness.checkers.isolation.proofs import Proof
+from rashomon.harness.checkers.isolation.cycles import CycleEdge
+from rashomon.harness.checkers.isolation.judge import LevelChecker
+from rashomon.harness.checkers.isolation.proofs import IsolationProof
 from rashomon.harness.checkers.isolation.sentences import (
-    Names,
+    TransactionNames,
     explain_contradiction,
     explain_proof,
     explain_witnesses,
     proof_name,
 )
-from rashomon.harness.checkers.isolation.transactions import FAIL, INFO, OK, Transactions
+from rashomon.harness.checkers.isolation.transactions import FAIL, INFO, OK, TransactionHistory
 from rashomon.harness.checkers.result import Finding
 
 NAME: Final = "isolation"
 OUTCOME_NAMES: Final = {OK: "ok", INFO: "info", FAIL: "fail"}
 
 
-def finding_from_proof(judge: Judge, proof: Proof) -> Finding:
+def finding_from_proof(judge: LevelChecker, proof: IsolationProof) -> Finding:
     """Return the finding that shows a proof: its anomaly, its explanation and its transactions."""
     history = judge.history
-    names = Names(history)
+    names = TransactionNames(history)
     if proof.contradiction is not None:
         name: str = proof.contradiction.kind
         sentence = explain_contradiction(history, proof.contradiction, names)
@@ -40,12 +40,12 @@ def finding_from_proof(judge: Judge, proof: Proof) -> Finding:
 
 
 def make_finding(
-    history: Transactions,
+    history: TransactionHistory,
     anomaly: str,
     sentence: str,
-    names: Names,
+    names: TransactionNames,
     transactions: Sequence[int],
-    cycle: Iterable[Link] = (),
+    cycle: Iterable[CycleEdge] = (),
 ) -> Finding:
     """Return a finding that lists the transactions in the order of their calls, with the names that the sentence uses."""
     for transaction in transactions:
@@ -65,7 +65,7 @@ def make_finding(
     return Finding(NAME, anomaly, sentence, None, shown, end)
 
 
-def transaction_as_json(history: Transactions, transaction: int) -> dict[str, Any]:
+def transaction_as_json(history: TransactionHistory, transaction: int) -> dict[str, Any]:
     """Return a transaction as findings have operations."""
     returned = int(history.return_ns[transaction])
     return {
@@ -83,7 +83,7 @@ def transaction_as_json(history: Transactions, transaction: int) -> dict[str, An
     }
 
 
-def _step_as_json(history: Transactions, step: int) -> list[Any]:
+def _step_as_json(history: TransactionHistory, step: int) -> list[Any]:
     """Return a step with the store's version number, if it has one: the order of writes may depend on it."""
     version = history.step_version.get(step)
     return history.as_written(step) if version is None else [*history.as_written(step), version]

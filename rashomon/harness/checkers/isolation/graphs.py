@@ -9,10 +9,10 @@ import numpy as np
 
 from rashomon.harness.checkers.isolation.arrows import Arrows
 from rashomon.harness.checkers.isolation.components import has_cycle, inside_components, renumber, split_components
-from rashomon.harness.checkers.isolation.cycles import Link, shortest_cycle, without_helpers
+from rashomon.harness.checkers.isolation.cycles import CycleEdge, shortest_cycle, without_helpers
 from rashomon.harness.checkers.isolation.models import ORDER_KINDS, SESSION, TIME, WITHOUT_RW, Shape
-from rashomon.harness.checkers.isolation.proofs import Proof
-from rashomon.harness.checkers.isolation.transactions import Flags, Numbers, Transactions
+from rashomon.harness.checkers.isolation.proofs import IsolationProof
+from rashomon.harness.checkers.isolation.transactions import Flags, Numbers, TransactionHistory
 from rashomon.harness.checkers.limits import Budget
 
 BYTES_PER_COPIED_EDGE = 80
@@ -25,14 +25,14 @@ _BYTES_PER_EDGE = 130
 class Graph:
     """Edges that lie on cycles, between nodes that are numbered from 0."""
 
-    history: Transactions
+    history: TransactionHistory
     budget: Budget
     arrows: Arrows
     nodes: Numbers
     """The number that each node has in the history, in ascending order. Helper nodes come after all transactions."""
 
     @classmethod
-    def of(cls, history: Transactions, budget: Budget, arrows: Arrows, nodes: int) -> Graph:
+    def of(cls, history: TransactionHistory, budget: Budget, arrows: Arrows, nodes: int) -> Graph:
         """Return the graph of edges between the history's transactions and helper nodes, `nodes` in total."""
         is_inside = inside_components(arrows.source, arrows.target, nodes)
         budget.reserve(int(is_inside.sum()) * _BYTES_PER_EDGE)
@@ -68,7 +68,7 @@ class Graph:
         """Whether the edges form a cycle of the shape."""
         return has_cycle(self.arrows, len(self.nodes), shape, self.budget)
 
-    def find_cycle(self, arrows: Arrows, shape: Shape, through: int = 0) -> list[Link]:
+    def find_cycle(self, arrows: Arrows, shape: Shape, through: int = 0) -> list[CycleEdge]:
         """Return a short forbidden cycle among `arrows`, which must have one. `through` is a choice that every cycle uses."""
         called = self.history.called[self.nodes[: self.transactions]]
         links = shortest_cycle(arrows, self.transactions, called, shape, self.budget, through)
@@ -76,6 +76,6 @@ class Graph:
         links = links or shortest_cycle(arrows, self.transactions, called, WITHOUT_RW, self.budget, through)
         return without_helpers(links, self.transactions)
 
-    def prove_cycle(self, shape: Shape) -> Proof:
+    def prove_cycle(self, shape: Shape) -> IsolationProof:
         """Return the proof that consists of a short cycle of the shape. There must be such a cycle."""
-        return Proof(cycle=self.find_cycle(self.arrows, shape)).renumbered(self.nodes)
+        return IsolationProof(cycle=self.find_cycle(self.arrows, shape)).renumbered(self.nodes)

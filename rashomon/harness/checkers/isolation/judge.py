@@ -20,13 +20,13 @@ from rashomon.harness.checkers.isolation.models import (
     ORDER_KINDS,
     READ_ATOMIC,
     TIME,
-    Model,
+    IsolationModel,
     implied_verdict,
 )
-from rashomon.harness.checkers.isolation.proofs import Proof
+from rashomon.harness.checkers.isolation.proofs import IsolationProof
 from rashomon.harness.checkers.isolation.registers import Registers
 from rashomon.harness.checkers.isolation.search import Conflict, find_conflicts
-from rashomon.harness.checkers.isolation.transactions import OTHER_LIST, READ_LIST, Transactions
+from rashomon.harness.checkers.isolation.transactions import OTHER_LIST, READ_LIST, TransactionHistory
 from rashomon.harness.checkers.isolation.witnesses import Witnesses, minimize
 from rashomon.harness.checkers.isolation.writers import Writers
 from rashomon.harness.checkers.limits import Budget, Stopped
@@ -48,10 +48,10 @@ _MAX_PROOF_SECONDS = 10.0
 _BYTES_PER_STEP = 90
 
 
-class Judge:
+class LevelChecker:
     """Checks one history against isolation models."""
 
-    def __init__(self, history: Transactions, budget: Budget, uses_heuristics: bool = True) -> None:
+    def __init__(self, history: TransactionHistory, budget: Budget, uses_heuristics: bool = True) -> None:
         """Raises `BadHistory` if the history can't be checked, and `Stopped` if it is too large for the memory limit.
 
         Without `uses_heuristics`, only the complete search is used.
@@ -69,27 +69,29 @@ class Judge:
         """The number of contradictory lists whose elements were not kept. Only read uncommitted depends on them."""
         self._dependencies = Dependencies(self._lists, self._registers, budget)
         self._witnesses = Witnesses(self._lists, self._registers, writers)
-        self._conflicts_by_model: dict[Model, list[Conflict]] = {}
-        self._undecided: set[Model] = set()
+        self._conflicts_by_model: dict[IsolationModel, list[Conflict]] = {}
+        self._undecided: set[IsolationModel] = set()
         self.stopped: Stopped | None = None
         """Why some models are undecided."""
 
-    def contradiction(self, model: Model) -> Found | None:
+    def contradiction(self, model: IsolationModel) -> Found | None:
         """Return what the model forbids even without a cycle."""
         forbidden = [kind for level in LEVELS[: model.level + 1] for kind in level.contradictions]
         return next((found for found in self.contradictions if found.kind in forbidden), None)
 
-    def fits(self, model: Model) -> bool:
+    def fits(self, model: IsolationModel) -> bool:
         """Whether the history fits the model. Raises `Stopped` if a limit was reached."""
         return self.contradiction(model) is None and not self._conflicts(model)
 
-    def prove(self, model: Model) -> Proof:
+    def prove(self, model: IsolationModel) -> IsolationProof:
         """Return a short proof that the history doesn't fit the model. `fits` or `judge_all` must have said so.
 
         Raises `Stopped` if a limit was reached.
         """
         if (found := self.contradiction(model)) is not None:
-            proof = Proof(found, is_minimal=True).with_witnesses(self.history, self._witnesses.of_contradiction(found))
+            proof = IsolationProof(found, is_minimal=True).with_witnesses(
+                self.history, self._witnesses.of_contradiction(found)
+            )
         else:
             weaker = (
                 known for other, known in sorted(self._conflicts_by_model.items()) if known and model.implies(other)
@@ -104,7 +106,7 @@ class Judge:
         """Return the writers to show with these transactions so that each value read has its writer; none if there are many."""
         return self._witnesses.other_writers(transactions)
 
-    def _conflicts(self, model: Model) -> list[Conflict]:
+    def _conflicts(self, model: IsolationModel) -> list[Conflict]:
         """Return cycles that violate the model, or none if it holds. The model must forbid none of the contradictions."""
         if model not in self._conflicts_by_model:
             try:
@@ -114,7 +116,7 @@ class Judge:
                 raise
         return self._conflicts_by_model[model]
 
-    def _find_conflicts(self, model: Model) -> list[Conflict]:
+    def _find_conflicts(self, model: IsolationModel) -> list[Conflict]:
         if model.level in (READ_ATOMIC, CAUSAL):
             if conflicts := self._conflicts(model._replace(level=READ_ATOMIC - 1)):
                 return conflicts
@@ -143,18 +145,18 @@ class Judge:
                         return decided
         return self._search(model, Times(self.history.called, self.history.returned) if is_timed else None)
 
-    def _search(self, model: Model, times: Times | None, prunes: bool = True) -> list[Conflict]:
+    def _search(self, model: IsolationModel, times: Times | None, prunes: bool = True) -> list[Conflict]:
         graph = self._dependencies.with_choices(model, times, prunes)
         return find_conflicts(graph, LEVELS[model.level].cycles)
 
-    def _fits_cheaply(self, model: Model) -> bool:
+    def _fits_cheaply(self, model: IsolationModel) -> bool:
         """Whether the history can be shown to fit a model that includes real time, within a part of the time limit."""
         if self.history.has_times and model not in self._undecided:
             with suppress(Stopped), self.budget.share(0.7):
                 return self.fits(model)
         return False
 
-    def _decide_with_assumed_times(self, model: Model) -> list[Conflict] | None:
+    def _decide_with_assumed_times(self, model: IsolationModel) -> list[Conflict] | None:
         """Return the conflicts of a model without real time, or None if only the complete search can tell.
 
         An order of the writes that works with assumed times proves the model, and a violation in an excerpt refutes it.
@@ -182,28 +184,28 @@ class Judge:
             obstacles = self._search(model, times)
         return None if obstacles else []
 
-    def _excerpt(self, model: Model, members: set[int]) -> tuple[Judge, Excerpt]:
+    def _excerpt(self, model: IsolationModel, members: set[int]) -> tuple[LevelChecker, Excerpt]:
         self.budget.check()
         excerpt = make_excerpt(self._lists, self._registers, members, model.level)
-        return Judge(excerpt.history, self.budget, uses_heuristics=False), excerpt
+        return LevelChecker(excerpt.history, self.budget, uses_heuristics=False), excerpt
 
-    def _conflicts_in_excerpt(self, model: Model, members: set[int]) -> list[Conflict]:
+    def _conflicts_in_excerpt(self, model: IsolationModel, members: set[int]) -> list[Conflict]:
         judge, excerpt = self._excerpt(model, members)
         if judge.fits(model):
             return []
         return [lambda: judge._explain(model).renumbered(excerpt.transactions, excerpt.steps)]
 
-    def _explain(self, model: Model) -> Proof:
+    def _explain(self, model: IsolationModel) -> IsolationProof:
         """Return the first proof of a violation. In a small history, it also explains the orders that follow from real time."""
         if (found := self.contradiction(model)) is not None:
-            return Proof(found)
+            return IsolationProof(found)
         is_timed_search = model.level >= FIRST_WITH_CHOICES and TIME in ORDER_KINDS[model.order]
         if is_timed_search and len(self.history) <= _MAX_EXPLAINED:
             times = Times(self.history.called, self.history.returned)
             return self._search(model, times, prunes=False)[0]()
         return self._conflicts(model)[0]()
 
-    def _complete(self, proof: Proof, model: Model) -> Proof:
+    def _complete(self, proof: IsolationProof, model: IsolationModel) -> IsolationProof:
         """Return a proof whose transactions violate the model on their own, if such a set can be found and reduced in time."""
 
         def violates(members: set[int]) -> bool:
@@ -224,7 +226,7 @@ class Judge:
         return replace(proof, witnesses=[], is_minimal=True).with_witnesses(self.history, members)
 
 
-def judge_all(judge: Judge, models: Iterable[Model] = MODELS) -> dict[Model, bool | None]:
+def judge_all(judge: LevelChecker, models: Iterable[IsolationModel] = MODELS) -> dict[IsolationModel, bool | None]:
     """Return for each model whether the history fits it; None if a limit was reached before that was known.
 
     The strongest model comes first, because it usually holds and implies all others. The levels that need no search come next.
@@ -232,8 +234,8 @@ def judge_all(judge: Judge, models: Iterable[Model] = MODELS) -> dict[Model, boo
     """
     strongest_first = sorted(models, reverse=True)
     order = strongest_first[:1] + sorted(strongest_first[1:], key=lambda model: model.level >= FIRST_WITH_CHOICES)
-    verdicts: dict[Model, bool | None] = {}
-    reasons: dict[Model, Stopped] = {}
+    verdicts: dict[IsolationModel, bool | None] = {}
+    reasons: dict[IsolationModel, Stopped] = {}
     for model in order:
         verdicts[model] = implied_verdict(verdicts, model)
         if verdicts[model] is None:

@@ -13,7 +13,7 @@ from rashomon.harness.checkers.isolation.transactions import (
     READ_LIST,
     Flags,
     Numbers,
-    Transactions,
+    TransactionHistory,
 )
 from rashomon.harness.checkers.isolation.writers import Writers
 
@@ -21,7 +21,7 @@ from rashomon.harness.checkers.isolation.writers import Writers
 class Lists:
     """The longest list of each key, one behind the other. An element is numbered through all of them."""
 
-    def __init__(self, history: Transactions, writers: Writers) -> None:
+    def __init__(self, history: TransactionHistory, writers: Writers) -> None:
         self.history = history
         self.first = history.first_element
         """By key; one more entry marks the end of the last list."""

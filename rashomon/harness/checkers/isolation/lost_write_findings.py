@@ -6,19 +6,19 @@ from typing import Final
 
 from rashomon.harness.checkers.describe import seen
 from rashomon.harness.checkers.isolation.findings import make_finding
-from rashomon.harness.checkers.isolation.judge import Judge
+from rashomon.harness.checkers.isolation.judge import LevelChecker
 from rashomon.harness.checkers.isolation.lost_writes import LostWrite
-from rashomon.harness.checkers.isolation.sentences import Names, show_key
+from rashomon.harness.checkers.isolation.sentences import TransactionNames, show_key
 from rashomon.harness.checkers.isolation.transactions import NOWHERE
 from rashomon.harness.checkers.result import Finding
 
 LOST_WRITE: Final = "lost write"
 
 
-def finding_from_lost_write(judge: Judge, lost: LostWrite) -> Finding:
+def finding_from_lost_write(judge: LevelChecker, lost: LostWrite) -> Finding:
     """Return the finding that shows the lost write, the read that lacks it, and the write that this read saw instead."""
     history = judge.history
-    names = Names(history)
+    names = TransactionNames(history)
     writer, reader = (int(history.step_transaction[step]) for step in (lost.write, lost.read))
     f, key, value = history.as_written(lost.write)
     sentence = f"{names(writer)} {'appended' if f == 'append' else 'wrote'} {seen(value)} to {show_key(key)}"

@@ -29,7 +29,7 @@ from rashomon.harness.checkers.isolation.transactions import (
     WRITE,
     Flags,
     Numbers,
-    Transactions,
+    TransactionHistory,
 )
 from rashomon.harness.checkers.isolation.writers import Writers
 from rashomon.harness.checkers.limits import Budget
@@ -61,7 +61,7 @@ class _Order(NamedTuple):
 class _Sightings:
     """The earliest reads of each value of a register. A value that was read before a write is older than that write."""
 
-    def __init__(self, history: Transactions, orders: Sequence[_Order], reads: Numbers, source: Numbers) -> None:
+    def __init__(self, history: TransactionHistory, orders: Sequence[_Order], reads: Numbers, source: Numbers) -> None:
         """`source` has the write that each of the `reads` saw, at the number of that read."""
         of_step, steps = history.step_transaction, np.arange(len(history.step_kind))
         self._orders = [_Order(*(column[of_step] for column in order)) for order in orders]
@@ -90,7 +90,7 @@ class _Sightings:
 class LostWrites:
     """Searches one history for lost writes."""
 
-    def __init__(self, history: Transactions, budget: Budget) -> None:
+    def __init__(self, history: TransactionHistory, budget: Budget) -> None:
         self._history = history
         self._budget = budget
         self._writers = Writers(history)

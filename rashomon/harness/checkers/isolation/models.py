@@ -115,7 +115,7 @@ ORDER_KINDS: Final = ((), (SESSION,), (SESSION, TIME))
 """The arrows that count for each order."""
 
 
-class Model(NamedTuple):
+class IsolationModel(NamedTuple):
     """An isolation level with the order that it keeps, both by their place in the tables."""
 
     level: int
@@ -126,18 +126,18 @@ class Model(NamedTuple):
         name = ORDERS[self.order] + LEVELS[self.level].name
         return "strict-serializable" if name == "strong-serializable" else name
 
-    def implies(self, other: Model) -> bool:
+    def implies(self, other: IsolationModel) -> bool:
         """Whether each history that fits this model fits the other one."""
         return self.level >= other.level and self.order >= other.order
 
 
-MODELS: Final = tuple(Model(level, order) for level in range(len(LEVELS)) for order in range(len(ORDERS)))
+MODELS: Final = tuple(IsolationModel(level, order) for level in range(len(LEVELS)) for order in range(len(ORDERS)))
 MODEL_OF: Final = {
     **{model.name: model for model in MODELS},
     "strong-serializable": MODELS[-1],
-    "repeatable-read": Model(len(LEVELS) - 1, 0),
-    "monotonic-atomic-view": Model(1, 0),
-    "cursor-stability": Model(1, 0),
+    "repeatable-read": IsolationModel(len(LEVELS) - 1, 0),
+    "monotonic-atomic-view": IsolationModel(1, 0),
+    "cursor-stability": IsolationModel(1, 0),
 }
 """The model that a history must fit, for each name that can be demanded."""
 SUFFICIENT_MODEL_OF: Final = {
@@ -147,7 +147,7 @@ SUFFICIENT_MODEL_OF: Final = {
 """Levels of Elle that are not checked directly. Each lies between read committed and this model."""
 
 
-def implied_verdict(verdicts: Mapping[Model, bool | None], model: Model) -> bool | None:
+def implied_verdict(verdicts: Mapping[IsolationModel, bool | None], model: IsolationModel) -> bool | None:
     """Return whether a history fits the model, if that follows from its verdicts for other models; else None."""
     for other, fits in verdicts.items():
         if fits is not None and (other.implies(model) if fits else model.implies(other)):
@@ -155,13 +155,13 @@ def implied_verdict(verdicts: Mapping[Model, bool | None], model: Model) -> bool
     return None
 
 
-def strongest(models: Iterable[Model]) -> list[Model]:
+def strongest(models: Iterable[IsolationModel]) -> list[IsolationModel]:
     """Return those that no other one implies."""
     models = list(models)
     return [one for one in models if not any(other != one and other.implies(one) for other in models)]
 
 
-def weakest(models: Iterable[Model]) -> list[Model]:
+def weakest(models: Iterable[IsolationModel]) -> list[IsolationModel]:
     """Return those that imply no other one."""
     models = list(models)
     return [one for one in models if not any(other != one and one.implies(other) for other in models)]

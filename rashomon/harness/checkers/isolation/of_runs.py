@@ -24,7 +24,7 @@ from rashomon.harness.checkers.options import CheckerOptions
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.events import BadHistory, Event, read_history
-from rashomon.harness.history.operations import Operation
+from rashomon.harness.history.operations import HistoryOperation
 from rashomon.node.registry import unknown_name
 
 _NO_LEVEL_NAMED = "neither the campaign nor the system's option `isolation` names a known level"
@@ -103,7 +103,7 @@ def _with_missing_writes(result: CheckResult, missing: Sequence[MissingWrite], s
         sentence = describe_doubt(doubtful.key, doubtful.client_bug, holders)
         return replace(result, verdict="unknown", sentence=f"{sentence}; {result.sentence}")
 
-    by_key: dict[str, list[Operation]] = {}
+    by_key: dict[str, list[HistoryOperation]] = {}
     for write in lost:
         by_key.setdefault(write.key, []).append(structs.replace(write.transaction, f=_NOUNS[write.f]))
     gone = [Gone(key, len(writes), writes) for key, writes in by_key.items()]
@@ -124,10 +124,10 @@ def _finding(write: MissingWrite, silent: Sequence[str]) -> Finding:
     transactions = [write.transaction, *(read.transaction for read in write.reads), *write.older_writers]
     names = {transaction: f"T{number}" for number, transaction in enumerate(transactions, 1)}
 
-    def place(transaction: Operation) -> str:
+    def place(transaction: HistoryOperation) -> str:
         return f"{who(transaction)} at {called(transaction)}"
 
-    def introduce(transaction: Operation) -> str:
+    def introduce(transaction: HistoryOperation) -> str:
         replica = f", on {transaction.replica}" if transaction.replica else ""
         return f"{names[transaction]} ({place(transaction)}{replica})"
 

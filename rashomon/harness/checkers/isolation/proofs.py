@@ -10,9 +10,9 @@ import numpy as np
 
 from rashomon.harness.checkers.isolation.arrows import Arrows
 from rashomon.harness.checkers.isolation.contradictions import Found
-from rashomon.harness.checkers.isolation.cycles import Link
+from rashomon.harness.checkers.isolation.cycles import CycleEdge
 from rashomon.harness.checkers.isolation.models import WW
-from rashomon.harness.checkers.isolation.transactions import NOWHERE, Numbers, Transactions
+from rashomon.harness.checkers.isolation.transactions import NOWHERE, Numbers, TransactionHistory
 
 _MOST_LEMMAS = 8
 _MAX_TRACED_CHOICES = 40
@@ -22,18 +22,18 @@ _MAX_TRACED_CHOICES = 40
 class Lemma(NamedTuple):
     """An order of two writes that is impossible."""
 
-    order: Link
-    cycle: list[Link]
+    order: CycleEdge
+    cycle: list[CycleEdge]
     """What it would lead to."""
 
 
 @dataclass
-class Proof:
+class IsolationProof:
     """Why a history doesn't fit a model."""
 
     contradiction: Found | None = None
     """Steps that contradict each other; then there is no cycle."""
-    cycle: list[Link] = field(default_factory=list)
+    cycle: list[CycleEdge] = field(default_factory=list)
     lemmas: list[Lemma] = field(default_factory=list)
     """They exclude the other orders of the writes on the cycle. Each may use those before it."""
     is_example: bool = False
@@ -45,7 +45,7 @@ class Proof:
     is_minimal: bool = False
     """Whether the named transactions and the witnesses are known to be a violation on their own, and all to be needed."""
 
-    def transactions(self, history: Transactions) -> list[int]:
+    def transactions(self, history: TransactionHistory) -> list[int]:
         """Return the transactions that the proof needs: those that it names, then the witnesses."""
         steps = self.contradiction.steps if self.contradiction else ()
         cycles = [self.cycle, *(lemma.cycle for lemma in self.lemmas)]
@@ -54,17 +54,17 @@ class Proof:
         named += [member for lemma in self.lemmas for member in (lemma.order.source, lemma.order.target)]
         return list(dict.fromkeys([*named, *self.witnesses]))
 
-    def with_witnesses(self, history: Transactions, members: Iterable[int]) -> Proof:
+    def with_witnesses(self, history: TransactionHistory, members: Iterable[int]) -> IsolationProof:
         """Return the proof with those of `members` as further witnesses that it doesn't contain yet."""
         return replace(self, witnesses=[*self.witnesses, *sorted(set(members) - set(self.transactions(history)))])
 
-    def renumbered(self, transactions: Numbers, steps: Numbers | None = None) -> Proof:
+    def renumbered(self, transactions: Numbers, steps: Numbers | None = None) -> IsolationProof:
         """Return the proof with the numbers that its transactions, and optionally its steps, have in a larger history."""
 
         def renumber_step(step: int) -> int:
             return step if steps is None or step == NOWHERE else int(steps[step])
 
-        def renumber(link: Link) -> Link:
+        def renumber(link: CycleEdge) -> CycleEdge:
             source, target = int(transactions[link.source]), int(transactions[link.target])
             return link._replace(source=source, target=target, step=renumber_step(link.step))
 
@@ -78,7 +78,9 @@ class Proof:
         )
 
 
-def prove_by_cycles(arrows: Arrows, made: Mapping[int, int], find_cycle: Callable[[Arrows, int], list[Link]]) -> Proof:
+def prove_by_cycles(
+    arrows: Arrows, made: Mapping[int, int], find_cycle: Callable[[Arrows, int], list[CycleEdge]]
+) -> IsolationProof:
     """Return the proof that follows from choices, as `settle` made them.
 
     `find_cycle` returns the shortest cycle. It gets a choice that every cycle has, or 0.
@@ -89,7 +91,7 @@ def prove_by_cycles(arrows: Arrows, made: Mapping[int, int], find_cycle: Callabl
     round_of[list(made)] = list(made.values())  # negative numbers count from the end
     rounds = round_of[arrows.choice]
     cycle = find_cycle(arrows.where(rounds <= max(made.values(), default=0)), 0)
-    reasons: dict[int, list[Link]] = {}
+    reasons: dict[int, list[CycleEdge]] = {}
     waiting = {link.choice for link in cycle if link.choice}
     while waiting and len(reasons) < _MAX_TRACED_CHOICES:
         side = max(waiting, key=made.__getitem__)
@@ -100,8 +102,8 @@ def prove_by_cycles(arrows: Arrows, made: Mapping[int, int], find_cycle: Callabl
     for side in sorted(reasons, key=made.__getitem__):
         # In a window of a larger graph, the ww edge of a choice may be missing.
         for place in np.flatnonzero((arrows.choice == -side) & (arrows.kind == WW))[:1]:
-            lemmas.append(Lemma(Link(*(int(column[place]) for column in arrows)), reasons[side]))
+            lemmas.append(Lemma(CycleEdge(*(int(column[place]) for column in arrows)), reasons[side]))
     if len(reasons) > _MOST_LEMMAS or len(lemmas) < len(reasons):
         witnesses = {link.source for reason in reasons.values() for link in reason} - {link.source for link in cycle}
-        return Proof(cycle=cycle, is_example=True, witnesses=sorted(witnesses))
-    return Proof(cycle=cycle, lemmas=lemmas)
+        return IsolationProof(cycle=cycle, is_example=True, witnesses=sorted(witnesses))
+    return IsolationProof(cycle=cycle, lemmas=lemmas)

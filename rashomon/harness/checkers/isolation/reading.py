@@ -1,4 +1,4 @@
-"""Builds `Transactions` from a file or a list, which `rashomon.harness.history.formats` reads like any other history."""
+"""Builds `TransactionHistory` from a file or a list, which `rashomon.harness.history.formats` reads like any other history."""
 
 from __future__ import annotations
 
@@ -11,19 +11,19 @@ from typing import Any
 from msgspec import structs
 
 from rashomon.harness.checkers.isolation.recorder import Recorder
-from rashomon.harness.checkers.isolation.transactions import Transactions
+from rashomon.harness.checkers.isolation.transactions import TransactionHistory
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.events import BadHistory
 from rashomon.harness.history.formats import HistoryReader
 from rashomon.harness.history.formats.python import record_from
 from rashomon.harness.history.formats.rows import is_operation
 from rashomon.harness.history.garbage import garbage_collection_paused
-from rashomon.harness.history.operations import Operation, PairedOperations
+from rashomon.harness.history.operations import HistoryOperation, PairedOperations
 
 
 def read_file(
     reader: HistoryReader, report: Callable[[int], None], whole: bool = True, initial: Any = None
-) -> Transactions:
+) -> TransactionHistory:
     """Return the transactions in a file. `initial` is what registers hold at first. For the rest, see `HistoryReader.read`."""
     recorder = Recorder()
     with garbage_collection_paused():
@@ -33,8 +33,8 @@ def read_file(
 
 
 def read_list(
-    items: Iterable[Mapping[str, Any] | Operation], is_run: bool = False, initial: Any = None
-) -> Transactions:
+    items: Iterable[Mapping[str, Any] | HistoryOperation], is_run: bool = False, initial: Any = None
+) -> TransactionHistory:
     """Return the transactions in a list of operations or events. Raises `BadInput` as `record_from` does.
 
     The history of a run is never rejected for its times, and its transactions are named by process and time.
@@ -51,7 +51,7 @@ def read_list(
     return recorder.finish(record, "event" if has_events else "operation")
 
 
-def transactions_from(record: PairedOperations, initial: Any = None) -> Transactions:
+def transactions_from(record: PairedOperations, initial: Any = None) -> TransactionHistory:
     """Return the transactions among operations that are already paired, numbered in the order of their invocations."""
     recorder = Recorder()
     for number, operation in enumerate(sorted([*record.operations, *record.failed], key=attrgetter("began"))):

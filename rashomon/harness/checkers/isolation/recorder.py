@@ -29,12 +29,12 @@ from rashomon.harness.checkers.isolation.transactions import (
     READ_VALUE,
     WRITE,
     Numbers,
-    Transactions,
+    TransactionHistory,
     own_code,
 )
 from rashomon.harness.history.events import BadHistory
 from rashomon.harness.history.formats.transactions import describe_missing_steps
-from rashomon.harness.history.operations import Operation, PairedOperations
+from rashomon.harness.history.operations import HistoryOperation, PairedOperations
 from rashomon.harness.history.values import PLAIN_TYPES, canonical, is_too_deep, json_value, show, show_steps
 
 _KINDS = {
@@ -61,7 +61,7 @@ class Recorder:
 
     def clear(self) -> None:
         """Forget all transactions."""
-        self._operations: list[Operation] = []
+        self._operations: list[HistoryOperation] = []
         self._numbers = array("q")
         """For each transaction, the number of its last event or of its row."""
         self._first_step = array("q", [0])
@@ -89,7 +89,7 @@ class Recorder:
         sizes = (ends[at + 1] - ends[at] for at, operation in enumerate(self._operations) if operation.type == "ok")
         return next(sizes, None) == 0 and not any(sizes)
 
-    def add(self, operation: Operation, number: int) -> None:
+    def add(self, operation: HistoryOperation, number: int) -> None:
         """Take the steps out of an operation whose outcome is known. Raises `BadHistory` if they are not steps."""
         steps, result = operation.value, operation.result
         requested, steps = (None, steps) if result is None else (steps, result)
@@ -244,7 +244,7 @@ class Recorder:
                 self._coded.append(value)
         return code
 
-    def finish(self, record: PairedOperations, line_name: str) -> Transactions:
+    def finish(self, record: PairedOperations, line_name: str) -> TransactionHistory:
         """Return all transactions, after the reader has returned their `record`.
 
         If the record has no lines, events or rows are counted from 1.
@@ -257,7 +257,7 @@ class Recorder:
         processes: dict[int | str, int] = {}
         replicas = [operation.replica for operation in operations]
         numbers = _numbers(self._numbers)
-        return Transactions(
+        return TransactionHistory(
             outcome=_numbers([_OUTCOMES[operation.type] for operation in operations]),
             process=_numbers([processes.setdefault(operation.process, len(processes)) for operation in operations]),
             called=_numbers([operation.began for operation in operations]),

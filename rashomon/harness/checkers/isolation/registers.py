@@ -19,7 +19,7 @@ from rashomon.harness.checkers.isolation.transactions import (
     WRITE,
     Flags,
     Numbers,
-    Transactions,
+    TransactionHistory,
 )
 from rashomon.harness.checkers.isolation.writers import Writers
 from rashomon.harness.history.events import BadHistory
@@ -29,7 +29,7 @@ from rashomon.harness.history.values import show
 class Registers:
     """The reads and writes of all registers."""
 
-    def __init__(self, history: Transactions, writers: Writers) -> None:
+    def __init__(self, history: TransactionHistory, writers: Writers) -> None:
         self.history = history
         self.reads = np.flatnonzero(np.isin(history.step_kind, (READ_VALUE, READ_NULL)))
         self.source = writers.find(history.step_key[self.reads], history.step_value[self.reads])

@@ -13,12 +13,12 @@ from rashomon.harness.checkers.checker import Limits
 from rashomon.harness.checkers.cut_files import NEEDS_WHOLE_HISTORY
 from rashomon.harness.checkers.isolation.demand import Demand
 from rashomon.harness.checkers.isolation.findings import NAME, OUTCOME_NAMES, finding_from_proof
-from rashomon.harness.checkers.isolation.judge import Judge, judge_all
+from rashomon.harness.checkers.isolation.judge import LevelChecker, judge_all
 from rashomon.harness.checkers.isolation.lost_write_findings import LOST_WRITE, finding_from_lost_write
 from rashomon.harness.checkers.isolation.lost_writes import LostWrites
-from rashomon.harness.checkers.isolation.models import MODELS, RW, Model, implied_verdict
+from rashomon.harness.checkers.isolation.models import MODELS, RW, IsolationModel, implied_verdict
 from rashomon.harness.checkers.isolation.summary import Levels, describe_count
-from rashomon.harness.checkers.isolation.transactions import Transactions
+from rashomon.harness.checkers.isolation.transactions import TransactionHistory
 from rashomon.harness.checkers.limits import Budget, Stopped
 from rashomon.harness.checkers.result import CheckResult, Finding, Verdict
 from rashomon.harness.errors import BadInput
@@ -26,7 +26,7 @@ from rashomon.harness.history.events import BadHistory
 
 
 def check_transactions(
-    history: Transactions, level: str, limits: Limits, initial: Any = None, is_run: bool = False
+    history: TransactionHistory, level: str, limits: Limits, initial: Any = None, is_run: bool = False
 ) -> CheckResult:
     """Return whether a history fits `level`. For `isolation`, it must be read committed and must not have lost a write.
 
@@ -51,14 +51,14 @@ def check_transactions(
     budget = Budget(limits)
     try:
         history.set_initial(initial)
-        judge = Judge(history, budget)
+        judge = LevelChecker(history, budget)
     except BadHistory as error:
         raise BadInput(f"not a history that can be judged: {error}") from error
     except Stopped as stopped:
         return CheckResult(NAME, "unknown", f"{stopped.sentence}: {stopped.remedy}", statistics=statistics)
     if not counts["ok"]:  # as for all other histories, callers treat `ok: 0` as undecided
         return CheckResult(NAME, "valid", "no transaction succeeded, so there is nothing to check", [], statistics)
-    result = _Check(judge, budget, demand, statistics, is_run).result()
+    result = _IsolationCheck(judge, budget, demand, statistics, is_run).result()
     if is_run:
         return result
     # Programs find the anomalies of a valid history in `findings`, too.
@@ -75,17 +75,19 @@ class _Outcome(NamedTuple):
     """Why the verdict is not `valid`."""
 
 
-class _Check:
+class _IsolationCheck:
     """One check. Levels that were not demanded never use up the time that the demanded one needs."""
 
-    def __init__(self, judge: Judge, budget: Budget, demand: Demand, statistics: dict[str, Any], is_run: bool) -> None:
+    def __init__(
+        self, judge: LevelChecker, budget: Budget, demand: Demand, statistics: dict[str, Any], is_run: bool
+    ) -> None:
         self._judge = judge
         self._history = judge.history
         self._budget = budget
         self._demand = demand
         self._statistics = statistics
         self._is_run = is_run
-        self._verdicts: dict[Model, bool | None] = {}
+        self._verdicts: dict[IsolationModel, bool | None] = {}
         """Whether the history fits each model that was tried; None if a limit was reached."""
 
     def result(self) -> CheckResult:
@@ -135,7 +137,7 @@ class _Check:
             self._statistics[NEEDS_WHOLE_HISTORY] = self._known(self._demand.model)
         return None if lost is None else finding_from_lost_write(self._judge, lost)
 
-    def _allowed(self, broken: Iterable[Model], has_lost_write: bool) -> Iterator[Finding]:
+    def _allowed(self, broken: Iterable[IsolationModel], has_lost_write: bool) -> Iterator[Finding]:
         """Yield an anomaly for each broken model that was not demanded, as far as the limits permit."""
         for model in broken:
             if self._demand.model.implies(model):
@@ -151,19 +153,19 @@ class _Check:
                 misses_write = any(link.kind == RW for link in proof.cycle)
                 yield replace(finding, anomaly="stale read" if misses_write else "writes out of order")
 
-    def _fits_within_half_the_time(self, model: Model) -> bool:
+    def _fits_within_half_the_time(self, model: IsolationModel) -> bool:
         try:
             with self._budget.share(0.5):
                 return self._fits(model)
         except Stopped:
             return False
 
-    def _fits(self, model: Model) -> bool:
+    def _fits(self, model: IsolationModel) -> bool:
         """Return whether the history fits the model. Raises `Stopped` if a limit is reached."""
         fits = self._known(model)
         if fits is None:
             fits = self._verdicts[model] = self._judge.fits(model)
         return fits
 
-    def _known(self, model: Model) -> bool | None:
+    def _known(self, model: IsolationModel) -> bool | None:
         return implied_verdict(self._verdicts, model)

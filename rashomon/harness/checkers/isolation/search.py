@@ -19,7 +19,7 @@ from rashomon.harness.checkers.isolation.components import renumber
 from rashomon.harness.checkers.isolation.graphs import Graph
 from rashomon.harness.checkers.isolation.models import Shape
 from rashomon.harness.checkers.isolation.orders import order_without_cycle, topological_places
-from rashomon.harness.checkers.isolation.proofs import Proof, prove_by_cycles
+from rashomon.harness.checkers.isolation.proofs import IsolationProof, prove_by_cycles
 from rashomon.harness.checkers.isolation.settle import settle, settle_bytes, with_choices
 from rashomon.harness.checkers.isolation.transactions import Numbers
 
@@ -28,7 +28,7 @@ _BATCH_NODES = 1000
 _WINDOW_NODES = 2000
 _MAX_NODES_TO_SETTLE = 20_000
 
-Conflict = Callable[[], Proof]
+Conflict = Callable[[], IsolationProof]
 """A part of a graph that has a forbidden cycle in every order of its writes. Calling it computes the proof."""
 
 
@@ -110,10 +110,10 @@ def _renumber_choices(arrows: Arrows) -> tuple[Arrows, Numbers]:
     return arrows._replace(choice=np.searchsorted(choices, np.abs(arrows.choice)) * np.sign(arrows.choice)), choices
 
 
-def _prove_settled(graph: Graph, made: dict[int, int], shape: Shape) -> Proof:
+def _prove_settled(graph: Graph, made: dict[int, int], shape: Shape) -> IsolationProof:
     proof = prove_by_cycles(graph.arrows, made, lambda arrows, through: graph.find_cycle(arrows, shape, through))
     return proof.renumbered(graph.nodes)
 
 
-def _prove_exhausted(graph: Graph, last_attempt: Arrows, shape: Shape) -> Proof:
-    return Proof(cycle=graph.find_cycle(last_attempt, shape), is_example=True).renumbered(graph.nodes)
+def _prove_exhausted(graph: Graph, last_attempt: Arrows, shape: Shape) -> IsolationProof:
+    return IsolationProof(cycle=graph.find_cycle(last_attempt, shape), is_example=True).renumbered(graph.nodes)

@@ -7,9 +7,9 @@ from typing import Any, Final
 
 from rashomon.harness.checkers.describe import seen as shorten
 from rashomon.harness.checkers.isolation.contradictions import Found
-from rashomon.harness.checkers.isolation.cycles import Link
+from rashomon.harness.checkers.isolation.cycles import CycleEdge
 from rashomon.harness.checkers.isolation.models import RW, SESSION, TIME, WR, WW, Contradiction
-from rashomon.harness.checkers.isolation.proofs import Lemma, Proof
+from rashomon.harness.checkers.isolation.proofs import IsolationProof, Lemma
 from rashomon.harness.checkers.isolation.transactions import (
     APPEND,
     NOWHERE,
@@ -17,7 +17,7 @@ from rashomon.harness.checkers.isolation.transactions import (
     READ_UNKNOWN,
     READ_VALUE,
     WRITE,
-    Transactions,
+    TransactionHistory,
 )
 from rashomon.harness.history.values import canonical, show
 
@@ -38,7 +38,7 @@ _MAX_DESCRIBED = 3
 """How many witnesses a sentence describes, and how many steps of each."""
 
 
-def proof_name(history: Transactions, proof: Proof) -> str:
+def proof_name(history: TransactionHistory, proof: IsolationProof) -> str:
     """Return what the literature calls such a cycle."""
     kinds = [link.kind for link in proof.cycle]
     misses = kinds.count(RW)
@@ -59,10 +59,10 @@ def proof_name(history: Transactions, proof: Proof) -> str:
     return "write skew" if has_neighbours else "long fork"
 
 
-class Names:
+class TransactionNames:
     """Calls transactions T1, T2 and so on, and gives the place and the replica of each when it is first named."""
 
-    def __init__(self, history: Transactions) -> None:
+    def __init__(self, history: TransactionHistory) -> None:
         self._history = history
         self.numbers: dict[int, int] = {}
 
@@ -74,7 +74,7 @@ class Names:
         return f"T{self.numbers[transaction]} ({place}{f', on {replica}' if replica else ''})"
 
 
-def explain_proof(history: Transactions, proof: Proof, names: Names) -> str:
+def explain_proof(history: TransactionHistory, proof: IsolationProof, names: TransactionNames) -> str:
     """Return a sentence with a reason for each arrow of a cycle, and for each order of writes that nobody saw."""
     if proof.is_example:
         return (
@@ -84,7 +84,7 @@ def explain_proof(history: Transactions, proof: Proof, names: Names) -> str:
     return "".join([*orders, "So " if orders else "", _explain_cycle(history, names, proof.cycle)])
 
 
-def explain_witnesses(history: Transactions, proof: Proof, names: Names) -> str:
+def explain_witnesses(history: TransactionHistory, proof: IsolationProof, names: TransactionNames) -> str:
     """Return the text that follows the explanation of a proof and introduces its witnesses. It is empty if there are none."""
     if not proof.witnesses:
         return ""
@@ -98,7 +98,7 @@ def explain_witnesses(history: Transactions, proof: Proof, names: Names) -> str:
     return f". This also depends on {', and on '.join(parts)}"
 
 
-def _describe_steps(history: Transactions, transaction: int, keys: set[int]) -> str:
+def _describe_steps(history: TransactionHistory, transaction: int, keys: set[int]) -> str:
     """Say what a transaction did to the keys, or to any key if it used none of them."""
     steps = [step for step in history.steps_of(transaction) if history.step_kind[step] != READ_UNKNOWN]
     steps = [step for step in steps if history.step_key[step] in keys] or steps
@@ -113,7 +113,7 @@ def _enumerate(parts: Sequence[str]) -> str:
     return " and ".join(filter(None, [", ".join(parts[:-1]), *parts[-1:]]))
 
 
-def _explain_order(history: Transactions, names: Names, lemma: Lemma) -> str:
+def _explain_order(history: TransactionHistory, names: TransactionNames, lemma: Lemma) -> str:
     """Say which of two writes came first, and why. In the other order there would be a cycle."""
     place = next(place for place, link in enumerate(lemma.cycle) if link.choice == lemma.order.choice)
     wrong, rest = lemma.cycle[place], [*lemma.cycle[place + 1 :], *lemma.cycle[:place]]
@@ -130,7 +130,7 @@ def _explain_order(history: Transactions, names: Names, lemma: Lemma) -> str:
     return f"{order}, because {' and '.join(reasons)}"
 
 
-def _explain_cycle(history: Transactions, names: Names, links: Sequence[Link]) -> str:
+def _explain_cycle(history: TransactionHistory, names: TransactionNames, links: Sequence[CycleEdge]) -> str:
     parts = []
     for link in links:
         first = f"{names(link.source)} must come before {names(link.target)}"
@@ -138,7 +138,7 @@ def _explain_cycle(history: Transactions, names: Names, links: Sequence[Link]) -
     return f"{'; '.join(parts[:-1])}; but {parts[-1]}"
 
 
-def _reason(history: Transactions, link: Link, one: str, other: str) -> str:
+def _reason(history: TransactionHistory, link: CycleEdge, one: str, other: str) -> str:
     if link.kind == SESSION:
         return f"{_process(history, link.source)} ran them in this order"
     if link.kind == TIME:
@@ -157,7 +157,7 @@ def _reason(history: Transactions, link: Link, one: str, other: str) -> str:
     return f"{other} wrote {written} to {key} after the {_last_write(history, link)} of {one}"
 
 
-def _is_lost(history: Transactions, link: Link) -> bool:
+def _is_lost(history: TransactionHistory, link: CycleEdge) -> bool:
     """Return whether a link leads to an append that was acknowledged, and that nobody has ever read."""
     if history.step_kind[link.step] != APPEND or history.outcome[link.target] != OK:
         return False
@@ -166,7 +166,7 @@ def _is_lost(history: Transactions, link: Link) -> bool:
     return history.step_value[link.step] not in read
 
 
-def _read(history: Transactions, link: Link) -> str:
+def _read(history: TransactionHistory, link: CycleEdge) -> str:
     """Return what the first transaction of a link read of its key."""
     key = history.step_key[link.step]
     return show(
@@ -174,7 +174,7 @@ def _read(history: Transactions, link: Link) -> str:
     )
 
 
-def _last_write(history: Transactions, link: Link) -> str:
+def _last_write(history: TransactionHistory, link: CycleEdge) -> str:
     key = history.step_key[link.step]
     steps = [
         step
@@ -189,12 +189,12 @@ def show_key(name: Any) -> str:
     return name if isinstance(name, str) and name.isidentifier() else f"key {show(name)}"
 
 
-def _process(history: Transactions, transaction: int) -> str:
+def _process(history: TransactionHistory, transaction: int) -> str:
     name = history.process_names[int(history.process[transaction])]
     return f"process {name}" if isinstance(name, int) else name
 
 
-def explain_contradiction(history: Transactions, found: Found, names: Names) -> str:
+def explain_contradiction(history: TransactionHistory, found: Found, names: TransactionNames) -> str:
     """Return a sentence about steps that contradict each other."""
     reader, writer = (int(history.step_transaction[step]) for step in (found.steps[0], found.steps[-1]))
     _, key, seen = history.as_written(found.steps[0])

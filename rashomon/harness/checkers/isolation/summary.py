@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
-from rashomon.harness.checkers.isolation.models import LEVELS, MODEL_OF, MODELS, Model, strongest, weakest
+from rashomon.harness.checkers.isolation.models import LEVELS, MODEL_OF, MODELS, IsolationModel, strongest, weakest
 from rashomon.harness.checkers.limits import Stopped
 
 _WELL_KNOWN: Final = [
@@ -18,7 +18,7 @@ _WELL_KNOWN: Final = [
 class Levels:
     """The verdicts on all models for one history."""
 
-    def __init__(self, verdicts: Mapping[Model, bool | None]) -> None:
+    def __init__(self, verdicts: Mapping[IsolationModel, bool | None]) -> None:
         """`verdicts` says whether the history fits each model; None if a limit was reached."""
         self._verdicts = verdicts
         self.fitting = strongest(model for model, fits in verdicts.items() if fits)
@@ -57,10 +57,10 @@ def describe_count(statistics: Mapping[str, Any]) -> str:
     return f"all {count:,} transactions fit" if count > 1 else "the one transaction fits"
 
 
-def _with_other_names(model: Model) -> str:
+def _with_other_names(model: IsolationModel) -> str:
     other_names = LEVELS[model.level].also
     return f"{model.name} ({other_names})" if other_names else model.name
 
 
-def _join(models: Iterable[Model], word: str) -> str:
+def _join(models: Iterable[IsolationModel], word: str) -> str:
     return f" {word} ".join(model.name for model in models)

@@ -56,7 +56,7 @@ def own_code(value: Any) -> int | None:
 
 
 @dataclass
-class Transactions:
+class TransactionHistory:
     """All transactions of a history."""
 
     outcome: Numbers

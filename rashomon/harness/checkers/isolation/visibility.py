@@ -23,11 +23,11 @@ import numpy as np
 
 from rashomon.harness.checkers.isolation.arrows import Arrows, join, make_arrows
 from rashomon.harness.checkers.isolation.components import has_cycle
-from rashomon.harness.checkers.isolation.cycles import Link, without_helpers
+from rashomon.harness.checkers.isolation.cycles import CycleEdge, without_helpers
 from rashomon.harness.checkers.isolation.graphs import Graph
 from rashomon.harness.checkers.isolation.lists import Lists
 from rashomon.harness.checkers.isolation.models import ONWARD, RW, WITHOUT_RW, WR, WW
-from rashomon.harness.checkers.isolation.proofs import Lemma, Proof
+from rashomon.harness.checkers.isolation.proofs import IsolationProof, Lemma
 from rashomon.harness.checkers.isolation.registers import Registers
 from rashomon.harness.checkers.isolation.transactions import APPEND, NOWHERE, READ_NULL, WRITE, Flags, Numbers
 from rashomon.harness.checkers.limits import Budget
@@ -115,7 +115,7 @@ class Visibility:
         writer[reads.writer == _INITIAL] = _INITIAL
         self._reads = reads._replace(reader=np.searchsorted(members, reads.reader), writer=writer)
 
-    def find_conflict(self, is_causal: bool) -> Callable[[], Proof] | None:
+    def find_conflict(self, is_causal: bool) -> Callable[[], IsolationProof] | None:
         """Return a function that proves that a transaction missed a write which it should have seen, or None if none did.
 
         Raises `Stopped` if a limit was reached.
@@ -134,9 +134,9 @@ class Visibility:
             step, element = writes[key][other]
             if writer == _INITIAL or 0 <= end <= element:
                 cycle = without_helpers(
-                    [Link(reader, other, RW, step, 0), *sight.way(other, reader)], sight.transactions
+                    [CycleEdge(reader, other, RW, step, 0), *sight.way(other, reader)], sight.transactions
                 )
-                return partial(Proof(cycle=cycle).renumbered, self._graph.nodes)
+                return partial(IsolationProof(cycle=cycle).renumbered, self._graph.nodes)
             if end < 0 and writer != _OUTSIDE:
                 forced.setdefault((other, writer), (reader, step, writes[key][writer][0]))
         self._budget.reserve((len(forced) + len(self._arrows.source)) * _BYTES_PER_ROW)
@@ -147,7 +147,7 @@ class Visibility:
             return None
         return partial(self._prove_cycle, arrows, readers, missed_steps, is_causal)
 
-    def _prove_cycle(self, arrows: Arrows, readers: Numbers, missed_steps: Numbers, is_causal: bool) -> Proof:
+    def _prove_cycle(self, arrows: Arrows, readers: Numbers, missed_steps: Numbers, is_causal: bool) -> IsolationProof:
         """Return a cycle with the reason for each forced order on it. The `choice` of such an edge counts them from 1."""
         cycle = self._graph.find_cycle(arrows, WITHOUT_RW)
         sight = _Sight(self._arrows, len(self._graph.nodes), self._graph.transactions, is_causal, self._budget)
@@ -155,10 +155,10 @@ class Visibility:
         for link in cycle:
             if link.choice:
                 reader, step = int(readers[link.choice - 1]), int(missed_steps[link.choice - 1])
-                why = [Link(reader, link.source, RW, step, link.choice), *sight.way(link.source, reader)]
-                reversed_order = Link(link.target, link.source, WW, step, link.choice)
+                why = [CycleEdge(reader, link.source, RW, step, link.choice), *sight.way(link.source, reader)]
+                reversed_order = CycleEdge(link.target, link.source, WW, step, link.choice)
                 lemmas.append(Lemma(reversed_order, without_helpers(why, sight.transactions)))
-        return Proof(cycle=cycle, lemmas=lemmas).renumbered(self._graph.nodes)
+        return IsolationProof(cycle=cycle, lemmas=lemmas).renumbered(self._graph.nodes)
 
     def _last_writes(self) -> _Writes:
         history, members = self._graph.history, self._graph.nodes[: self._graph.transactions]
@@ -171,7 +171,7 @@ class Visibility:
             writes.setdefault(key, {})[writer] = step, element
         return writes
 
-    def _prove_directly(self, reads: list[_Read], writes_by_key: _Writes) -> Proof | None:
+    def _prove_directly(self, reads: list[_Read], writes_by_key: _Writes) -> IsolationProof | None:
         """Return a proof with two transactions, if one read from the other and missed another write of it."""
         sources: dict[int, set[int]] = {}
         for reader, _, writer, _ in self._budget.checking(reads):
@@ -185,8 +185,8 @@ class Visibility:
                         (self._arrows.source == other) & (self._arrows.target == reader) & (self._arrows.kind == WR)
                     )
                     step = int(self._arrows.step[np.flatnonzero(is_seen)[0]])
-                    missed = Link(reader, other, RW, writes[other][0], 0)
-                    return Proof(cycle=[missed, Link(other, reader, WR, step, 0)])
+                    missed = CycleEdge(reader, other, RW, writes[other][0], 0)
+                    return IsolationProof(cycle=[missed, CycleEdge(other, reader, WR, step, 0)])
         return None
 
 
@@ -199,10 +199,10 @@ class _Sight:
         self._is_causal, self._budget = is_causal, budget
         arrows = arrows.where(arrows.kind != WW)
         budget.reserve((len(arrows.source) + nodes) * _BYTES_PER_ROW)
-        self._before: list[list[Link]] = [[] for _ in range(nodes)]
+        self._before: list[list[CycleEdge]] = [[] for _ in range(nodes)]
         """By node, the arrows that lead there."""
         after: list[list[int]] = [[] for _ in range(nodes)]
-        for link in budget.checking(map(Link, *(column.tolist() for column in arrows))):
+        for link in budget.checking(map(CycleEdge, *(column.tolist() for column in arrows))):
             self._before[link.target].append(link)
             after[link.source].append(link.target)
         waiting = list(map(len, self._before))
@@ -265,12 +265,12 @@ class _Sight:
                 yield read, latest
                 others ^= others & past[latest]
 
-    def way(self, first: int, last: int) -> list[Link]:
+    def way(self, first: int, last: int) -> list[CycleEdge]:
         """Return the way from a node to one that sees it which has the fewest transactions."""
         direct = next((link for link in self._before[last] if link.source == first), None)
         if direct is not None:
             return [direct]
-        came_by: dict[int, Link] = {}
+        came_by: dict[int, CycleEdge] = {}
         distance, queue, done = {last: 0}, deque([last]), set()
         while queue:
             node = queue.popleft()

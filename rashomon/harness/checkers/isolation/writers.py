@@ -14,7 +14,7 @@ from rashomon.harness.checkers.isolation.transactions import (
     WRITE,
     Flags,
     Numbers,
-    Transactions,
+    TransactionHistory,
 )
 from rashomon.harness.history.events import BadHistory
 from rashomon.harness.history.values import show
@@ -23,7 +23,7 @@ from rashomon.harness.history.values import show
 class Writers:
     """The writes and appends of a history, sorted by key and value."""
 
-    def __init__(self, history: Transactions) -> None:
+    def __init__(self, history: TransactionHistory) -> None:
         """Raises `BadHistory` if a value was written twice to a key, or if a key is a list and a register."""
         _refuse_mixed_keys(history)
         steps = np.flatnonzero((history.step_kind == APPEND) | (history.step_kind == WRITE))
@@ -54,7 +54,7 @@ class Writers:
         return np.where(is_written & (self._codes[found] == wanted), self._steps[found], NOWHERE)
 
 
-def _refuse_mixed_keys(history: Transactions) -> None:
+def _refuse_mixed_keys(history: TransactionHistory) -> None:
     """Raise `BadHistory` if a key is a list and a register. Reads of null are read as what their key is."""
     is_list, is_register = (_keys_with(history, kinds) for kinds in ((APPEND, READ_LIST), (WRITE, READ_VALUE)))
     mixed = np.flatnonzero(is_list & is_register)
@@ -72,13 +72,13 @@ def _refuse_mixed_keys(history: Transactions) -> None:
     history.step_kind[is_empty] = READ_LIST
 
 
-def _keys_with(history: Transactions, kinds: tuple[int, ...]) -> Flags:
+def _keys_with(history: TransactionHistory, kinds: tuple[int, ...]) -> Flags:
     found = np.zeros(len(history.key_names), np.bool_)
     found[history.step_key[np.isin(history.step_kind, kinds)]] = True
     return found
 
 
-def _written_twice(history: Transactions, one: int, other: int) -> str:
+def _written_twice(history: TransactionHistory, one: int, other: int) -> str:
     first, second = sorted((one, other))
     _, key, value = history.as_written(first)
     places = f"{_place(history, first)} and {_place(history, second)}"
@@ -88,5 +88,5 @@ def _written_twice(history: Transactions, one: int, other: int) -> str:
     )
 
 
-def _place(history: Transactions, step: int) -> str:
+def _place(history: TransactionHistory, step: int) -> str:
     return history.place(int(history.step_transaction[step]))

@@ -14,7 +14,7 @@ from rashomon.harness.checkers.describe import called, span, what
 from rashomon.harness.checkers.final_reads import final_reads_begin, were_cut_short
 from rashomon.harness.checkers.limits import Budget, Stopped, most_operations
 from rashomon.harness.checkers.linearizable.scheduler import (
-    Partition,
+    KeyPartition,
     ProgressReporter,
     decide_partitions,
     max_concurrency,
@@ -28,7 +28,7 @@ from rashomon.harness.checkers.models.register import Register
 from rashomon.harness.checkers.models.set import Set
 from rashomon.harness.checkers.result import CheckResult, Finding, sort_findings
 from rashomon.harness.history.events import BadHistory, Event
-from rashomon.harness.history.operations import Operation, PairedOperations, end_of, pair_events_in_parts
+from rashomon.harness.history.operations import HistoryOperation, PairedOperations, end_of, pair_events_in_parts
 
 if TYPE_CHECKING:
     from rashomon.harness.checkers.linearizable.explain.gone import Gone
@@ -150,7 +150,7 @@ class _Part:
     gone: list[Gone] = field(default_factory=list)
     undecided: tuple[str, str] | None = None
     """The first undecided key, and why it is undecided, with what to change."""
-    linearization: dict[str, list[Operation]] = field(default_factory=dict)
+    linearization: dict[str, list[HistoryOperation]] = field(default_factory=dict)
     no_linearization: str = ""
     """Why it wasn't found, and what to change."""
 
@@ -215,7 +215,7 @@ def _undecided_sentence(parts: Sequence[_Part], undecided_keys: int) -> str:
     return f"{name} is undecided{more}: {reason}"
 
 
-def _undecided_reason(undecided: Sequence[Partition], model: Model) -> tuple[str, str]:
+def _undecided_reason(undecided: Sequence[KeyPartition], model: Model) -> tuple[str, str]:
     """Return the name of a key, and the limit that was reached, which operations were open there, and what would help."""
     searched = (partition for partition in undecided if partition.progress.current_operation is not None)
     partition = next(searched, undecided[0])
@@ -231,7 +231,7 @@ def _undecided_reason(undecided: Sequence[Partition], model: Model) -> tuple[str
     return name, f"{stopped.sentence}{_search_position(partition)}; {_join(remedies, 'or')}"
 
 
-def _search_position(partition: Partition) -> str:
+def _search_position(partition: KeyPartition) -> str:
     """Say at which operation the search stopped, and which others were open when it returned."""
     current = partition.progress.current_operation
     if current is None:
@@ -256,7 +256,7 @@ def _join(parts: Sequence[str], word: str) -> str:
     return f"{', '.join(others)} {word} {last}" if others else last
 
 
-def _search_window(partition: Partition, current: Operation) -> tuple[int, int]:
+def _search_window(partition: KeyPartition, current: HistoryOperation) -> tuple[int, int]:
     """Return when the oldest operation concurrent with the current one began, and when the current one ended (ns).
 
     Operations of unknown outcome don't count: they stay open for ever.
@@ -273,7 +273,7 @@ def _search_window(partition: Partition, current: Operation) -> tuple[int, int]:
     return begins, current.call_ns if current.return_ns is None else current.return_ns
 
 
-def _statistics(partitions: Sequence[Partition], record: PairedOperations) -> dict[str, Any]:
+def _statistics(partitions: Sequence[KeyPartition], record: PairedOperations) -> dict[str, Any]:
     algorithms = Counter(partition.result.algorithm for partition in partitions if partition.result is not None)
     concurrency = [(max_concurrency(partition.operations), partition.key) for partition in partitions]
     most_open, most_open_key = max(concurrency, default=(0, None))
@@ -295,7 +295,7 @@ def _statistics(partitions: Sequence[Partition], record: PairedOperations) -> di
     }
 
 
-def _undecided_statistics(partition: Partition) -> dict[str, Any]:
+def _undecided_statistics(partition: KeyPartition) -> dict[str, Any]:
     """`window` is in nanoseconds since the run began."""
     progress = partition.progress
     current = progress.current_operation

@@ -33,7 +33,7 @@ from rashomon.harness.checkers.models.register import Register
 from rashomon.harness.checkers.models.revisions import Revisions
 from rashomon.harness.checkers.models.set import Set
 from rashomon.harness.history.garbage import garbage_collection_paused
-from rashomon.harness.history.operations import Operation, end_of
+from rashomon.harness.history.operations import HistoryOperation, end_of
 from rashomon.harness.history.values import canonical
 
 Algorithm = Literal["near-linear", "search"]
@@ -45,9 +45,9 @@ class PartitionResult:
 
     linearizable: bool
     algorithm: Algorithm
-    proof: list[Operation] = field(default_factory=list)
+    proof: list[HistoryOperation] = field(default_factory=list)
     """Operations that may be enough to prove it; empty if none are known."""
-    failing_operation: Operation | None = None
+    failing_operation: HistoryOperation | None = None
     """If known: an order explains all operations that returned before this one. It is probably the first that can't be
     explained by the time it returns."""
     is_minimal: bool = False
@@ -56,7 +56,7 @@ class PartitionResult:
     """For a key of a key-value store that was checked as a register: that register."""
 
 
-def decide_fast(operations: Sequence[Operation], model: Model, budget: Budget) -> PartitionResult | None:
+def decide_fast(operations: Sequence[HistoryOperation], model: Model, budget: Budget) -> PartitionResult | None:
     """Decide with a fast algorithm; None if none applies."""
     kind = type(model)
     if kind in (KeyValue, Register):
@@ -82,7 +82,7 @@ def decide_fast(operations: Sequence[Operation], model: Model, budget: Budget) -
     return result
 
 
-def _with_single_values(operations: Sequence[Operation]) -> list[Operation]:
+def _with_single_values(operations: Sequence[HistoryOperation]) -> list[HistoryOperation]:
     """Return what was done with the values that were put into a queue or stack only once, or never."""
     added = Counter(canonical(one.value) for one in operations if one.f in ("enqueue", "push"))
     return [
@@ -96,12 +96,12 @@ def _as_result(decision: Decision) -> PartitionResult | None:
     return PartitionResult(decision.linearizable, "near-linear", decision.proof, None, decision.is_minimal)
 
 
-def _find_stale_value(operations: Sequence[Operation], model: Model, budget: Budget) -> PartitionResult | None:
+def _find_stale_value(operations: Sequence[HistoryOperation], model: Model, budget: Budget) -> PartitionResult | None:
     proof = find_stale_value(operations, model.initial(), budget)
     return PartitionResult(False, "near-linear", proof, proof[-1], is_minimal=True) if proof else None
 
 
-def _decide_key(operations: Sequence[Operation], model: Model, budget: Budget) -> PartitionResult | None:
+def _decide_key(operations: Sequence[HistoryOperation], model: Model, budget: Budget) -> PartitionResult | None:
     with garbage_collection_paused():
         try:
             key = as_register(operations, model.initial(), budget)
@@ -117,7 +117,7 @@ def _decide_key(operations: Sequence[Operation], model: Model, budget: Budget) -
 
 
 def decide(
-    operations: Sequence[Operation], model: Model, budget: Budget, progress: SearchProgress | None = None
+    operations: Sequence[HistoryOperation], model: Model, budget: Budget, progress: SearchProgress | None = None
 ) -> PartitionResult:
     """Decide the history of one key: with a fast algorithm, else with the search on as small a part as possible.
 
@@ -130,7 +130,7 @@ def decide(
 
 
 def decide_by_search(
-    operations: Sequence[Operation], model: Model, budget: Budget, progress: SearchProgress
+    operations: Sequence[HistoryOperation], model: Model, budget: Budget, progress: SearchProgress
 ) -> PartitionResult:
     """Decide a history for which `decide_fast` returned None. The arguments and errors are those of `decide`."""
     elements = split_by_element(operations) if type(model) is Set else None
@@ -142,7 +142,9 @@ def decide_by_search(
     return _search(operations, model, budget, progress)
 
 
-def search(operations: Sequence[Operation], model: Model, budget: Budget, progress: SearchProgress) -> SearchResult:
+def search(
+    operations: Sequence[HistoryOperation], model: Model, budget: Budget, progress: SearchProgress
+) -> SearchResult:
     """Let all searches that know the model take turns, the cheapest first. The arguments and errors are those of `decide`."""
     kind = type(model)
     if kind is Queue:
@@ -164,7 +166,9 @@ def search(operations: Sequence[Operation], model: Model, budget: Budget, progre
     return take_turns(*searches)
 
 
-def _as_ambiguous_register(operations: Sequence[Operation], model: Model, budget: Budget) -> KeyAsRegister | None:
+def _as_ambiguous_register(
+    operations: Sequence[HistoryOperation], model: Model, budget: Budget
+) -> KeyAsRegister | None:
     """Return the operations as those of a register whose values may repeat; None if they can't be translated."""
     if type(model) is Register:
         return KeyAsRegister(list(operations), {operation.index: operation for operation in operations})
@@ -190,14 +194,16 @@ def _decide_windows(key: KeyAsRegister, initial: State, budget: Budget, progress
     return PartitionResult(True, "search")
 
 
-def _search(operations: Sequence[Operation], model: Model, budget: Budget, progress: SearchProgress) -> PartitionResult:
+def _search(
+    operations: Sequence[HistoryOperation], model: Model, budget: Budget, progress: SearchProgress
+) -> PartitionResult:
     found = search(operations, model, budget, progress)
     return PartitionResult(found.linearizable, "search", found.proof, found.failing_operation)
 
 
 def _decide_elements(
-    elements: list[list[Operation]],
-    find_failing: Callable[[list[Operation]], Operation | None],
+    elements: list[list[HistoryOperation]],
+    find_failing: Callable[[list[HistoryOperation]], HistoryOperation | None],
     algorithm: Algorithm,
     budget: Budget,
 ) -> PartitionResult:
@@ -211,8 +217,8 @@ def _decide_elements(
 
 
 def _search_element(
-    operations: list[Operation], model: Model, budget: Budget, progress: SearchProgress
-) -> Operation | None:
+    operations: list[HistoryOperation], model: Model, budget: Budget, progress: SearchProgress
+) -> HistoryOperation | None:
     """Return the operation that no order explains by the time it returns; if that isn't known, the last one to return."""
     try:
         return find_failing_operation(operations)

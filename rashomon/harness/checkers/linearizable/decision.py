@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 
 from rashomon.harness.history.garbage import garbage_collection_paused
-from rashomon.harness.history.operations import Operation
+from rashomon.harness.history.operations import HistoryOperation
 
 
 @dataclass
@@ -16,7 +16,7 @@ class Decision:
     linearizable: bool | None
     reason: str = ""
     """Why it is not linearizable, or why the algorithm can't decide."""
-    proof: list[Operation] = field(default_factory=list)
+    proof: list[HistoryOperation] = field(default_factory=list)
     """Not linearizable: operations that contradict each other, with the writers of what they saw; empty if not known."""
     is_minimal: bool = False
     """Whether the proof holds whatever else happened, and needs all of its operations."""
@@ -29,7 +29,7 @@ class Undecided(Exception):
 class Contradiction(Exception):
     """No order explains the history. `operations` and the writers of the values that they saw prove it."""
 
-    def __init__(self, reason: str, operations: Iterable[Operation], is_minimal: bool = False) -> None:
+    def __init__(self, reason: str, operations: Iterable[HistoryOperation], is_minimal: bool = False) -> None:
         super().__init__(reason)
         self.operations = list(dict.fromkeys(operations))
         self.is_minimal = is_minimal
@@ -51,7 +51,7 @@ def to_decision(algorithm: Callable[[], object]) -> Decision:
     return Decision(True)
 
 
-def merge_orders(orders: Sequence[Sequence[Operation]]) -> list[Operation]:
+def merge_orders(orders: Sequence[Sequence[HistoryOperation]]) -> list[HistoryOperation]:
     """Merge orders of independent operations into one that keeps each of them, and real time.
 
     Each order must respect real time by itself. Then each operation can take effect right after the latest invocation among
@@ -59,7 +59,7 @@ def merge_orders(orders: Sequence[Sequence[Operation]]) -> list[Operation]:
     """
     if len(orders) == 1:
         return list(orders[0])
-    moments: list[tuple[int, int, Operation]] = []
+    moments: list[tuple[int, int, HistoryOperation]] = []
     for number, order in enumerate(orders):
         moment = -1
         for operation in order:

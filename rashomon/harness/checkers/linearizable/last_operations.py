@@ -24,7 +24,7 @@ from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.linearizable.fast.kv_states import NEVER_READ, StateAbstraction, with_values_read
 from rashomon.harness.checkers.linearizable.search import SearchProgress, SearchResult, Turns, search_any
 from rashomon.harness.checkers.models.model import Model, State
-from rashomon.harness.history.operations import Operation, end_of
+from rashomon.harness.history.operations import HistoryOperation, end_of
 from rashomon.harness.history.values import canonical
 
 _FIRST_WIDTH = 32
@@ -34,7 +34,7 @@ _BEGIN = "begin"
 
 
 def search_last_operations(
-    operations: Sequence[Operation], model: Model, budget: Budget, progress: SearchProgress
+    operations: Sequence[HistoryOperation], model: Model, budget: Budget, progress: SearchProgress
 ) -> Turns:
     """Look for a proof that a register or a key is not linearizable. Gives up if the last operations don't prove it.
 
@@ -64,7 +64,9 @@ def search_last_operations(
             width *= _GROWTH
 
 
-def _operations_since(cut: int, operations: Sequence[Operation], failing: Operation, model: Model) -> list[Operation]:
+def _operations_since(
+    cut: int, operations: Sequence[HistoryOperation], failing: HistoryOperation, model: Model
+) -> list[HistoryOperation]:
     """Return the operations from the cut until the return of the failing one. Those that are open at an end have no outcome."""
     last = []
     for one in operations:
@@ -77,7 +79,7 @@ def _operations_since(cut: int, operations: Sequence[Operation], failing: Operat
     return last
 
 
-def _from_any_state(operations: Sequence[Operation], model: Model) -> Model | None:
+def _from_any_state(operations: Sequence[HistoryOperation], model: Model) -> Model | None:
     """Return a model that begins in any state that can make a difference; None if there are too many."""
     states: set[State] = {model.initial(), NEVER_READ}
     for one in operations:
@@ -108,8 +110,8 @@ class _FromAnyState(Model):
     def initial(self) -> State:
         return _BEGIN
 
-    def step(self, state: State, operation: Operation) -> Sequence[State] | str:
+    def step(self, state: State, operation: HistoryOperation) -> Sequence[State] | str:
         return self.states if operation.f == _BEGIN else self.model.step(state, operation)
 
-    def pure(self, operation: Operation) -> bool:
+    def pure(self, operation: HistoryOperation) -> bool:
         return operation.f != _BEGIN and self.model.pure(operation)

@@ -21,7 +21,7 @@ from rashomon.harness.checkers.linearizable.fast import FAST_ALGORITHMS, registe
 from rashomon.harness.checkers.linearizable.fast.kv import as_register
 from rashomon.harness.checkers.linearizable.fast.set import split_by_element
 from rashomon.harness.checkers.linearizable.processes import Job, NotTransferable, ProcessPool
-from rashomon.harness.checkers.linearizable.scheduler import Partition, should_isolate
+from rashomon.harness.checkers.linearizable.scheduler import KeyPartition, should_isolate
 from rashomon.harness.checkers.linearizable.search import SearchProgress
 from rashomon.harness.checkers.models.kv import KeyValue
 from rashomon.harness.checkers.models.model import Model, State
@@ -30,12 +30,14 @@ from rashomon.harness.checkers.models.revisions import Revisions
 from rashomon.harness.checkers.models.set import Set
 from rashomon.harness.checkers.models.user_model import GuardedModel, guard_model, limit_guarded_model
 from rashomon.harness.history.garbage import garbage_collection_paused
-from rashomon.harness.history.operations import Operation
+from rashomon.harness.history.operations import HistoryOperation
 
 _OPERATIONS_PER_BUDGET_CHECK = 256
 
 
-def find_linearization(operations: Sequence[Operation], model: Model, budget: Budget) -> list[Operation] | None:
+def find_linearization(
+    operations: Sequence[HistoryOperation], model: Model, budget: Budget
+) -> list[HistoryOperation] | None:
     """Return the operations of one key in an order that explains them, or None if there is no such order.
 
     Operations of unknown outcome may be missing in it, if no result depends on them. The arguments are those of
@@ -51,7 +53,7 @@ def find_linearization(operations: Sequence[Operation], model: Model, budget: Bu
         return _search(operations, model, budget)
 
 
-def _linearize_fast(operations: Sequence[Operation], model: Model, budget: Budget) -> list[Operation]:
+def _linearize_fast(operations: Sequence[HistoryOperation], model: Model, budget: Budget) -> list[HistoryOperation]:
     kind = type(model)
     if kind is Register:
         return register.linearize(operations, model.initial(), budget)
@@ -67,7 +69,7 @@ def _linearize_fast(operations: Sequence[Operation], model: Model, budget: Budge
     return algorithm.linearize(operations, budget)
 
 
-def _search(operations: Sequence[Operation], model: Model, budget: Budget) -> list[Operation] | None:
+def _search(operations: Sequence[HistoryOperation], model: Model, budget: Budget) -> list[HistoryOperation] | None:
     elements = split_by_element(operations) if type(model) is Set else None
     orders = []
     for part in [operations] if elements is None else elements:
@@ -79,7 +81,10 @@ def _search(operations: Sequence[Operation], model: Model, budget: Budget) -> li
 
 
 def verify_linearization(
-    order: Sequence[Operation], operations: Sequence[Operation], model: Model, budget: Budget | None = None
+    order: Sequence[HistoryOperation],
+    operations: Sequence[HistoryOperation],
+    model: Model,
+    budget: Budget | None = None,
 ) -> str | None:
     """Return None if the order explains the operations of one key, else a sentence that says why it doesn't.
 
@@ -106,7 +111,7 @@ def verify_linearization(
     return None
 
 
-def _problem_of_membership(order: Sequence[Operation], operations: Sequence[Operation]) -> str | None:
+def _problem_of_membership(order: Sequence[HistoryOperation], operations: Sequence[HistoryOperation]) -> str | None:
     known, ordered = set(operations), set(order)
     if len(ordered) < len(order):
         return "an operation is in the order twice"
@@ -119,9 +124,9 @@ def _problem_of_membership(order: Sequence[Operation], operations: Sequence[Oper
     return None
 
 
-def _problem_of_time(order: Sequence[Operation]) -> str | None:
+def _problem_of_time(order: Sequence[HistoryOperation]) -> str | None:
     """Going backwards, compare each invocation with the earliest return among the operations that follow in the order."""
-    earliest: Operation | None = None
+    earliest: HistoryOperation | None = None
     for operation in reversed(order):
         if earliest is not None and earliest.ended is not None and earliest.ended < operation.began:
             return (
@@ -133,7 +138,9 @@ def _problem_of_time(order: Sequence[Operation]) -> str | None:
     return None
 
 
-def linearize_partitions(partitions: Sequence[Partition], model: Model, budget: Budget) -> dict[str, list[Operation]]:
+def linearize_partitions(
+    partitions: Sequence[KeyPartition], model: Model, budget: Budget
+) -> dict[str, list[HistoryOperation]]:
     """Return a verified linearization of each key. All keys must be valid. Raises `Stopped` when the budget is spent."""
     budget.limit_seconds(budget.seconds_left)
     if should_isolate(model):
@@ -148,11 +155,13 @@ def linearize_partitions(partitions: Sequence[Partition], model: Model, budget: 
     }
 
 
-def _linearize_in_process(partitions: Sequence[Partition], model: Model, budget: Budget) -> dict[str, list[Operation]]:
+def _linearize_in_process(
+    partitions: Sequence[KeyPartition], model: Model, budget: Budget
+) -> dict[str, list[HistoryOperation]]:
     assert isinstance(model, GuardedModel)
     deadline = time.monotonic() + budget.seconds_left
     partition_of = {Job(_places_in_process, (one.operations, model.model)): one for one in partitions}
-    orders: dict[str, list[Operation]] = {}
+    orders: dict[str, list[HistoryOperation]] = {}
     with ProcessPool(1) as pool:
         for job in pool.run(list(partition_of), budget.limits, deadline, budget.check):
             if job.stopped is not None:
@@ -163,12 +172,12 @@ def _linearize_in_process(partitions: Sequence[Partition], model: Model, budget:
 
 
 def _places_in_process(
-    budget: Budget, progress: SearchProgress, operations: list[Operation], model: Model
+    budget: Budget, progress: SearchProgress, operations: list[HistoryOperation], model: Model
 ) -> list[int]:
     return _verified_places(budget, operations, limit_guarded_model(guard_model(model), budget))
 
 
-def _verified_places(budget: Budget, operations: Sequence[Operation], model: Model) -> list[int]:
+def _verified_places(budget: Budget, operations: Sequence[HistoryOperation], model: Model) -> list[int]:
     """Return a verified linearization, as places in `operations`: another process has copies of the operations."""
     order = find_linearization(operations, model, budget)
     problem = "there is none" if order is None else verify_linearization(order, operations, model, budget)

@@ -4,7 +4,8 @@ Each process is a fresh Python interpreter that runs `main`. Nothing is forked, 
 The program's main module isn't run again, so scripts need no `if __name__ == "__main__"`. The processes end with the pool, and
 with the process that started them, however that ends.
 
-The pool sends a pickled `Call`. The process answers with one of these tuples, `progress` any number of times before the others:
+The pool sends a pickled `JobCall`. The process answers with one of these tuples, `progress` any number of times before
+the others:
 
     ("progress", explored, open_now, crashed_now)
     ("value", returned value, SearchProgress)
@@ -159,7 +160,7 @@ class _Worker:
         except Exception as error:  # pickling a user's object may raise anything
             raise NotTransferable(f"{type(error).__name__}: {error}") from error
         with suppress(BrokenPipeError, ConnectionResetError):  # it died, which `receive` finds out
-            self.connection.send(Call(job.function, arguments, (limits.time_seconds, memory_mb), deadline))
+            self.connection.send(JobCall(job.function, arguments, (limits.time_seconds, memory_mb), deadline))
 
     def receive(self, limits: Limits) -> Job | None:
         """Read one message of the process. Returns the job if it has ended."""
@@ -211,7 +212,7 @@ def _stopped_by_exit(code: int) -> Stopped:
 
 
 @dataclass
-class Call:
+class JobCall:
     """A `Job` as it is sent: `function(budget, progress, *arguments)`."""
 
     function: Callable[..., Any]
@@ -240,7 +241,7 @@ def _listen(connection: Connection[Any, Any], inbox: SimpleQueue[Any]) -> None:
             os._exit(1)
 
 
-def _execute(call: Call, connection: Connection[Any, Any]) -> tuple[Any, ...]:
+def _execute(call: JobCall, connection: Connection[Any, Any]) -> tuple[Any, ...]:
     progress = SearchProgress()
     limits = Limits(*call.limits)
     try:

@@ -27,11 +27,11 @@ from rashomon.harness.checkers.linearizable.search import (
     CONFIGURATIONS_PER_BUDGET_CHECK,
     SearchProgress,
     SearchResult,
-    Turn,
+    SearchTurn,
     Turns,
     operation_returning_at,
 )
-from rashomon.harness.history.operations import NEVER, Operation, end_of
+from rashomon.harness.history.operations import NEVER, HistoryOperation, end_of
 from rashomon.harness.history.values import canonical
 
 Frontier = tuple[int, tuple[int, ...]]
@@ -50,7 +50,7 @@ _CRASHED, _NONE = -1, -2
 
 
 def search_queue(
-    operations: Sequence[Operation],
+    operations: Sequence[HistoryOperation],
     budget: Budget,
     progress: SearchProgress | None = None,
     is_relaxed: bool = False,
@@ -59,10 +59,10 @@ def search_queue(
     yield from _QueueSearch(operations, budget, progress or SearchProgress(), is_relaxed).turns()
 
 
-class Row:
+class CompletedOperations:
     """Completed operations of one function, in the order of their calls."""
 
-    def __init__(self, operations: Sequence[Operation], values: Sequence[Hashable]) -> None:
+    def __init__(self, operations: Sequence[HistoryOperation], values: Sequence[Hashable]) -> None:
         self.operations = operations
         self.values = values
         self.calls = [*(one.began for one in operations), NEVER]
@@ -106,16 +106,16 @@ class Row:
 
 class _QueueSearch:
     def __init__(
-        self, operations: Sequence[Operation], budget: Budget, progress: SearchProgress, is_relaxed: bool
+        self, operations: Sequence[HistoryOperation], budget: Budget, progress: SearchProgress, is_relaxed: bool
     ) -> None:
         self.history = operations
         self.budget = budget
         self.progress = progress
         self.is_relaxed = is_relaxed
-        enqueues: list[Operation] = []
-        dequeues: list[Operation] = []
-        self.crashed_dequeues: list[Operation] = []
-        self.crashed_enqueues: dict[Hashable, list[Operation]] = {}
+        enqueues: list[HistoryOperation] = []
+        dequeues: list[HistoryOperation] = []
+        self.crashed_dequeues: list[HistoryOperation] = []
+        self.crashed_enqueues: dict[Hashable, list[HistoryOperation]] = {}
         for operation in budget.checking(operations):
             if operation.f == "enqueue":
                 if operation.ended is None:
@@ -124,8 +124,8 @@ class _QueueSearch:
                     enqueues.append(operation)
             else:
                 (self.crashed_dequeues if operation.ended is None else dequeues).append(operation)
-        self.enqueues = Row(enqueues, [canonical(one.value) for one in enqueues])
-        self.dequeues = Row(dequeues, [canonical(one.result) for one in dequeues])
+        self.enqueues = CompletedOperations(enqueues, [canonical(one.value) for one in enqueues])
+        self.dequeues = CompletedOperations(dequeues, [canonical(one.result) for one in dequeues])
         self.counter_of = {value: place for place, value in enumerate(self.crashed_enqueues, start=3)}
         self.path: list[tuple[_Configuration, list[_Choice], _Choice]] = []
         """Configurations on the way, what else can be tried there, and what was chosen."""
@@ -137,7 +137,7 @@ class _QueueSearch:
     def turns(self) -> Turns:
         if self.is_relaxed and not (self.crashed_dequeues or self.crashed_enqueues):
             return
-        turn = Turn(self.progress, self.budget, self.history)
+        turn = SearchTurn(self.progress, self.budget, self.history)
         failed: dict[tuple[Frontier, Frontier], list[_Costs]] = {}
         configuration: _Configuration = (0, ()), (0, ()), (-1, -1, *[0] * (1 + len(self.crashed_enqueues)))
         configurations = 0
@@ -175,7 +175,8 @@ class _QueueSearch:
     def _choices(
         self, configuration: _Configuration, takes: dict[Hashable, list[int]], first_dequeue: float
     ) -> list[_Choice]:
-        """Return what may come next, the most likely at the end. `takes` and `first_dequeue` are those of `Row.next`."""
+        """Return what may come next, the most likely at the end. `takes` and `first_dequeue` are those of
+        `CompletedOperations.next`."""
         enqueues, _, costs = configuration
         puts, first_enqueue = self.enqueues.next(enqueues)
         enqueue_calls, last_enqueue = self.enqueues.calls, costs[0]
@@ -222,7 +223,9 @@ class _QueueSearch:
             used[0] += 1
         return enqueues, dequeues, (last_enqueue, max(last_call, last_enqueue, dequeue.began), *used)
 
-    def _operations(self, configuration: _Configuration, choice: _Choice) -> tuple[Operation | None, Operation]:
+    def _operations(
+        self, configuration: _Configuration, choice: _Choice
+    ) -> tuple[HistoryOperation | None, HistoryOperation]:
         """Return the enqueue and the dequeue of a choice. If the queue was empty, there is only the dequeue."""
         (put, take), costs = choice, configuration[2]
         if take == _CRASHED:
@@ -233,9 +236,9 @@ class _QueueSearch:
             return self.crashed_enqueues[value][costs[self.counter_of[value]]], dequeue
         return (None if put == _NONE else self.enqueues.operations[put]), dequeue
 
-    def _order(self) -> list[Operation]:
+    def _order(self) -> list[HistoryOperation]:
         """Return the order that was found: each operation takes effect right after the last call among those before it."""
-        entries: list[tuple[int, int, int, int, Operation]] = []
+        entries: list[tuple[int, int, int, int, HistoryOperation]] = []
         """Moment; how often the queue was found empty before; enqueues before dequeues; place in the row; operation."""
         enqueued = dequeued = -1
         times_empty = 0

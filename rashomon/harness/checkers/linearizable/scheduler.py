@@ -27,7 +27,7 @@ from rashomon.harness.checkers.linearizable.decide import PartitionResult, decid
 from rashomon.harness.checkers.linearizable.search import SearchProgress
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.user_model import GuardedModel, guard_model, limit_guarded_model
-from rashomon.harness.history.operations import NEVER, Operation, PairedOperations
+from rashomon.harness.history.operations import NEVER, HistoryOperation, PairedOperations
 
 _FIRST_SEARCHES_SECONDS = 0.5
 _FIRST_SEARCH_OF_KEY_SECONDS = 0.1
@@ -35,12 +35,12 @@ _MIN_SECONDS_FOR_PROCESSES = 1.0  # with less time left, no processes are starte
 
 
 @dataclass(eq=False)
-class Partition:
+class KeyPartition:
     """The operations of one key, which are checked by themselves, and the result."""
 
     key: str
-    operations: list[Operation] = field(default_factory=list)
-    failed: list[Operation] = field(default_factory=list)
+    operations: list[HistoryOperation] = field(default_factory=list)
+    failed: list[HistoryOperation] = field(default_factory=list)
     progress: SearchProgress = field(default_factory=SearchProgress)
     result: PartitionResult | None = None
     stopped: Stopped | None = None
@@ -52,16 +52,16 @@ class Partition:
         return self.result is not None and not self.result.linearizable
 
 
-def split_by_key(record: PairedOperations, model: Model) -> list[Partition]:
+def split_by_key(record: PairedOperations, model: Model) -> list[KeyPartition]:
     """Return the partitions of the model, in the order of their first operations."""
-    partitions: dict[str, Partition] = {}
+    partitions: dict[str, KeyPartition] = {}
     for operation in record.operations:
         if operation.type == "info" and model.pure(operation):
             continue  # it changed nothing, and its result is unknown
         key = model.partition(operation)
         partition = partitions.get(key)
         if partition is None:
-            partition = partitions[key] = Partition(key)
+            partition = partitions[key] = KeyPartition(key)
         partition.operations.append(operation)
     for operation in record.failed:
         partition = partitions.get(model.partition(operation))
@@ -70,7 +70,7 @@ def split_by_key(record: PairedOperations, model: Model) -> list[Partition]:
     return list(partitions.values())
 
 
-def max_concurrency(operations: Sequence[Operation]) -> int:
+def max_concurrency(operations: Sequence[HistoryOperation]) -> int:
     """Return how many operations were open at the same time at most. Crashed operations stay open for ever."""
     ends: list[float] = sorted(operation.ended for operation in operations if operation.ended is not None)
     ends.append(NEVER)
@@ -92,20 +92,20 @@ class ProgressReporter:
         self._is_cancelled = False
         self.limits = replace(limits, cancelled=self.cancelled)
         self._status = CheckProgress("judging")
-        self._searching: set[Partition] = set()
+        self._searching: set[KeyPartition] = set()
         self._configurations = 0
 
     def cancelled(self) -> bool:
         return self._is_cancelled or self._given.cancelled()
 
-    def set_partitions(self, partitions: Sequence[Partition]) -> None:
+    def set_partitions(self, partitions: Sequence[KeyPartition]) -> None:
         operations = sum(len(partition.operations) for partition in partitions)
         self._status = replace(self._status, keys=len(partitions), operations=operations)
 
-    def started(self, partition: Partition) -> None:
+    def started(self, partition: KeyPartition) -> None:
         self._searching.add(partition)
 
-    def finished(self, partition: Partition) -> None:
+    def finished(self, partition: KeyPartition) -> None:
         """Count the partition as done if it has a result. Without one it may be started again."""
         self._searching.discard(partition)
         self._configurations += partition.progress.explored
@@ -130,7 +130,7 @@ class ProgressReporter:
 
 
 def decide_partitions(
-    partitions: Sequence[Partition], model: Model, budget: Budget, reporter: ProgressReporter
+    partitions: Sequence[KeyPartition], model: Model, budget: Budget, reporter: ProgressReporter
 ) -> None:
     """Set `result` of each partition, or `stopped` if a limit was reached."""
     reporter.set_partitions(partitions)
@@ -174,13 +174,13 @@ def should_isolate(model: Model) -> bool:
     return kind.__module__ != "__main__" and "<locals>" not in kind.__qualname__
 
 
-def _undecided(partitions: Sequence[Partition]) -> list[Partition]:
+def _undecided(partitions: Sequence[KeyPartition]) -> list[KeyPartition]:
     return [partition for partition in partitions if partition.result is None and partition.stopped is None]
 
 
 def _search_briefly(
-    partitions: Sequence[Partition], model: Model, budget: Budget, reporter: ProgressReporter
-) -> list[Partition]:
+    partitions: Sequence[KeyPartition], model: Model, budget: Budget, reporter: ProgressReporter
+) -> list[KeyPartition]:
     """Search each partition for a moment. Returns those that need more time."""
     end = time.monotonic() + _FIRST_SEARCHES_SECONDS
     for partition in partitions:
@@ -194,7 +194,7 @@ def _search_briefly(
     return _undecided(partitions)
 
 
-def _search_here(partitions: Sequence[Partition], model: Model, budget: Budget, reporter: ProgressReporter) -> None:
+def _search_here(partitions: Sequence[KeyPartition], model: Model, budget: Budget, reporter: ProgressReporter) -> None:
     while partitions:
         for number, partition in enumerate(partitions):
             budget.limit_seconds(max(0.0, budget.seconds_left / (len(partitions) - number)))
@@ -206,7 +206,7 @@ def _search_here(partitions: Sequence[Partition], model: Model, budget: Budget, 
             partition.stopped = None
 
 
-def _search(partition: Partition, model: Model, budget: Budget, reporter: ProgressReporter) -> None:
+def _search(partition: KeyPartition, model: Model, budget: Budget, reporter: ProgressReporter) -> None:
     partition.progress = SearchProgress()
     reporter.started(partition)
     try:
@@ -219,7 +219,7 @@ def _search(partition: Partition, model: Model, budget: Budget, reporter: Progre
 
 
 def _search_in_processes(
-    partitions: Sequence[Partition], model: Model, jobs: int, budget: Budget, reporter: ProgressReporter
+    partitions: Sequence[KeyPartition], model: Model, jobs: int, budget: Budget, reporter: ProgressReporter
 ) -> None:
     from rashomon.harness.checkers.linearizable.processes import Job, ProcessPool  # rarely needed, slow to import
 
@@ -227,7 +227,7 @@ def _search_in_processes(
     budget.limit_seconds(budget.seconds_left)
     deadline = time.monotonic() + budget.seconds_left
     unguarded = model.model if isinstance(model, GuardedModel) else model
-    out_of_memory: list[Partition] = []
+    out_of_memory: list[KeyPartition] = []
     with ProcessPool(jobs) as pool:
         while partitions:
             partition_of = {Job(_decide_in_process, (one.operations, unguarded)): one for one in partitions}
@@ -262,12 +262,12 @@ def _search_in_processes(
 
 
 def _decide_in_process(
-    budget: Budget, progress: SearchProgress, operations: list[Operation], model: Model
+    budget: Budget, progress: SearchProgress, operations: list[HistoryOperation], model: Model
 ) -> PartitionResult:
     return decide_by_search(operations, limit_guarded_model(guard_model(model), budget), budget, progress)
 
 
-def _with_own_operations(result: PartitionResult, operations: Sequence[Operation]) -> PartitionResult:
+def _with_own_operations(result: PartitionResult, operations: Sequence[HistoryOperation]) -> PartitionResult:
     """Replace the copies of operations that another process returned by the operations of this process."""
     own = {operation.index: operation for operation in operations}
     failing = result.failing_operation

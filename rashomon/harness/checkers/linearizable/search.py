@@ -35,7 +35,7 @@ from rashomon.harness.checkers.limits import Budget, Stopped
 from rashomon.harness.checkers.linearizable.fast.kv_states import LookaheadModel, StateAbstraction
 from rashomon.harness.checkers.models.model import Model, State
 from rashomon.harness.history.garbage import garbage_collection_paused
-from rashomon.harness.history.operations import NEVER, Operation, end_of
+from rashomon.harness.history.operations import NEVER, HistoryOperation, end_of
 from rashomon.harness.history.values import canonical
 
 CONFIGURATIONS_PER_BUDGET_CHECK = 256
@@ -51,13 +51,13 @@ class SearchProgress:
 
     explored: int = 0
     """How many configurations were looked at."""
-    current_operation: Operation | None = None
+    current_operation: HistoryOperation | None = None
     """The first operation, by its return, that no order explained so far."""
     open_now: int = 0
     """How many operations were open when it returned, with the crashed ones."""
     crashed_now: int = 0
 
-    def check(self, budget: Budget, operations: Sequence[Operation], position: float) -> None:
+    def check(self, budget: Budget, operations: Sequence[HistoryOperation], position: float) -> None:
         """Check the budget. If it is spent, `locate` the search."""
         try:
             budget.check()
@@ -65,21 +65,21 @@ class SearchProgress:
             self.locate(operations, position)
             raise
 
-    def locate(self, operations: Sequence[Operation], position: float) -> None:
+    def locate(self, operations: Sequence[HistoryOperation], position: float) -> None:
         """Remember where a search stands: an order explains what returned before this position, but not what returned there."""
         self.current_operation = operation_returning_at(position, operations)
         is_open = [one for one in operations if one.began < position <= end_of(one)]
         self.open_now, self.crashed_now = len(is_open), sum(one.ended is None for one in is_open)
 
 
-class Turn:
+class SearchTurn:
     """The present turn of a search."""
 
     def __init__(
         self,
         progress: SearchProgress,
         budget: Budget,
-        operations: Sequence[Operation],
+        operations: Sequence[HistoryOperation],
         configurations: int = _CONFIGURATIONS_PER_TURN,
     ) -> None:
         self._progress = progress
@@ -106,12 +106,12 @@ class SearchResult:
     """Whether the history is linearizable."""
 
     linearizable: bool
-    failing_operation: Operation | None = None
+    failing_operation: HistoryOperation | None = None
     """If it isn't, and if known: an order explains all operations that returned before this one. It is probably the first that
     can't be explained by the time it returns."""
-    proof: list[Operation] = field(default_factory=list)
+    proof: list[HistoryOperation] = field(default_factory=list)
     """If it isn't, and if known: operations that prove it."""
-    order: list[Operation] = field(default_factory=list)
+    order: list[HistoryOperation] = field(default_factory=list)
     """If it is: an order that explains the history."""
 
 
@@ -132,12 +132,12 @@ def take_turns(*searches: Turns) -> SearchResult:
                 break
 
 
-def operation_returning_at(position: float, operations: Iterable[Operation]) -> Operation | None:
+def operation_returning_at(position: float, operations: Iterable[HistoryOperation]) -> HistoryOperation | None:
     return next((one for one in operations if one.ended == position), None)
 
 
 def search_any(
-    operations: Sequence[Operation],
+    operations: Sequence[HistoryOperation],
     model: Model,
     budget: Budget,
     progress: SearchProgress | None = None,
@@ -157,7 +157,7 @@ class _Crashed(NamedTuple):
     """Equal crashed operations. The one that was called first is used first."""
 
     kind: int
-    operations: list[Operation]
+    operations: list[HistoryOperation]
     calls: list[float]
     """And `NEVER` at the end."""
 
@@ -189,7 +189,7 @@ class _Search:
 
     def __init__(
         self,
-        operations: Sequence[Operation],
+        operations: Sequence[HistoryOperation],
         model: Model,
         budget: Budget,
         progress: SearchProgress,
@@ -200,11 +200,11 @@ class _Search:
         self.budget = budget
         self.progress = progress
         self.is_relaxed = is_relaxed
-        self.samples: list[Operation] = []
+        self.samples: list[HistoryOperation] = []
         """By kind: an operation of this kind."""
-        active: list[tuple[Operation, int]] = []
-        pure: list[tuple[Operation, int]] = []
-        crashed: dict[int, list[Operation]] = {}
+        active: list[tuple[HistoryOperation, int]] = []
+        pure: list[tuple[HistoryOperation, int]] = []
+        crashed: dict[int, list[HistoryOperation]] = {}
         kinds: dict[tuple[Hashable, ...], int] = {}
         is_pure: list[bool] = []
         for operation in budget.checking(operations):
@@ -288,7 +288,7 @@ class _Search:
         has_abstractions = len(self.abstractions) > 1
         if self.is_relaxed and not self.crashed:
             return
-        turn = Turn(progress, self.budget, self.history)
+        turn = SearchTurn(progress, self.budget, self.history)
         first_left = mask = configurations = 0
         state = self._number(0, self.model.initial())
         used = () if self.is_relaxed else (0,) * len(self.crashed)
@@ -377,8 +377,8 @@ class _Search:
                 mask ^= 1 << slots[first_left]
                 first_left += 1
 
-    def _order(self) -> list[Operation]:
-        order: list[Operation] = []
+    def _order(self) -> list[HistoryOperation]:
+        order: list[HistoryOperation] = []
         for configuration, pure, (place, _, crashed), _ in self.path:
             order += [self.operations[one] for one in pure]
             order.append(

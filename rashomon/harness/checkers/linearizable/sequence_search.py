@@ -17,11 +17,11 @@ from collections.abc import Hashable, Sequence
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.linearizable.search import SearchResult, Turns, search_any
 from rashomon.harness.checkers.models.model import Model, State
-from rashomon.harness.history.operations import Operation
+from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import canonical
 
 
-def search_sequence(operations: Sequence[Operation], model: Model, budget: Budget) -> Turns:
+def search_sequence(operations: Sequence[HistoryOperation], model: Model, budget: Budget) -> Turns:
     """Search for an order that explains the history. The model is `Log` or `Mailbox`."""
     reads = [one for one in operations if one.f in ("read", "list") and one.type == "ok"]
     longest = max(reads, key=lambda read: len(read.result), default=None)
@@ -43,7 +43,7 @@ class _BeginningWith(Model):
     def initial(self) -> State:
         return self._model.initial()
 
-    def step(self, state: State, operation: Operation) -> Sequence[State] | str:
+    def step(self, state: State, operation: HistoryOperation) -> Sequence[State] | str:
         states = self._model.step(state, operation)
         if isinstance(states, str):
             return states
@@ -56,5 +56,5 @@ class _BeginningWith(Model):
         place = bisect(after, repr(after[-1]), length, len(after) - 1, key=repr)
         return [(*after[:place], after[-1], *after[place:-1])]
 
-    def pure(self, operation: Operation) -> bool:
+    def pure(self, operation: HistoryOperation) -> bool:
         return self._model.pure(operation)

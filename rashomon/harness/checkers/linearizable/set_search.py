@@ -21,11 +21,11 @@ from msgspec.structs import replace
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.linearizable.search import SearchResult, Turns, search_any
 from rashomon.harness.checkers.models.model import Model
-from rashomon.harness.history.operations import Operation
+from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import canonical
 
 
-def search_set(operations: Sequence[Operation], model: Model, budget: Budget) -> Turns:
+def search_set(operations: Sequence[HistoryOperation], model: Model, budget: Budget) -> Turns:
     """Search for an order that explains the history of a set. Gives up if it finds none."""
     adds = Counter(canonical(one.value) for one in operations if one.f == "add")
     crashed = {
@@ -57,7 +57,7 @@ def search_set(operations: Sequence[Operation], model: Model, budget: Budget) ->
             yield SearchResult(True, order=[original[one] for one in result.order])
 
 
-def _found(operation: Operation) -> Iterable[Hashable]:
+def _found(operation: HistoryOperation) -> Iterable[Hashable]:
     """Return the elements that were in the set, as the result shows."""
     if operation.type != "ok":
         return ()

@@ -24,16 +24,16 @@ from __future__ import annotations
 from collections.abc import Hashable, Sequence
 
 from rashomon.harness.checkers.limits import Budget
-from rashomon.harness.checkers.linearizable.queue_search import Frontier, Row
+from rashomon.harness.checkers.linearizable.queue_search import CompletedOperations, Frontier
 from rashomon.harness.checkers.linearizable.search import (
     CONFIGURATIONS_PER_BUDGET_CHECK,
     SearchProgress,
     SearchResult,
-    Turn,
+    SearchTurn,
     Turns,
     operation_returning_at,
 )
-from rashomon.harness.history.operations import NEVER, Operation
+from rashomon.harness.history.operations import NEVER, HistoryOperation
 from rashomon.harness.history.values import canonical
 
 _CONFIGURATIONS_PER_TURN = 10_000
@@ -43,39 +43,41 @@ _Place = tuple[Frontier, tuple[int, ...]]
 """What is left of the completed operations, and how many crashed ones were used: pops, then pushes of each value."""
 
 
-class _Entry:
+class _StackEntry:
     """A value on the stack, with all stacks that may lie below it."""
 
     __slots__ = ("below", "popped", "reached", "value")
 
     def __init__(self, value: Hashable) -> None:
         self.value = value
-        self.below: dict[_Entry, tuple[_Place, Operation]] = {}
+        self.below: dict[_StackEntry, tuple[_Place, HistoryOperation]] = {}
         """The entries right below: for each, where the value was pushed on it, and by which operation."""
         self.reached: dict[_Place, _Step | None] = {}
         """The places at which this entry is on top, and how each was reached. None: right after the push."""
-        self.popped: dict[_Place, tuple[_Place, Operation]] = {}
+        self.popped: dict[_Place, tuple[_Place, HistoryOperation]] = {}
         """The places right after its pop: for each, the place before, and the operation."""
 
 
-_Step = _Entry | tuple[_Place, tuple[Operation, ...]]
+_Step = _StackEntry | tuple[_Place, tuple[HistoryOperation, ...]]
 """An entry that was pushed and popped again; or the place before, and operations that left the stack as it was."""
 
 
-def search_stack(operations: Sequence[Operation], budget: Budget, progress: SearchProgress) -> Turns:
+def search_stack(operations: Sequence[HistoryOperation], budget: Budget, progress: SearchProgress) -> Turns:
     """Search for an order that explains a stack, empty at first. The arguments and errors are those of `search_any`."""
     yield from _StackSearch(operations, budget, progress).turns()
 
 
 class _StackSearch:
-    def __init__(self, operations: Sequence[Operation], budget: Budget, progress: SearchProgress) -> None:
+    def __init__(self, operations: Sequence[HistoryOperation], budget: Budget, progress: SearchProgress) -> None:
         self.history = operations
         self.budget = budget
         self.progress = progress
         completed = [one for one in operations if one.ended is not None]
         self.values = [canonical(one.value if one.f == "push" else one.result) for one in completed]
-        self.row = Row(completed, [(one.f, value) for one, value in zip(completed, self.values, strict=True)])
-        self.crashed: list[list[Operation]] = [[]]
+        self.row = CompletedOperations(
+            completed, [(one.f, value) for one, value in zip(completed, self.values, strict=True)]
+        )
+        self.crashed: list[list[HistoryOperation]] = [[]]
         """Pops, then pushes of each value."""
         self.crashed_pushes: dict[Hashable, int] = {}
         """By value, the place in `crashed`."""
@@ -86,15 +88,15 @@ class _StackSearch:
                 if place == len(self.crashed):
                     self.crashed.append([])
                 self.crashed[place].append(one)
-        self.bottom = _Entry(None)
-        self.entries: dict[tuple[_Place, Hashable], _Entry] = {}
+        self.bottom = _StackEntry(None)
+        self.entries: dict[tuple[_Place, Hashable], _StackEntry] = {}
         """By the place right after the push, and the value."""
-        self.waiting: list[tuple[_Place, _Entry]] = []
+        self.waiting: list[tuple[_Place, _StackEntry]] = []
         self.furthest: float = -1
         """The latest position such that an order explains all operations that returned before."""
 
     def turns(self) -> Turns:
-        turn = Turn(self.progress, self.budget, self.history, _CONFIGURATIONS_PER_TURN)
+        turn = SearchTurn(self.progress, self.budget, self.history, _CONFIGURATIONS_PER_TURN)
         configurations = 0
         self._reach(((0, ()), (0,) * len(self.crashed)), self.bottom, None)
         while self.waiting:
@@ -109,12 +111,12 @@ class _StackSearch:
             self._go_on(place, top)
         yield SearchResult(False, operation_returning_at(self.furthest, self.history))
 
-    def _reach(self, place: _Place, top: _Entry, step: _Step | None) -> None:
+    def _reach(self, place: _Place, top: _StackEntry, step: _Step | None) -> None:
         if place not in top.reached:
             top.reached[place] = step
             self.waiting.append((place, top))
 
-    def _go_on(self, place: _Place, top: _Entry) -> None:
+    def _go_on(self, place: _Place, top: _StackEntry) -> None:
         """Reach all places after this one. The most likely one comes last, and is looked at first."""
         frontier, used = place
         choices, deadline = self.row.next(frontier)
@@ -134,7 +136,7 @@ class _StackSearch:
             elif value is not None and value == top.value:
                 self._pop(place, top, one, after)
 
-    def _use_crashed(self, place: _Place, top: _Entry, pops: Sequence[int], deadline: float) -> None:
+    def _use_crashed(self, place: _Place, top: _StackEntry, pops: Sequence[int], deadline: float) -> None:
         """Reach the places after a crashed operation that may help one of these pops."""
         frontier, used = place
         for number in pops:
@@ -147,41 +149,41 @@ class _StackSearch:
         if pop is not None and top is not self.bottom and any(self.values[number] != top.value for number in pops):
             self._pop(place, top, pop, (frontier, _with_one_more(used, 0)))
 
-    def _next_crashed(self, kind: int, used: tuple[int, ...], deadline: float) -> Operation | None:
+    def _next_crashed(self, kind: int, used: tuple[int, ...], deadline: float) -> HistoryOperation | None:
         operations = self.crashed[kind]
         if used[kind] < len(operations) and operations[used[kind]].began < deadline:
             return operations[used[kind]]
         return None
 
-    def _push(self, place: _Place, top: _Entry, value: Hashable, push: Operation, after: _Place) -> None:
+    def _push(self, place: _Place, top: _StackEntry, value: Hashable, push: HistoryOperation, after: _Place) -> None:
         entry = self.entries.get((after, value))
         if entry is None:
-            entry = self.entries[after, value] = _Entry(value)
+            entry = self.entries[after, value] = _StackEntry(value)
         if top not in entry.below:
             entry.below[top] = place, push
             for popped in entry.popped:
                 self._reach(popped, top, entry)
         self._reach(after, entry, None)
 
-    def _pop(self, place: _Place, top: _Entry, pop: Operation, after: _Place) -> None:
+    def _pop(self, place: _Place, top: _StackEntry, pop: HistoryOperation, after: _Place) -> None:
         if after not in top.popped:
             top.popped[after] = place, pop
             for below in top.below:
                 self._reach(after, below, top)
 
-    def _order(self, place: _Place, top: _Entry) -> list[Operation]:
+    def _order(self, place: _Place, top: _StackEntry) -> list[HistoryOperation]:
         """Return the operations that lead to this configuration, found from the last one to the first."""
-        order: list[Operation] = []
-        left: list[Operation | tuple[_Place, _Entry, bool]] = [(place, top, True)]
+        order: list[HistoryOperation] = []
+        left: list[HistoryOperation | tuple[_Place, _StackEntry, bool]] = [(place, top, True)]
         """Operations, and configurations that are to be traced back: to the first one, or only to the push of their top."""
         while left:
             last = left.pop()
-            if isinstance(last, Operation):
+            if isinstance(last, HistoryOperation):
                 order.append(last)
                 continue
             place, top, to_the_first = last
             step = top.reached[place]
-            if isinstance(step, _Entry):
+            if isinstance(step, _StackEntry):
                 before, pop = step.popped[place]
                 pushed_at, push = step.below[top]
                 left += [(pushed_at, top, to_the_first), push, (before, step, False), pop]

@@ -17,7 +17,7 @@ from collections.abc import Sequence
 from typing import Any, NamedTuple
 
 from rashomon.harness.checkers.models.model import Model, State
-from rashomon.harness.history.operations import Operation
+from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import canonical, show
 
 
@@ -42,18 +42,18 @@ class Auction(Model):
     def initial(self) -> State:
         return _AuctionHouse(frozenset(), frozenset())
 
-    def step(self, state: State, operation: Operation) -> Sequence[State] | str:
+    def step(self, state: State, operation: HistoryOperation) -> Sequence[State] | str:
         assert isinstance(state, _AuctionHouse)
         answer, after = _answer(state, operation.f, operation.value)
         if operation.type == "info" or canonical(operation.result) == canonical(answer):
             return [after]
         return f"the answer had to be {show(answer)}"
 
-    def pure(self, operation: Operation) -> bool:
+    def pure(self, operation: HistoryOperation) -> bool:
         refused = isinstance(operation.result, str) or operation.result is False
         return operation.f == "look" or (operation.type == "ok" and refused)
 
-    def problem(self, operation: Operation) -> str | None:
+    def problem(self, operation: HistoryOperation) -> str | None:
         f, value = operation.f, operation.value
         if f in ("register", "look") and not isinstance(value, str):
             return f"{f} takes a name, not {show(value)}"

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from rashomon.harness.checkers.models.model import Model, State
-from rashomon.harness.history.operations import Operation
+from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import describe_unexpected_value, show
 
 
@@ -23,7 +23,7 @@ class Counter(Model):
     def initial(self) -> State:
         return 0
 
-    def step(self, state: State, operation: Operation) -> Sequence[State] | str:
+    def step(self, state: State, operation: HistoryOperation) -> Sequence[State] | str:
         assert isinstance(state, int)
         total = state + operation.value if operation.f == "add" else state
         unknown = operation.type == "info" or (operation.f == "add" and operation.result is None)
@@ -31,10 +31,10 @@ class Counter(Model):
             return [total]
         return f"the result is {show(operation.result)}, but the sum was {total}"
 
-    def pure(self, operation: Operation) -> bool:
+    def pure(self, operation: HistoryOperation) -> bool:
         return operation.f == "read" or operation.value == 0
 
-    def problem(self, operation: Operation) -> str | None:
+    def problem(self, operation: HistoryOperation) -> str | None:
         if operation.f == "add":
             if not _is_whole(operation.value):
                 return f"an add takes a whole number, not {show(operation.value)}"

@@ -13,7 +13,7 @@ from collections.abc import Sequence
 
 from rashomon.harness.checkers.models.model import State
 from rashomon.harness.checkers.models.register import OneValue, compare_and_set, problem_of_cas
-from rashomon.harness.history.operations import Operation
+from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import canonical, describe_unexpected_value, is_boolean_or_null, show
 
 
@@ -27,7 +27,7 @@ class KeyValue(OneValue):
         "delete": "the key isn't there any more; the result, if any, is whether it was",
     }
 
-    def step(self, state: State, operation: Operation) -> Sequence[State] | str:
+    def step(self, state: State, operation: HistoryOperation) -> Sequence[State] | str:
         unknown = operation.type == "info"
         if operation.f == "get":
             if unknown or canonical(operation.result) == state:
@@ -49,11 +49,11 @@ class KeyValue(OneValue):
             return [self._initial]
         return compare_and_set(state, operation)
 
-    def pure(self, operation: Operation) -> bool:
+    def pure(self, operation: HistoryOperation) -> bool:
         is_refused = operation.f == "delete" and operation.result is False
         return operation.f == "get" or is_refused or super().pure(operation)
 
-    def problem(self, operation: Operation) -> str | None:
+    def problem(self, operation: HistoryOperation) -> str | None:
         if operation.f == "cas":
             return problem_of_cas(operation)
         if operation.f in ("get", "delete") and operation.value is not None:

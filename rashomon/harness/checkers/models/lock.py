@@ -22,7 +22,7 @@ from collections.abc import Hashable, Sequence
 from typing import Any, NamedTuple
 
 from rashomon.harness.checkers.models.model import Model, State
-from rashomon.harness.history.operations import Operation
+from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import canonical, is_boolean_or_null, show
 
 
@@ -44,7 +44,7 @@ class Lock(Model):
     def initial(self) -> State:
         return _LockState(False, None, float("-inf"))
 
-    def step(self, state: State, operation: Operation) -> Sequence[State] | str:
+    def step(self, state: State, operation: HistoryOperation) -> Sequence[State] | str:
         assert isinstance(state, _LockState)
         if operation.f == "acquire":
             return self._acquire(state, operation)
@@ -58,7 +58,7 @@ class Lock(Model):
             return [free]
         return "the lock was released by another than its owner" if state.held else "the lock was not held"
 
-    def _acquire(self, state: _LockState, operation: Operation) -> Sequence[State] | str:
+    def _acquire(self, state: _LockState, operation: HistoryOperation) -> Sequence[State] | str:
         taken = _LockState(True, canonical(operation.value), state.token)
         if operation.type == "info":
             return [state if state.held else taken]
@@ -75,10 +75,10 @@ class Lock(Model):
     def _may_release(self, owner: Hashable, who: Hashable) -> bool:
         return owner is None or who is None or owner == who
 
-    def pure(self, operation: Operation) -> bool:
+    def pure(self, operation: HistoryOperation) -> bool:
         return operation.result is False
 
-    def problem(self, operation: Operation) -> str | None:
+    def problem(self, operation: HistoryOperation) -> str | None:
         if operation.f == "release" and not is_boolean_or_null(operation.result):
             return f"a release returns true, null or false, not {show(operation.result)}"
         if operation.f == "acquire" and not _is_answer(operation.result):
@@ -97,7 +97,7 @@ class ReentrantLock(Lock):
     def initial(self) -> State:
         return 0, None, float("-inf")
 
-    def step(self, state: State, operation: Operation) -> Sequence[State] | str:
+    def step(self, state: State, operation: HistoryOperation) -> Sequence[State] | str:
         """The state: how often the lock is held, by whom, and the greatest known token."""
         assert isinstance(state, tuple)
         times, holder, token = state
@@ -119,13 +119,13 @@ class ReentrantLock(Lock):
             return f"the fencing token {operation.result} does not exceed {token}, which was given before"
         return [(times + 1, owner, operation.result)]
 
-    def problem(self, operation: Operation) -> str | None:
+    def problem(self, operation: HistoryOperation) -> str | None:
         if operation.value is None and operation.f in self.functions:
             return f"this {operation.f} doesn't say who holds the lock: a re-entrant lock needs the owner as the value"
         return super().problem(operation)
 
 
-def holder_of(operation: Operation) -> Hashable:
+def holder_of(operation: HistoryOperation) -> Hashable:
     """Return who asks for the lock, or releases it: the owner that the value names, else the process."""
     return ("process", operation.process) if operation.value is None else canonical(operation.value)
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from rashomon.harness.checkers.models.model import Model, State
-from rashomon.harness.history.operations import Operation
+from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import canonical, describe_unexpected_value, show
 
 
@@ -23,7 +23,7 @@ class Log(Model):
     def initial(self) -> State:
         return ()
 
-    def step(self, state: State, operation: Operation) -> Sequence[State] | str:
+    def step(self, state: State, operation: HistoryOperation) -> Sequence[State] | str:
         assert isinstance(state, tuple)
         known = operation.type == "ok"
         if operation.f == "read":
@@ -34,10 +34,10 @@ class Log(Model):
             return f"the value was given place {operation.result}, but the log had {len(state)} values"
         return [(*state, canonical(operation.value))]
 
-    def pure(self, operation: Operation) -> bool:
+    def pure(self, operation: HistoryOperation) -> bool:
         return operation.f == "read"
 
-    def problem(self, operation: Operation) -> str | None:
+    def problem(self, operation: HistoryOperation) -> str | None:
         f, result = operation.f, operation.result
         if f == "append" and result is not None and (not isinstance(result, int) or isinstance(result, bool)):
             return f"an append returns a place (a whole number) or null, not {show(result)}"

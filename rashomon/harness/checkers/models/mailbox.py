@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from rashomon.harness.checkers.models.model import Model, State
-from rashomon.harness.history.operations import Operation
+from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import canonical, describe_unexpected_value, show
 
 
@@ -24,7 +24,7 @@ class Mailbox(Model):
     def initial(self) -> State:
         return ()
 
-    def step(self, state: State, operation: Operation) -> Sequence[State] | str:
+    def step(self, state: State, operation: HistoryOperation) -> Sequence[State] | str:
         assert isinstance(state, tuple)
         known = operation.type == "ok"
         if operation.f == "list":
@@ -39,10 +39,10 @@ class Mailbox(Model):
             return [state]
         return [state if there else (*state, message)]
 
-    def pure(self, operation: Operation) -> bool:
+    def pure(self, operation: HistoryOperation) -> bool:
         return operation.f in ("list", "mark")
 
-    def problem(self, operation: Operation) -> str | None:
+    def problem(self, operation: HistoryOperation) -> str | None:
         f, result = operation.f, operation.result
         if f == "list" and operation.value is not None:
             return describe_unexpected_value(f, operation.value)

@@ -40,7 +40,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Hashable, Sequence
 from typing import ClassVar
 
-from rashomon.harness.history.operations import Operation
+from rashomon.harness.history.operations import HistoryOperation
 
 State = Hashable
 
@@ -57,18 +57,18 @@ class Model(ABC):
         """Return the state before any operation."""
 
     @abstractmethod
-    def step(self, state: State, operation: Operation) -> Sequence[State] | str:
+    def step(self, state: State, operation: HistoryOperation) -> Sequence[State] | str:
         """Return the states that may follow, at least one, or why the operation can't happen in this state."""
 
-    def pure(self, operation: Operation) -> bool:
+    def pure(self, operation: HistoryOperation) -> bool:
         """Whether the operation never changes any state. False is always right, but slower."""
         return False
 
-    def partition(self, operation: Operation) -> str:
+    def partition(self, operation: HistoryOperation) -> str:
         """Return the name of the part of the state that the operation uses. Each part is checked by itself."""
         return operation.key
 
-    def problem(self, operation: Operation) -> str | None:
+    def problem(self, operation: HistoryOperation) -> str | None:
         """Return a sentence that says why this isn't an operation of the model, or None. Called before anything is checked."""
         if operation.f not in self.functions:
             return f"the model {self.name} has no function {operation.f!r}: it knows {', '.join(self.functions)}"

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from typing import ClassVar
 
 from rashomon.harness.checkers.models.model import Model, State
-from rashomon.harness.history.operations import Operation
+from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import canonical, describe_unexpected_value
 
 
@@ -25,7 +25,7 @@ class _QueueOrStack(Model):
     def initial(self) -> State:
         return ()
 
-    def step(self, state: State, operation: Operation) -> Sequence[State] | str:
+    def step(self, state: State, operation: HistoryOperation) -> Sequence[State] | str:
         assert isinstance(state, tuple)
         if operation.f == self.put:
             return [(*state, canonical(operation.value))]
@@ -38,10 +38,10 @@ class _QueueOrStack(Model):
             return [rest]
         return "another value was next" if state else f"the {self.name} was empty"
 
-    def pure(self, operation: Operation) -> bool:
+    def pure(self, operation: HistoryOperation) -> bool:
         return operation.f == self.take and operation.type == "ok" and operation.result is None
 
-    def problem(self, operation: Operation) -> str | None:
+    def problem(self, operation: HistoryOperation) -> str | None:
         if operation.f == self.put and operation.value is None:
             return f"null can't be put in: it is what {self.take} returns if the {self.name} is empty"
         if operation.f == self.take and operation.value is not None:

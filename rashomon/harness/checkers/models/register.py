@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from rashomon.harness.checkers.models.model import Model, State
-from rashomon.harness.history.operations import Operation
+from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import canonical, describe_unexpected_value, is_boolean_or_null, json_value, show
 
 
@@ -28,7 +28,7 @@ class OneValue(Model):
     def initial(self) -> State:
         return self._initial
 
-    def pure(self, operation: Operation) -> bool:
+    def pure(self, operation: HistoryOperation) -> bool:
         if operation.f != "cas":
             return False
         expected, new = operation.value
@@ -43,7 +43,7 @@ class Register(OneValue):
         "cas": "value is [from, to]; the result is true if `from` was held and `to` is now, else false",
     }
 
-    def step(self, state: State, operation: Operation) -> Sequence[State] | str:
+    def step(self, state: State, operation: HistoryOperation) -> Sequence[State] | str:
         if operation.f == "write":
             return [canonical(operation.value)]
         unknown = operation.type == "info"
@@ -53,10 +53,10 @@ class Register(OneValue):
             return "the register held another value than the one that was read"
         return compare_and_set(state, operation)
 
-    def pure(self, operation: Operation) -> bool:
+    def pure(self, operation: HistoryOperation) -> bool:
         return operation.f == "read" or super().pure(operation)
 
-    def problem(self, operation: Operation) -> str | None:
+    def problem(self, operation: HistoryOperation) -> str | None:
         if operation.f == "cas":
             return problem_of_cas(operation)
         if operation.f == "read":
@@ -64,7 +64,7 @@ class Register(OneValue):
         return None if operation.f == "write" else super().problem(operation)
 
 
-def compare_and_set(state: State, operation: Operation) -> Sequence[State] | str:
+def compare_and_set(state: State, operation: HistoryOperation) -> Sequence[State] | str:
     """The step of a `cas`, for models whose state is one value."""
     expected, new = map(canonical, operation.value)
     if operation.type == "info":
@@ -74,7 +74,7 @@ def compare_and_set(state: State, operation: Operation) -> Sequence[State] | str
     return "the cas was carried out on another value" if operation.result else "the cas was refused on its own value"
 
 
-def problem_of_cas(operation: Operation) -> str | None:
+def problem_of_cas(operation: HistoryOperation) -> str | None:
     if not isinstance(operation.value, list | tuple) or len(operation.value) != 2:
         return f"a cas takes the value [from, to], not {show(operation.value)}"
     if operation.type == "ok" and not isinstance(operation.result, bool):
@@ -92,7 +92,7 @@ class WriteOnce(Model):
     def initial(self) -> State:
         return None
 
-    def step(self, state: State, operation: Operation) -> Sequence[State] | str:
+    def step(self, state: State, operation: HistoryOperation) -> Sequence[State] | str:
         if operation.f == "read":
             if operation.type == "info" or canonical(operation.result) == state:
                 return [state]
@@ -103,10 +103,10 @@ class WriteOnce(Model):
             return "the write was refused although none had come before" if state is None else [state]
         return [canonical(operation.value)] if state is None else "a value was written over another"
 
-    def pure(self, operation: Operation) -> bool:
+    def pure(self, operation: HistoryOperation) -> bool:
         return operation.f == "read" or operation.result is False
 
-    def problem(self, operation: Operation) -> str | None:
+    def problem(self, operation: HistoryOperation) -> str | None:
         if operation.f == "write":
             if operation.value is None:
                 return "null can't be written: it is what a read returns before anything is written"

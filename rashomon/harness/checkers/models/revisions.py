@@ -26,7 +26,7 @@ from collections.abc import Hashable, Sequence
 from typing import Any, NamedTuple
 
 from rashomon.harness.checkers.models.model import Model, State
-from rashomon.harness.history.operations import Operation
+from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import canonical, describe_unexpected_value, show
 
 
@@ -76,7 +76,7 @@ class Revisions(Model):
     def initial(self) -> State:
         return _Store(self.first_revision, 0, ())
 
-    def step(self, state: State, operation: Operation) -> Sequence[State] | str:
+    def step(self, state: State, operation: HistoryOperation) -> Sequence[State] | str:
         assert isinstance(state, _Store)
         f, key, result = operation.f, operation.key, operation.result
         known = operation.type == "ok"
@@ -95,7 +95,7 @@ class Revisions(Model):
         keys = {one.key for one in state.changes if is_in_range(one.key, operation)}
         return self._read(state, keys, result)
 
-    def _transact(self, state: _Store, operation: Operation) -> Sequence[State] | str:
+    def _transact(self, state: _Store, operation: HistoryOperation) -> Sequence[State] | str:
         """With gaps, the revision of the key's last change may not be known: then it may be the expected one or not."""
         key, result, known = operation.key, operation.result, operation.type == "ok"
         expected, _, *new = operation.value
@@ -174,15 +174,15 @@ class Revisions(Model):
             after = None if after is None else _narrow(after, key, modified, modified)
         return "a key was last changed at another revision than the one that was read" if after is None else [after]
 
-    def pure(self, operation: Operation) -> bool:
+    def pure(self, operation: HistoryOperation) -> bool:
         if operation.type == "info":
             return operation.f in ("get", "range")
         return not self.gaps and not is_change(operation)  # with gaps, a read shows that the next revision is higher
 
-    def partition(self, operation: Operation) -> str:
+    def partition(self, operation: HistoryOperation) -> str:
         return ""  # all keys share one revision
 
-    def problem(self, operation: Operation) -> str | None:
+    def problem(self, operation: HistoryOperation) -> str | None:
         f, value, result = operation.f, operation.value, operation.result
         if f not in self.functions:
             return super().problem(operation)
@@ -199,13 +199,13 @@ class Revisions(Model):
         return None
 
 
-def revision_of(operation: Operation) -> int:
+def revision_of(operation: HistoryOperation) -> int:
     """Return the revision of the store that an acknowledged operation showed."""
     result = operation.result
     return result if operation.f == "put" else result[-1]  # type: ignore[no-any-return]
 
 
-def is_change(operation: Operation) -> bool:
+def is_change(operation: HistoryOperation) -> bool:
     """Whether an acknowledged operation changed the store, so that its revision is that of the change."""
     f, value, result = operation.f, operation.value, operation.result
     if f == "txn":  # to delete a key that isn't there changes nothing
@@ -213,7 +213,7 @@ def is_change(operation: Operation) -> bool:
     return f == "put" or (f == "delete" and result[0] is True)
 
 
-def is_in_range(key: str, operation: Operation) -> bool:
+def is_in_range(key: str, operation: HistoryOperation) -> bool:
     return operation.key <= key and (operation.value is None or key < operation.value)
 
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from rashomon.harness.checkers.models.model import Model, State
-from rashomon.harness.history.operations import Operation
+from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import canonical, describe_unexpected_value, is_boolean_or_null, show
 
 
@@ -25,7 +25,7 @@ class Set(Model):
     def initial(self) -> State:
         return frozenset()
 
-    def step(self, state: State, operation: Operation) -> Sequence[State] | str:
+    def step(self, state: State, operation: HistoryOperation) -> Sequence[State] | str:
         assert isinstance(state, frozenset)
         known = operation.type == "ok"
         if operation.f == "read":
@@ -45,10 +45,10 @@ class Set(Model):
             return [state]
         return [state | {element} if adds else state - {element}]
 
-    def pure(self, operation: Operation) -> bool:
+    def pure(self, operation: HistoryOperation) -> bool:
         return operation.f in ("contains", "read") or operation.result is False
 
-    def problem(self, operation: Operation) -> str | None:
+    def problem(self, operation: HistoryOperation) -> str | None:
         f, result = operation.f, operation.result
         if f in ("add", "remove") and not is_boolean_or_null(result):
             return f"what {f} returns is true, false or null, not {show(result)}"

@@ -15,14 +15,14 @@ from collections.abc import Hashable, Mapping, Sequence
 from typing import Any, Final
 
 from rashomon.harness.checkers.models.model import Model, State
-from rashomon.harness.history.operations import TRANSACTION, Operation
+from rashomon.harness.history.operations import TRANSACTION, HistoryOperation
 from rashomon.harness.history.values import canonical, show
 
 _ARRAY: Final = "array"
 """How `canonical` begins an array."""
 
 
-class Store:
+class StoreState:
     """What the keys hold, except for those that hold null. It never changes."""
 
     __slots__ = ("_hash", "values")
@@ -31,7 +31,7 @@ class Store:
         self.values = values
         self._hash = hash
 
-    def after(self, written: Mapping[str, Hashable]) -> Store:
+    def after(self, written: Mapping[str, Hashable]) -> StoreState:
         """Return the store after these writes."""
         values, hash_after = dict(self.values), self._hash
         for key, value in written.items():
@@ -40,13 +40,13 @@ class Store:
             if value is not None:
                 values[key] = value
                 hash_after ^= hash((key, value))
-        return Store(values, hash_after)
+        return StoreState(values, hash_after)
 
     def __hash__(self) -> int:
         return self._hash
 
     def __eq__(self, other: object) -> bool:
-        return isinstance(other, Store) and self._hash == other._hash and self.values == other.values
+        return isinstance(other, StoreState) and self._hash == other._hash and self.values == other.values
 
 
 class Transactions(Model):
@@ -57,10 +57,10 @@ class Transactions(Model):
     }
 
     def initial(self) -> State:
-        return Store({}, 0)
+        return StoreState({}, 0)
 
-    def step(self, state: State, operation: Operation) -> Sequence[State] | str:
-        assert isinstance(state, Store)
+    def step(self, state: State, operation: HistoryOperation) -> Sequence[State] | str:
+        assert isinstance(state, StoreState)
         seen = operation.result if operation.type == "ok" else None
         if seen is not None and not _is_answer(operation.value, seen):
             return f"the steps were {show(operation.value)}, and the result has others: {show(seen)}"
@@ -75,13 +75,13 @@ class Transactions(Model):
                 return f"{key} was read as {show(seen[place][2])}, but it held {show(_plain(holds))}"
         return [state.after(written) if written else state]
 
-    def pure(self, operation: Operation) -> bool:
+    def pure(self, operation: HistoryOperation) -> bool:
         return all(f == "r" for f, _, _ in operation.value)
 
-    def partition(self, operation: Operation) -> str:
+    def partition(self, operation: HistoryOperation) -> str:
         return ""
 
-    def problem(self, operation: Operation) -> str | None:
+    def problem(self, operation: HistoryOperation) -> str | None:
         if operation.f != TRANSACTION:
             return super().problem(operation)
         steps, results = operation.value, operation.result

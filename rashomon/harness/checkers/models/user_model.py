@@ -13,7 +13,7 @@ from rashomon.harness.checkers.limits import Budget, out_of_memory
 from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.checkers.models.model import Model, State
 from rashomon.harness.errors import BadInput
-from rashomon.harness.history.operations import Operation
+from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import show
 from rashomon.node.registry import UnknownName, unknown_name
 
@@ -113,7 +113,7 @@ class GuardedModel(Model):
             raise self._broken(f"its initial() gives the state {state!r:.80}, {_UNHASHABLE}")
         return state
 
-    def step(self, state: State, operation: Operation) -> Sequence[State] | str:
+    def step(self, state: State, operation: HistoryOperation) -> Sequence[State] | str:
         try:
             answer = self.model.step(state, operation)
         except MemoryError as error:
@@ -135,13 +135,13 @@ class GuardedModel(Model):
                 raise self._broken(f"{_describe_step(operation, state)} gives the state {after!r:.80}, {_UNHASHABLE}")
         return list(answer)
 
-    def pure(self, operation: Operation) -> bool:
+    def pure(self, operation: HistoryOperation) -> bool:
         try:
             return bool(self.model.pure(operation))
         except _RAISED as error:
             raise self._broken(f"its pure() of {_describe(operation)} raises {_error_text(error)}") from error
 
-    def partition(self, operation: Operation) -> str:
+    def partition(self, operation: HistoryOperation) -> str:
         try:
             key = self.model.partition(operation)
         except _RAISED as error:
@@ -150,7 +150,7 @@ class GuardedModel(Model):
             raise self._broken(f"its partition() of {_describe(operation)} gives {key!r:.80}, which is no string")
         return key
 
-    def problem(self, operation: Operation) -> str | None:
+    def problem(self, operation: HistoryOperation) -> str | None:
         try:
             return self.model.problem(operation)
         except _RAISED as error:
@@ -168,7 +168,7 @@ def _is_hashable(state: object) -> bool:
     return True
 
 
-def _describe_step(operation: Operation, state: State) -> str:
+def _describe_step(operation: HistoryOperation, state: State) -> str:
     return f"its step() of {_describe(operation)} in the state {state!r:.80}"
 
 
@@ -176,6 +176,6 @@ def _error_text(error: BaseException) -> str:
     return f"{type(error).__name__}: {error}" if str(error) else type(error).__name__
 
 
-def _describe(operation: Operation) -> str:
+def _describe(operation: HistoryOperation) -> str:
     result = f" = {show(operation.result)}" if operation.type == "ok" else ""
     return f"{operation.f}({show(operation.value)}){result} (event {operation.index})"

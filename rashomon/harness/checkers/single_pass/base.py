@@ -16,7 +16,7 @@ from rashomon.harness.checkers.checker import Checker, CheckOptions
 from rashomon.harness.checkers.limits import Budget, Stopped, most_operations
 from rashomon.harness.checkers.result import CheckResult, Finding, Verdict, sort_findings
 from rashomon.harness.history.events import BadHistory, Event
-from rashomon.harness.history.operations import Operation, PairedOperations, pair_events_in_parts
+from rashomon.harness.history.operations import HistoryOperation, PairedOperations, pair_events_in_parts
 
 MOST_FINDINGS = 20
 _MOST_SHOWN = 20
@@ -28,15 +28,15 @@ class KeyHistory:
     """The operations on one key."""
 
     key: str
-    operations: list[Operation] = field(default_factory=list)
+    operations: list[HistoryOperation] = field(default_factory=list)
     """The operations that are `ok` or `info`, in order of invocation."""
-    failed: list[Operation] = field(default_factory=list)
+    failed: list[HistoryOperation] = field(default_factory=list)
 
-    def ok(self, f: str) -> list[Operation]:
+    def ok(self, f: str) -> list[HistoryOperation]:
         """Return the operations with this function that happened."""
         return [operation for operation in self.operations if operation.f == f and operation.type == "ok"]
 
-    def possible(self, f: str) -> list[Operation]:
+    def possible(self, f: str) -> list[HistoryOperation]:
         """Return the operations with this function that happened, or may have."""
         return [operation for operation in self.operations if operation.f == f]
 
@@ -84,7 +84,9 @@ class SinglePassChecker(Checker):
             self.check_key(key)
         return len(keys)
 
-    def add_finding(self, anomaly: Anomaly, sentence: str, history: KeyHistory, proof: Sequence[Operation]) -> None:
+    def add_finding(
+        self, anomaly: Anomaly, sentence: str, history: KeyHistory, proof: Sequence[HistoryOperation]
+    ) -> None:
         """Add a violation that these operations prove, the most important ones first."""
         if len(self.findings) >= MOST_FINDINGS:
             return

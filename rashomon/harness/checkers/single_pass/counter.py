@@ -24,7 +24,7 @@ from itertools import accumulate
 
 from rashomon.harness.checkers.describe import called, returned, via, who
 from rashomon.harness.checkers.single_pass.base import MOST_FINDINGS, KeyHistory, SinglePassChecker
-from rashomon.harness.history.operations import Operation, precedes
+from rashomon.harness.history.operations import HistoryOperation, precedes
 
 
 class CounterChecker(SinglePassChecker):
@@ -49,7 +49,7 @@ class CounterChecker(SinglePassChecker):
             if operation.type == "ok" and operation.result is not None and operation.f in ("read", "add"):
                 self._check_sum(history, operation, returned_adds, called_adds)
 
-    def _check_sum(self, history: KeyHistory, read: Operation, returned_adds: _Sums, called_adds: _Sums) -> None:
+    def _check_sum(self, history: KeyHistory, read: HistoryOperation, returned_adds: _Sums, called_adds: _Sums) -> None:
         """Check the sum that `read`, a read or an add, returned."""
         own = read.value if read.f == "add" else 0
         end = read.ended or 0
@@ -85,7 +85,7 @@ class CounterChecker(SinglePassChecker):
 class _Sums:
     """The sum of all positive, and of all negative, amounts that were added before a position in the history."""
 
-    def __init__(self, adds: Sequence[Operation], position: Callable[[Operation], int]) -> None:
+    def __init__(self, adds: Sequence[HistoryOperation], position: Callable[[HistoryOperation], int]) -> None:
         ordered = sorted(adds, key=position)
         self._positions = [position(add) for add in ordered]
         self._positive: list[int] = [0, *accumulate(max(add.value, 0) for add in ordered)]

@@ -21,15 +21,15 @@ from rashomon.harness.checkers.anomalies import Anomaly
 from rashomon.harness.checkers.describe import REENTRANT_LOCK, called, returned, via, who
 from rashomon.harness.checkers.models.lock import holder_of
 from rashomon.harness.checkers.single_pass.base import KeyHistory, SinglePassChecker
-from rashomon.harness.history.operations import Operation
+from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import canonical
 
 
 class _Held(NamedTuple):
     """An interval in which one client certainly held the lock."""
 
-    acquire: Operation
-    release: Operation | None
+    acquire: HistoryOperation
+    release: HistoryOperation | None
     """The release that may have ended it; None if there was none until the end of the history."""
 
     @property
@@ -74,7 +74,7 @@ class LockChecker(SinglePassChecker):
         self._find_two_holders(history, acquires)
         self._check_tokens(history, acquires)
 
-    def _find_two_holders(self, history: KeyHistory, acquires: list[Operation]) -> None:
+    def _find_two_holders(self, history: KeyHistory, acquires: list[HistoryOperation]) -> None:
         releases = [
             release for release in history.possible("release") if release.result is not False or release.type == "info"
         ]
@@ -103,10 +103,10 @@ class LockChecker(SinglePassChecker):
         proof = [first.acquire, second.acquire, *([] if first.release is None else [first.release])]
         self.add_finding("acquired twice" if is_same else "two holders", sentence, history, proof)
 
-    def _check_tokens(self, history: KeyHistory, acquires: list[Operation]) -> None:
+    def _check_tokens(self, history: KeyHistory, acquires: list[HistoryOperation]) -> None:
         with_token = [acquire for acquire in acquires if _is_number(acquire.result)]
         by_return = sorted(with_token, key=lambda acquire: acquire.ended or 0)
-        greatest: Operation | None = None
+        greatest: HistoryOperation | None = None
         """The acquire with the greatest token, of those that had returned before the present `acquire` was called."""
         place = 0
         for acquire in with_token:
@@ -125,7 +125,7 @@ class LockChecker(SinglePassChecker):
                 self.add_finding(anomaly, sentence, history, [greatest, acquire])
 
 
-def _first_release(acquire: Operation, releases: list[Operation]) -> Operation | None:
+def _first_release(acquire: HistoryOperation, releases: list[HistoryOperation]) -> HistoryOperation | None:
     """Return the first release that can have freed the lock after this acquire; None if there is none.
 
     Its owner must be the same, or missing, and it must not have returned before the acquire was called.

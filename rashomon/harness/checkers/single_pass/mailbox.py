@@ -21,14 +21,14 @@ from typing import NamedTuple
 
 from rashomon.harness.checkers.describe import called, returned, via, what, who
 from rashomon.harness.checkers.single_pass.base import KeyHistory, SinglePassChecker
-from rashomon.harness.history.operations import Operation, precedes
+from rashomon.harness.history.operations import HistoryOperation, precedes
 from rashomon.harness.history.values import canonical, show
 
 
 class _Listing(NamedTuple):
     """A `list` operation, and for each message that it showed whether the message was marked."""
 
-    operation: Operation
+    operation: HistoryOperation
     messages: dict[Hashable, bool]
 
 
@@ -67,7 +67,9 @@ class MailboxChecker(SinglePassChecker):
         for mark in successful:
             self._measure_lag(mark, listings)
 
-    def _find_missing_mail(self, history: KeyHistory, sends: Sequence[Operation], listings: Sequence[_Listing]) -> None:
+    def _find_missing_mail(
+        self, history: KeyHistory, sends: Sequence[HistoryOperation], listings: Sequence[_Listing]
+    ) -> None:
         for send in sends:
             message = canonical(send.value)
             without = (listing for listing, messages in listings if precedes(send, listing) and message not in messages)
@@ -84,7 +86,9 @@ class MailboxChecker(SinglePassChecker):
             )
             self.add_finding("stale read" if shown_later else "lost mail", sentence, history, [send, missing])
 
-    def _find_false_marks(self, history: KeyHistory, marks: Sequence[Operation], listings: Sequence[_Listing]) -> None:
+    def _find_false_marks(
+        self, history: KeyHistory, marks: Sequence[HistoryOperation], listings: Sequence[_Listing]
+    ) -> None:
         first_mark: dict[Hashable, int] = {}
         for mark in marks:  # in order of invocation
             first_mark.setdefault(canonical(mark.value), mark.began)
@@ -99,7 +103,7 @@ class MailboxChecker(SinglePassChecker):
                     saw = f"{who(listing)} saw {show(message)} marked as read{via(listing)} by {returned(listing)}"
                     self.add_finding("mark from nowhere", f"{saw}, but nobody had marked it", history, [listing])
 
-    def _measure_lag(self, mark: Operation, listings: Sequence[_Listing]) -> None:
+    def _measure_lag(self, mark: HistoryOperation, listings: Sequence[_Listing]) -> None:
         """Measure how long after the mark the message was still shown as unread."""
         name = canonical(mark.value)
         later = [

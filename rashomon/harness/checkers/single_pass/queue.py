@@ -25,10 +25,10 @@ from collections.abc import Hashable
 
 from rashomon.harness.checkers.describe import called, did, doubt_failures, returned, via, what, who
 from rashomon.harness.checkers.single_pass.base import KeyHistory, SinglePassChecker
-from rashomon.harness.history.operations import Operation, precedes
+from rashomon.harness.history.operations import HistoryOperation, precedes
 from rashomon.harness.history.values import canonical, show
 
-_Enqueues = dict[Hashable, list[Operation]]
+_Enqueues = dict[Hashable, list[HistoryOperation]]
 """By value."""
 
 
@@ -63,9 +63,9 @@ class QueueChecker(SinglePassChecker):
         self._find_lost(history, dequeues)
         self._find_reordered(history, dequeues, enqueues)
 
-    def _find_repeated(self, history: KeyHistory, dequeues: list[Operation], enqueues: _Enqueues) -> None:
+    def _find_repeated(self, history: KeyHistory, dequeues: list[HistoryOperation], enqueues: _Enqueues) -> None:
         """Find values that were dequeued too often, or never enqueued."""
-        earlier: defaultdict[Hashable, list[Operation]] = defaultdict(list)
+        earlier: defaultdict[Hashable, list[HistoryOperation]] = defaultdict(list)
         """By value: at most as many dequeues as there were enqueues."""
         for dequeue in dequeues:
             value = canonical(dequeue.result)
@@ -85,7 +85,7 @@ class QueueChecker(SinglePassChecker):
                 )
                 self.add_finding("dequeued twice", sentence, history, [dequeue, *earlier[value], *possible])
 
-    def _add_from_nowhere(self, history: KeyHistory, dequeue: Operation, value: Hashable) -> None:
+    def _add_from_nowhere(self, history: KeyHistory, dequeue: HistoryOperation, value: Hashable) -> None:
         self.count("from_nowhere")
         seen = f"{did(dequeue)} by {returned(dequeue)}, but"
         for failed in history.failed:
@@ -96,7 +96,7 @@ class QueueChecker(SinglePassChecker):
                 return
         self.add_finding("value from nowhere", f"{seen} nobody had enqueued it", history, [dequeue])
 
-    def _find_lost(self, history: KeyHistory, dequeues: list[Operation]) -> None:
+    def _find_lost(self, history: KeyHistory, dequeues: list[HistoryOperation]) -> None:
         """Find acknowledged values that never came out, although the queue was empty later."""
         out = Counter(canonical(dequeue.result) for dequeue in dequeues)
         missing = []
@@ -138,7 +138,7 @@ class QueueChecker(SinglePassChecker):
         earlier = [one for one in equal if precedes(one, last)]
         self.add_finding("lost element", sentence, history, [*shown, last, *earlier, *unknown])
 
-    def _find_reordered(self, history: KeyHistory, dequeues: list[Operation], enqueues: _Enqueues) -> None:
+    def _find_reordered(self, history: KeyHistory, dequeues: list[HistoryOperation], enqueues: _Enqueues) -> None:
         """Find values that overtook others. Looks only at values that were enqueued once and dequeued once."""
         times = Counter(canonical(dequeue.result) for dequeue in dequeues)
         pairs = []
@@ -148,7 +148,7 @@ class QueueChecker(SinglePassChecker):
                 pairs.append((enqueues[value][0], dequeue))
         pairs.sort(key=lambda pair: pair[0].began)
         # For each pair: among this pair and all with a later enqueue, the pair whose dequeue returned first.
-        earliest: list[tuple[Operation, Operation]] = []
+        earliest: list[tuple[HistoryOperation, HistoryOperation]] = []
         for pair in reversed(pairs):
             if not earliest or (pair[1].ended or 0) < (earliest[-1][1].ended or 0):
                 earliest.append(pair)

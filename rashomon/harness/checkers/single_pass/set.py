@@ -25,7 +25,7 @@ from statistics import median
 
 from rashomon.harness.checkers.describe import called, returned, via, what, who
 from rashomon.harness.checkers.single_pass.base import KeyHistory, SinglePassChecker
-from rashomon.harness.history.operations import Operation, precedes
+from rashomon.harness.history.operations import HistoryOperation, precedes
 from rashomon.harness.history.values import canonical, show
 
 
@@ -33,11 +33,11 @@ from rashomon.harness.history.values import canonical, show
 class _ElementHistory:
     """The operations on one element."""
 
-    adds: list[Operation] = field(default_factory=list)
-    removes: list[Operation] = field(default_factory=list)
-    found_by: list[Operation] = field(default_factory=list)
+    adds: list[HistoryOperation] = field(default_factory=list)
+    removes: list[HistoryOperation] = field(default_factory=list)
+    found_by: list[HistoryOperation] = field(default_factory=list)
     """The reads that returned the element, in order of their calls."""
-    missed_by: list[Operation] = field(default_factory=list)
+    missed_by: list[HistoryOperation] = field(default_factory=list)
     """The reads that did not return it."""
 
 
@@ -85,7 +85,7 @@ class SetChecker(SinglePassChecker):
         sentence = f"{who(look)} saw an element{via(look)} by {returned(look)} that nobody had added: {saw}"
         self.add_finding("value from nowhere", sentence, history, [look])
 
-    def _check_present(self, history: KeyHistory, element: _ElementHistory, add: Operation) -> None:
+    def _check_present(self, history: KeyHistory, element: _ElementHistory, add: HistoryOperation) -> None:
         """Check an element that was added once, successfully, and never removed."""
         missed_by = [look for look in element.missed_by if precedes(add, look)]
         if not missed_by:
@@ -107,7 +107,7 @@ class SetChecker(SinglePassChecker):
         )
         self.add_finding("lost element", sentence, history, [add, *seen_before, last])
 
-    def _check_removed(self, history: KeyHistory, element: _ElementHistory, add: Operation) -> None:
+    def _check_removed(self, history: KeyHistory, element: _ElementHistory, add: HistoryOperation) -> None:
         """Check an element that was added once: no read may find it after it was removed."""
         for remove in element.removes:
             if remove.type != "ok" or remove.result is False or not precedes(add, remove):
@@ -126,7 +126,7 @@ class SetChecker(SinglePassChecker):
 def _elements(history: KeyHistory) -> dict[Hashable, _ElementHistory]:
     """Return the history of each element, by value. Elements that were read and never added are included."""
     elements: dict[Hashable, _ElementHistory] = {}
-    reads: list[tuple[Operation, frozenset[Hashable]]] = []
+    reads: list[tuple[HistoryOperation, frozenset[Hashable]]] = []
     for operation in history.operations:
         if operation.f == "read":
             if operation.type == "ok":

@@ -33,7 +33,7 @@ from rashomon.faults.cluster import (
     all_links,
 )
 from rashomon.harness.clusters.children import Children
-from rashomon.harness.clusters.networks.network import Network
+from rashomon.harness.clusters.networks.network import ClusterNetwork
 from rashomon.harness.clusters.networks.wire_process import FOLDER, WireNetwork, inside_command
 from rashomon.harness.systems.client import Connect
 from rashomon.harness.systems.death import last_line
@@ -44,7 +44,7 @@ NETWORK, FORWARDER = "network", "forwarder"
 _ADDRESS = "10.77.0.{}"
 
 
-class Namespaces(Network):
+class Namespaces(ClusterNetwork):
     """Between replicas that are processes of this machine.
 
     If all listen at the same `port`, their control ports follow it. Otherwise only the system knows its ports.

@@ -36,7 +36,7 @@ from rashomon.harness.systems.shipped_replicas import plain_reason
 from rashomon.harness.systems.system import Place, System
 
 
-class Network(ABC):
+class ClusterNetwork(ABC):
     """The links of one cluster: also a `rashomon.faults.cluster.Network`. Thread-safe, except `open` and `close`."""
 
     restriction: str | None = None

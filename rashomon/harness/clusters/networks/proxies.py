@@ -21,7 +21,7 @@ from rashomon.faults.cluster import CLEAR, CLIENT, ClusterError, Condition, Link
 from rashomon.faults.proxy.address import split_address
 from rashomon.faults.toxiproxy import ProxyAddress, ToxiproxyNetwork, wait_for_server
 from rashomon.harness.clusters.children import HOST, READY_SECONDS, Children
-from rashomon.harness.clusters.networks.network import Network
+from rashomon.harness.clusters.networks.network import ClusterNetwork
 from rashomon.harness.clusters.programs.forward import has_port
 from rashomon.harness.clusters.programs.inside import WEB_PROXY
 from rashomon.harness.systems.death import last_line
@@ -34,7 +34,7 @@ BAD_INPUT_EXIT_CODE = 3
 """The exit code of replicas and of the proxy server when their port is taken."""
 
 
-class ProxiedLinks(Network):
+class ProxiedLinks(ClusterNetwork):
     """Links behind a Toxiproxy server, wherever that runs."""
 
     def __init__(self) -> None:

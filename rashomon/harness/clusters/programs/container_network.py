@@ -28,13 +28,13 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from rashomon.harness.clusters.programs.wire import ECHO_PORT, Network, open_device, run, set_namespace
+from rashomon.harness.clusters.programs.wire import ECHO_PORT, PacketForwarder, open_device, run, set_namespace
 
 _SIOCADDRT, _RTF_UP, _RTF_HOST = 0x890B, 0x1, 0x4
 _START_SECONDS = 30.0
 
 
-class ContainerNetwork(Network):
+class ContainerNetwork(PacketForwarder):
     """`addresses` are those of the members that are no containers.
 
     `containers` has the addresses of each container, one for each of its networks, with those that it reaches there:

@@ -74,7 +74,7 @@ Address = bytes
 Rule = dict[str, Any]
 
 
-class Network:
+class PacketForwarder:
     """Forwards packets between the members, by the rules."""
 
     def __init__(self, addresses: dict[str, str], forwarder: int | None = None) -> None:
@@ -505,7 +505,7 @@ def open_device(address: str, name: bytes = b"eth0", netmask: str = "255.255.255
     return device
 
 
-def run(network: Network) -> NoReturn:
+def run(network: PacketForwarder) -> NoReturn:
     """Create the network, and serve until standard input ends."""
     try:
         if os.geteuid() != 0:
@@ -518,4 +518,4 @@ def run(network: Network) -> NoReturn:
 
 if __name__ == "__main__":
     options = dict(option.partition("=")[::2] for option in sys.argv[2:])
-    run(Network(json.loads(sys.argv[1]), int(options["forwarder"]) if "forwarder" in options else None))
+    run(PacketForwarder(json.loads(sys.argv[1]), int(options["forwarder"]) if "forwarder" in options else None))

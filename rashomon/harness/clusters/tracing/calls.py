@@ -46,7 +46,7 @@ class Descriptor(NamedTuple):
 
 
 @dataclass(eq=False, slots=True)
-class Call:
+class SystemCall:
     """A system call. `result` and `is_interrupted` are valid once it has ended."""
 
     thread: int
@@ -98,7 +98,7 @@ def parse_path(text: bytes) -> str:
     return os.fsdecode(_unescape(text) if b"\\" in text else text)
 
 
-def read_calls(traces: Iterable[Path]) -> Iterator[tuple[Call, bool]]:
+def read_calls(traces: Iterable[Path]) -> Iterator[tuple[SystemCall, bool]]:
     """Yield `(call, False)` when a call begins and `(call, True)` when it ends, for all traces in the order of time.
 
     A call that creates a thread or process has its result already when it begins, because the child's first calls can precede
@@ -107,7 +107,7 @@ def read_calls(traces: Iterable[Path]) -> Iterator[tuple[Call, bool]]:
     with ExitStack() as stack:
         files = [stack.enter_context(trace.open("rb", buffering=2**20)) for trace in traces]
         lines = heapq.merge(*files, key=lambda line: line[:40].split()[1:2])
-        held_back: list[tuple[Call, bool]] = []
+        held_back: list[tuple[SystemCall, bool]] = []
         unfinished_forks = 0
         for call, has_ended in _parse(lines):
             if call.name in FORKS:
@@ -118,8 +118,8 @@ def read_calls(traces: Iterable[Path]) -> Iterator[tuple[Call, bool]]:
                 held_back.clear()
 
 
-def _parse(lines: Iterable[bytes]) -> Iterator[tuple[Call, bool]]:
-    unfinished: dict[int, Call] = {}
+def _parse(lines: Iterable[bytes]) -> Iterator[tuple[SystemCall, bool]]:
+    unfinished: dict[int, SystemCall] = {}
     for line in lines:
         if (head := _LINE.match(line)) is None:
             if line.endswith(b"\n"):
@@ -138,7 +138,7 @@ def _parse(lines: Iterable[bytes]) -> Iterator[tuple[Call, bool]]:
             call.text += text
             has_result = _take_result(call)
         elif name or resumed_name.startswith(b"execve"):  # `execve` ends under the id of the process's main thread
-            call = Call(thread, float(head[2]), (name or resumed_name).decode(), text)
+            call = SystemCall(thread, float(head[2]), (name or resumed_name).decode(), text)
             has_result = _take_result(call)
             yield call, False
         else:
@@ -152,7 +152,7 @@ def _parse(lines: Iterable[bytes]) -> Iterator[tuple[Call, bool]]:
         yield call, True
 
 
-def _take_result(call: Call) -> bool:
+def _take_result(call: SystemCall) -> bool:
     """Move the result from the end of the call's text to its fields. Returns whether there is a result."""
     match = _RESULT.search(call.text, max(0, len(call.text) - _MAX_RESULT_BYTES))
     if match is None:

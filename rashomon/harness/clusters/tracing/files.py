@@ -12,7 +12,7 @@ UNSEEN = "changed in a way that strace doesn't show"
 
 
 @dataclass(eq=False, slots=True)
-class Change:
+class FileChange:
     """A write of `length` bytes at `offset`. If `length` is None, the file's size is set to `offset`."""
 
     offset: int
@@ -31,7 +31,7 @@ class Change:
         """Whether syncing this range makes the change durable. Like `fdatasync`, that includes the file's size."""
         return self.length is None or (self.offset < end and start < self.offset + self.length)
 
-    def commutes_with(self, other: Change) -> bool:
+    def commutes_with(self, other: FileChange) -> bool:
         are_positioned = self.is_positioned and other.is_positioned
         return are_positioned and not self.touches(other.offset, other.offset + (other.length or 0))
 
@@ -53,11 +53,11 @@ class File:
     uses_direct_io: bool = False
     has_races: bool = False
     """Whether concurrent changes may have taken effect in another order than the trace shows."""
-    pending: deque[Change] = field(default_factory=deque)
+    pending: deque[FileChange] = field(default_factory=deque)
     """All changes from the oldest one that is not durable."""
-    interrupted: list[Change] = field(default_factory=list)
+    interrupted: list[FileChange] = field(default_factory=list)
     """The changes of threads that were killed during the call. Each may have taken effect or not."""
-    calls_in_progress: dict[object, list[Change]] = field(default_factory=dict)
+    calls_in_progress: dict[object, list[FileChange]] = field(default_factory=dict)
     """For each call that is changing the file, the changes that other calls have completed in the meantime."""
 
     def give_up(self, reason: str) -> None:
@@ -65,7 +65,7 @@ class File:
         self.pending.clear()
         self.interrupted.clear()
 
-    def add(self, change: Change, concurrent: Iterable[Change] = ()) -> None:
+    def add(self, change: FileChange, concurrent: Iterable[FileChange] = ()) -> None:
         """Record a change whose call has succeeded."""
         self._give_up_if_interrupted()
         if self.unknown:
@@ -106,7 +106,7 @@ class File:
             apply_changes(durable, self.synced)
 
 
-def apply_changes(changes: Iterable[Change], path: Path) -> None:
+def apply_changes(changes: Iterable[FileChange], path: Path) -> None:
     """Apply changes to a scratch file, which is created if necessary."""
     with os.fdopen(os.open(path, os.O_RDWR | os.O_CREAT, 0o600), "r+b") as file:
         for change in changes:

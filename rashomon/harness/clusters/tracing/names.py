@@ -59,7 +59,7 @@ class Location(NamedTuple):
         return "" if self.directory is None else f"{self.directory.path}/{self.name}"
 
 
-class Names:
+class DirectoryTree:
     """The tree. `version` changes whenever an existing file gains or loses a name."""
 
     def __init__(self, home: str, copy: Path, file_for_copy: Callable[[Path], File]) -> None:

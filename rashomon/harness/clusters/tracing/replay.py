@@ -17,10 +17,17 @@ from itertools import count
 from pathlib import Path
 
 from rashomon.faults.cluster import ClusterError
-from rashomon.harness.clusters.tracing.calls import FORKS, Call, Descriptor, parse_descriptor, parse_path, read_calls
-from rashomon.harness.clusters.tracing.files import UNSEEN, Change, File
+from rashomon.harness.clusters.tracing.calls import (
+    FORKS,
+    Descriptor,
+    SystemCall,
+    parse_descriptor,
+    parse_path,
+    read_calls,
+)
+from rashomon.harness.clusters.tracing.files import UNSEEN, File, FileChange
 from rashomon.harness.clusters.tracing.mounts import syncfs_applies
-from rashomon.harness.clusters.tracing.names import Directory, Location, Names, Symlink, files_in
+from rashomon.harness.clusters.tracing.names import Directory, DirectoryTree, Location, Symlink, files_in
 from rashomon.harness.clusters.tracing.processes import Mapping, OpenFile, Thread
 
 NOT_CREATED = "strace doesn't show where it came from"
@@ -31,7 +38,7 @@ _MAYBE_SYNCED = "{} may have synced it"
 _OWN_DESCRIPTOR = re.compile(r"/(?:proc/(?:self|thread-self|(\d+))|dev)/fd/(\d+)")
 
 _Steps = Iterator[None]
-_Handler = Callable[[Call, Thread], _Steps]
+_Handler = Callable[[SystemCall, Thread], _Steps]
 
 
 @dataclass(eq=False)
@@ -48,7 +55,7 @@ class Replay:
     def __init__(self, record: Path, wanted: Collection[Path]) -> None:
         self._record, self._wanted = record, wanted
         self.home_path = os.fsdecode((record / "root").read_bytes())
-        self.names = Names(self.home_path, record / "synced", self._file_for_copy)
+        self.names = DirectoryTree(self.home_path, record / "synced", self._file_for_copy)
         self._threads: defaultdict[int, Thread] = defaultdict(Thread)
         self._name_changes: list[_NameChange] = []
         self._mapped_files: set[File] = set()
@@ -58,7 +65,7 @@ class Replay:
     def play(self, traces: Iterable[Path]) -> None:
         """Raises `ClusterError` if the traces may lack syncs."""
         handlers = self._handlers()
-        in_progress: dict[Call, _Steps] = {}
+        in_progress: dict[SystemCall, _Steps] = {}
         for call, has_ended in read_calls(traces):
             self._now += 1
             if has_ended:
@@ -100,7 +107,7 @@ class Replay:
     def _file_for_copy(self, copy: Path) -> File:
         return File(copy, copy.stat().st_size, replays_content=copy in self._wanted)
 
-    def _new_file(self, call: Call) -> File:
+    def _new_file(self, call: SystemCall) -> File:
         synced = self._record / f"new-{next(self._file_numbers)}"
         return File(synced, replays_content=synced in self._wanted, created_at=call.started_at)
 
@@ -151,7 +158,7 @@ class Replay:
         parent, _, name = shown_path.rpartition("/")
         return Location(self.names.directory_at(parent), name)
 
-    def _paths_in(self, call: Call, thread: Thread) -> list[tuple[Directory | None, str]]:
+    def _paths_in(self, call: SystemCall, thread: Thread) -> list[tuple[Directory | None, str]]:
         """Return each path among the arguments, with the directory that it is relative to."""
         paths, start = [], thread.cwd.directory
         for argument in call.arguments():
@@ -174,26 +181,26 @@ class Replay:
 
     # Threads and descriptors
 
-    def _fork(self, call: Call, thread: Thread) -> _Steps:
+    def _fork(self, call: SystemCall, thread: Thread) -> _Steps:
         if call.result > 0:
             self._threads[call.result] = thread.clone(call.text)
         yield
 
-    def _unshare(self, call: Call, thread: Thread) -> _Steps:
+    def _unshare(self, call: SystemCall, thread: Thread) -> _Steps:
         yield
         if call.succeeded and call.name == "unshare":
             thread.unshare(call.text)
         elif call.succeeded:
             thread.execute()
 
-    def _chdir(self, call: Call, thread: Thread) -> _Steps:
+    def _chdir(self, call: SystemCall, thread: Thread) -> _Steps:
         yield
         if call.succeeded and call.name == "fchdir":
             thread.cwd.directory = self._directory_of(parse_descriptor(call.text))
         elif call.succeeded:
             thread.cwd.directory = self.names.enter(self.names.locate(*self._paths_in(call, thread)[0]))
 
-    def _open(self, call: Call, thread: Thread) -> _Steps:
+    def _open(self, call: SystemCall, thread: Thread) -> _Steps:
         if thread.cwd.directory is None and call.text.startswith(b"AT_FDCWD<"):
             thread.cwd.directory = self._directory_of(parse_descriptor(call.text))
         yield
@@ -205,7 +212,7 @@ class Replay:
         if call.is_interrupted:
             for start, path in self._paths_in(call, thread) if b"O_TRUNC" in flags else ():
                 if isinstance(target := self.names.locate(start, path, follow=True).entry, File):
-                    self._add(call, target, Change(0))
+                    self._add(call, target, FileChange(0))
             return
         file = self._opened_file(call, parse_descriptor(call.result_text), flags)
         if file is None:
@@ -215,9 +222,9 @@ class Replay:
         thread.assign(call.result, OpenFile(file, is_synchronous, b"O_APPEND" in flags), b"O_CLOEXEC" in flags)
         file.uses_direct_io |= b"O_DIRECT" in flags
         if b"O_TRUNC" in flags and file.size:
-            self._add(call, file, Change(0))
+            self._add(call, file, FileChange(0))
 
-    def _opened_file(self, call: Call, descriptor: Descriptor, flags: set[bytes]) -> File | None:
+    def _opened_file(self, call: SystemCall, descriptor: Descriptor, flags: set[bytes]) -> File | None:
         """Return the file that a call has opened or created. None if it is not modeled."""
         path, changes_file = descriptor.path, bool(flags & {b"O_WRONLY", b"O_RDWR", b"O_CREAT", b"O_TRUNC"})
         if flags & {b"O_TMPFILE", b"__O_TMPFILE"}:
@@ -249,13 +256,13 @@ class Replay:
         directory.put(name, file)
         return file
 
-    def _close(self, call: Call, thread: Thread) -> _Steps:
+    def _close(self, call: SystemCall, thread: Thread) -> _Steps:
         thread.assign(
             parse_descriptor(call.text).number, None
         )  # another thread can get the number before the call ends
         yield
 
-    def _close_range(self, call: Call, thread: Thread) -> _Steps:
+    def _close_range(self, call: SystemCall, thread: Thread) -> _Steps:
         before = dict(thread.descriptors)
         yield
         if not call.succeeded:
@@ -268,7 +275,7 @@ class Replay:
             if number in numbers and thread.descriptors.get(number) is slot:
                 thread.assign(number, slot.open_file if b"CLOEXEC" in flags else None, close_on_exec=True)
 
-    def _dup(self, call: Call, thread: Thread) -> _Steps:
+    def _dup(self, call: SystemCall, thread: Thread) -> _Steps:
         original = parse_descriptor(call.text).number
         open_file = thread.open_file(original)
         yield
@@ -276,7 +283,7 @@ class Replay:
             close_on_exec = any(flag in (b"O_CLOEXEC", b"F_DUPFD_CLOEXEC") for flag in call.arguments())
             thread.assign(call.result, open_file, close_on_exec)
 
-    def _fcntl(self, call: Call, thread: Thread) -> _Steps:
+    def _fcntl(self, call: SystemCall, thread: Thread) -> _Steps:
         if b", F_DUPFD" in call.text:
             yield from self._dup(call, thread)
             return
@@ -292,7 +299,7 @@ class Replay:
             open_file.appends = b"O_APPEND" in flags
             open_file.file.uses_direct_io |= b"O_DIRECT" in flags
 
-    def _ioctl(self, call: Call, thread: Thread) -> _Steps:
+    def _ioctl(self, call: SystemCall, thread: Thread) -> _Steps:
         yield
         if not call.succeeded:
             return
@@ -305,7 +312,7 @@ class Replay:
             # `chattr +S`. On a directory, the files that are created in it inherit the attribute.
             self.names.distrust(self._location_of(descriptor.path), "it has the attribute for synchronous updates")
 
-    def _move_offset(self, call: Call, thread: Thread) -> _Steps:
+    def _move_offset(self, call: SystemCall, thread: Thread) -> _Steps:
         open_file = thread.open_file(parse_descriptor(call.text).number)
         yield
         if open_file is None or not call.succeeded:
@@ -317,14 +324,14 @@ class Replay:
 
     # Content
 
-    def _add(self, call: Call, file: File, change: Change, concurrent: Iterable[Change] = ()) -> None:
+    def _add(self, call: SystemCall, file: File, change: FileChange, concurrent: Iterable[FileChange] = ()) -> None:
         change.ended_at = self._now
         if call.is_interrupted:
             file.interrupted.append(change)
         else:
             file.add(change, concurrent)
 
-    def _write(self, call: Call, thread: Thread) -> _Steps:
+    def _write(self, call: SystemCall, thread: Thread) -> _Steps:
         descriptor = parse_descriptor(call.text)
         open_file = self._open_file(descriptor, thread)
         if open_file is None:  # if it is one of the replica's files, it was passed over a socket, with unknown flags
@@ -351,11 +358,11 @@ class Replay:
         offset = file.size if appends else int(position) if position.isdigit() else open_file.offset
         if not position.isdigit():
             open_file.offset = offset + length
-        change = Change(offset, length, data[:length], is_positioned=position.isdigit() and not appends)
+        change = FileChange(offset, length, data[:length], is_positioned=position.isdigit() and not appends)
         change.is_durable = call.succeeded and (open_file.is_synchronous or b"SYNC" in flags)
         self._add(call, file, change, concurrent)
 
-    def _resize(self, call: Call, thread: Thread) -> _Steps:
+    def _resize(self, call: SystemCall, thread: Thread) -> _Steps:
         location = Location(None, "")
         if call.name != "truncate":
             files, is_certain = self._possible_files(parse_descriptor(call.text), thread)
@@ -377,13 +384,13 @@ class Replay:
             if not is_certain:
                 file.give_up(UNSEEN)
             elif call.name != "fallocate":
-                self._add(call, file, Change(int(arguments[0])), concurrent)
+                self._add(call, file, FileChange(int(arguments[0])), concurrent)
             elif arguments[0] not in (b"0", b"FALLOC_FL_ALLOCATE_RANGE", b"FALLOC_FL_KEEP_SIZE"):
                 file.give_up("parts of it are zeroed by fallocate")
             elif b"KEEP_SIZE" not in arguments[0] and (size := int(arguments[1]) + int(arguments[2])) > file.size:
-                self._add(call, file, Change(size), concurrent)
+                self._add(call, file, FileChange(size), concurrent)
 
-    def _copy(self, call: Call, thread: Thread) -> _Steps:
+    def _copy(self, call: SystemCall, thread: Thread) -> _Steps:
         yield
         arguments = call.arguments()
         places = [place for place, argument in enumerate(arguments) if b"<" in argument]
@@ -397,7 +404,7 @@ class Replay:
 
     # Syncs
 
-    def _fsync(self, call: Call, thread: Thread) -> _Steps:
+    def _fsync(self, call: SystemCall, thread: Thread) -> _Steps:
         began_at = self._now
         files, is_certain = self._possible_files(parse_descriptor(call.text), thread)
         yield
@@ -407,7 +414,7 @@ class Replay:
             else:
                 file.maybe_sync(_MAYBE_SYNCED.format(call.name))
 
-    def _sync(self, call: Call, thread: Thread) -> _Steps:
+    def _sync(self, call: SystemCall, thread: Thread) -> _Steps:
         began_at = self._now
         yield
         if not call.succeeded:
@@ -421,7 +428,7 @@ class Replay:
             elif applies is None:
                 file.maybe_sync(_MAYBE_SYNCED.format(call.name))
 
-    def _asynchronous_io(self, call: Call, thread: Thread) -> _Steps:
+    def _asynchronous_io(self, call: SystemCall, thread: Thread) -> _Steps:
         yield
         if call.succeeded:  # strace is told to make these calls fail
             raise ClusterError(
@@ -430,7 +437,7 @@ class Replay:
 
     # Memory mappings
 
-    def _mmap(self, call: Call, thread: Thread) -> _Steps:
+    def _mmap(self, call: SystemCall, thread: Thread) -> _Steps:
         yield
         if not call.succeeded or not (thread.memory.mappings or b"MAP_SHARED" in call.text):
             return
@@ -445,7 +452,7 @@ class Replay:
             if b"PROT_WRITE" in protection:
                 file.give_up(_MAPPED)
 
-    def _mremap(self, call: Call, thread: Thread) -> _Steps:
+    def _mremap(self, call: SystemCall, thread: Thread) -> _Steps:
         address = parse_descriptor(call.text).number
         moved = thread.memory.within(address, address + 1)
         yield
@@ -454,13 +461,13 @@ class Replay:
             thread.memory.unmap(start, end)
             thread.memory.mappings += [Mapping(start, end, mapping.file, mapping.offset) for mapping in moved]
 
-    def _mprotect(self, call: Call, thread: Thread) -> _Steps:
+    def _mprotect(self, call: SystemCall, thread: Thread) -> _Steps:
         yield
         if call.succeeded and b"PROT_WRITE" in call.text:
             for mapping in self._mappings_in(call, thread):
                 mapping.file.give_up(_MAPPED)
 
-    def _msync(self, call: Call, thread: Thread) -> _Steps:
+    def _msync(self, call: SystemCall, thread: Thread) -> _Steps:
         began_at = self._now
         yield
         if not call.succeeded or b"MS_SYNC" not in call.text:  # `MS_ASYNC` does nothing on Linux
@@ -470,13 +477,13 @@ class Replay:
         for file in () if thread.memory.is_known else self._mapped_files:
             file.maybe_sync(_MAYBE_SYNCED.format(call.name))
 
-    def _mappings_in(self, call: Call, thread: Thread) -> list[Mapping]:
+    def _mappings_in(self, call: SystemCall, thread: Thread) -> list[Mapping]:
         address, length = call.arguments()[:2]
         return thread.memory.within(*_pages(parse_descriptor(address).number, int(length)))
 
     # Names
 
-    def _make_name(self, call: Call, thread: Thread) -> _Steps:
+    def _make_name(self, call: SystemCall, thread: Thread) -> _Steps:
         paths = self._paths_in(call, thread)
         yield
         if not call.succeeded:
@@ -491,7 +498,7 @@ class Replay:
             if not is_used:
                 self.names.put(location, Directory(is_complete=is_modeled))
 
-    def _change_name(self, call: Call, thread: Thread) -> _Steps:
+    def _change_name(self, call: SystemCall, thread: Thread) -> _Steps:
         kind = call.name.removesuffix("2").removesuffix("at")
         paths = self._paths_in(call, thread)
         if len(paths) < (1 if kind == "unlink" else 2):
@@ -534,7 +541,7 @@ class Replay:
             self.names.put(source, replaced if b"RENAME_EXCHANGE" in flags.split(b"|") else None)
             self.names.put(target, entry)
 
-    def _file_linked_by_descriptor(self, call: Call, thread: Thread, source: str) -> File | None:
+    def _file_linked_by_descriptor(self, call: SystemCall, thread: Thread, source: str) -> File | None:
         """Return the source of `linkat(fd, "", ...)` or `linkat(..., "/proc/self/fd/N", ...)`, which name an `O_TMPFILE`."""
         if not source:
             number = parse_descriptor(call.text).number

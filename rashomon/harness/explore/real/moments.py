@@ -13,7 +13,7 @@ from contextlib import ExitStack, closing
 from functools import lru_cache
 
 from rashomon.faults.cluster import ClusterError
-from rashomon.harness.clusters.cluster import Cluster
+from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.clusters.watches import FolderWatch, LogWatch
 from rashomon.harness.report.log_lines import readable
 from rashomon.harness.runs.triggers import contains
@@ -41,7 +41,7 @@ class MomentCounter:
     def __init__(self) -> None:
         self.counts: Counter[MomentKey] = Counter()
 
-    def observe(self, cluster: Cluster) -> Task[None]:
+    def observe(self, cluster: RealCluster) -> Task[None]:
         """Watch all replicas until the task is stopped. Ends at once if their logs and files aren't on this machine."""
         try:
             with ExitStack() as stack:

@@ -16,7 +16,7 @@ import yaml
 from pydantic import ValidationError
 
 from rashomon.harness.errors import RunFailed
-from rashomon.harness.explore.real.search import Finding, SearchState
+from rashomon.harness.explore.real.search import RealFinding, SearchState
 from rashomon.harness.explore.real.subject import Subject
 from rashomon.harness.files import write_atomically
 from rashomon.harness.runs.run import campaign_folder, files_beside
@@ -62,7 +62,7 @@ def save_state(folder: Path, state: SearchState) -> None:
         raise RunFailed(f"cannot write in {folder} ({error.strerror}): free some space") from error
 
 
-def _campaign_text(finding: Finding) -> str:
+def _campaign_text(finding: RealFinding) -> str:
     best = finding.best
     campaign = {
         "name": best.entry["name"],

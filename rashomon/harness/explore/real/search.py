@@ -45,7 +45,7 @@ class Trial:
 
 
 @dataclass(frozen=True)
-class Outcome:
+class RunOutcome:
     """What a run showed."""
 
     verdict: Verdict | Literal["failed"]
@@ -65,7 +65,7 @@ class Run(BaseModel):
     anomalies: list[str] = []
 
 
-class Moment(BaseModel):
+class SavedTrigger(BaseModel):
     subject: int
     trigger: dict[str, str]
     count: int
@@ -90,7 +90,7 @@ class Version(BaseModel):
         return {**self.entry, "seeds": self.entry["seeds"] + self.tried + 1}
 
 
-class Finding(BaseModel):
+class RealFinding(BaseModel):
     subject: int
     anomalies: list[str]
     sentence: str
@@ -123,8 +123,8 @@ class SearchState(BaseModel):
     seconds: float = 0.0
     draws: int = 0
     runs: list[Run] = []
-    findings: list[Finding] = []
-    moments: list[Moment] = []
+    findings: list[RealFinding] = []
+    moments: list[SavedTrigger] = []
     first_tries: dict[str, str] = {}
     """By subject and workload, as `0 log`: why it is left out; empty if it isn't."""
     shapes_with_findings: list[str] = []
@@ -156,7 +156,7 @@ class Search:
         sources.insert(len(sources) if purposes[-1:] == ["reduction"] else 0, reductions)
         return next((trial for source in sources for trial in source), None)
 
-    def record(self, trial: Trial, outcome: Outcome) -> Finding | None:
+    def record(self, trial: Trial, outcome: RunOutcome) -> RealFinding | None:
         """Count the run. Returns the finding that it has shown first, or that it has tried to show again."""
         state = self.state
         said = {name: getattr(outcome, name) for name in ("verdict", "reason", "folder", "anomalies")}
@@ -234,7 +234,7 @@ class Search:
                 if entry := plan.at_moment(moment.trigger, reactions[place], moment.seen_in, moment.keeps_faults):
                     yield Trial("moment", moment.subject, entry, number=number, reaction=place)
 
-    def _learn(self, trial: Trial, outcome: Outcome) -> None:
+    def _learn(self, trial: Trial, outcome: RunOutcome) -> None:
         if self.plans[trial.subject].subject.explore.triggers == {}:
             return
         known = {
@@ -247,12 +247,12 @@ class Search:
                 if keeps and not known[key].keeps_faults:
                     known[key].seen_in, known[key].keeps_faults = trial.entry, True
             elif len(known) < MOST_MOMENTS:
-                known[key] = Moment(
+                known[key] = SavedTrigger(
                     subject=trial.subject, trigger=dict(key), count=count, seen_in=trial.entry, keeps_faults=keeps
                 )
                 self.state.moments.append(known[key])
 
-    def _skip_moments_that_need_others(self, trial: Trial, outcome: Outcome) -> None:
+    def _skip_moments_that_need_others(self, trial: Trial, outcome: RunOutcome) -> None:
         """If a single replica has waited in vain for a moment, it would do so for all others that didn't come in that run."""
         awaited = self.state.moments[trial.number]
         if not REACTIONS[_sort_of(awaited)][trial.reaction].is_alone or not outcome.moments:
@@ -262,7 +262,7 @@ class Search:
             if moment.seen_in == awaited.seen_in and _sort_of(moment) == _sort_of(awaited):
                 moment.next_reaction = max(moment.next_reaction, trial.reaction + 1)
 
-    def _add_finding(self, trial: Trial, outcome: Outcome) -> Finding | None:
+    def _add_finding(self, trial: Trial, outcome: RunOutcome) -> RealFinding | None:
         """Returns the finding if it is new: no known one has one of its anomalies, and needs no other kinds of faults."""
         faults = _kinds_of_faults(trial.entry)
         for known in self.state.findings:
@@ -273,7 +273,7 @@ class Search:
                 return None
         if trial.purpose == "shape":
             self.state.shapes_with_findings.append(f"{trial.subject} {trial.words}")
-        finding = Finding(
+        finding = RealFinding(
             subject=trial.subject,
             anomalies=list(outcome.anomalies),
             sentence=outcome.reason,
@@ -283,7 +283,7 @@ class Search:
         self.state.findings.append(finding)
         return finding
 
-    def _count_version(self, finding: Finding, trial: Trial, outcome: Outcome) -> None:
+    def _count_version(self, finding: RealFinding, trial: Trial, outcome: RunOutcome) -> None:
         version = finding.smaller or finding.best
         version.tried += 1
         has_shown = not set(outcome.anomalies).isdisjoint(finding.anomalies)
@@ -303,14 +303,14 @@ class Search:
         finding.smaller = _next_version(finding) if finding.is_repeated and finding.best.showed else None
 
 
-def _next_version(finding: Finding) -> Version | None:
+def _next_version(finding: RealFinding) -> Version | None:
     for change, entry in smaller_versions(finding.best.entry):
         if change not in finding.refused and not why_impossible(entry):
             return Version(entry=entry, change=change)
     return None
 
 
-def _sort_of(moment: Moment) -> str:
+def _sort_of(moment: SavedTrigger) -> str:
     return "file" if "file" in moment.trigger else "log"
 
 

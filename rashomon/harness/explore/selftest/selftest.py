@@ -10,10 +10,10 @@ from concurrent.futures import FIRST_COMPLETED, Executor, wait
 
 from rashomon.harness.explore.executor import POLL_SECONDS, executor_or_local
 from rashomon.harness.explore.exploration import (
-    Budget,
     CaseResult,
     DistinctFinding,
     Exploration,
+    ExplorationBudget,
     RunFunction,
 )
 from rashomon.harness.explore.selftest.attribution import Attribution, attribute_finding
@@ -38,7 +38,7 @@ class Selftest:
     def __init__(
         self,
         cases: Sequence[Case],
-        budget: Budget,
+        budget: ExplorationBudget,
         *,
         jobs: int,
         first_seed: int | None = None,

@@ -4,7 +4,7 @@
 
     {"format": 1, "started": ISO 8601 in UTC, "jobs": processes, "interrupted": true or false,
      "seconds": real time, "processor_seconds": of all runs, "runs": of all cases, "shrunk": true or false,
-     "rows": [see `Row`; fields at their defaults are left out]}
+     "rows": [see `SelftestRow`; fields at their defaults are left out]}
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ FAILED = "failed"
 
 
 @checked_dataclass(frozen=True)
-class Row:
+class SelftestRow:
     """The result of one case."""
 
     protocol: str
@@ -108,14 +108,14 @@ class Row:
 
 
 @dataclass(frozen=True)
-class Summary:
+class SelftestSummary:
     """The result of a selftest."""
 
     started: str
     jobs: int
     interrupted: bool
     seconds: float
-    rows: tuple[Row, ...]
+    rows: tuple[SelftestRow, ...]
     shrunk: bool = False
 
     @property
@@ -130,11 +130,11 @@ class Summary:
         return any(row.outcome == outcome for row in self.rows)
 
 
-def make_row(case: Case, **fields: Any) -> Row:
-    return Row(case.protocol, case.protocol_with_options, case.sort, case.name, hinted=case.has_hint, **fields)
+def make_row(case: Case, **fields: Any) -> SelftestRow:
+    return SelftestRow(case.protocol, case.protocol_with_options, case.sort, case.name, hinted=case.has_hint, **fields)
 
 
-def exit_code(summary: Summary) -> int:
+def exit_code(summary: SelftestSummary) -> int:
     """The exit code, by severity: a run failed, a false alarm, interrupted, a bug not found, unknown."""
     if any(row.problem for row in summary.rows):
         return EXIT_RUN_FAILED
@@ -150,7 +150,7 @@ def exit_code(summary: Summary) -> int:
 # Sentences and tables
 
 
-def summarize(rows: Sequence[Row]) -> str:
+def summarize(rows: Sequence[SelftestRow]) -> str:
     """`81 of 82 found, no false alarm in 9,000 runs of correct protocols; 11,204 runs`."""
     with_finding = [row for row in rows if row.expects_finding]
     correct = [row for row in rows if not row.expects_finding]
@@ -165,7 +165,7 @@ def summarize(rows: Sequence[Row]) -> str:
     return f"{', '.join(parts)}; {_count_runs(rows)}"
 
 
-def _count_runs(rows: Sequence[Row]) -> str:
+def _count_runs(rows: Sequence[SelftestRow]) -> str:
     return _count(sum(row.runs for row in rows), "run")
 
 
@@ -173,19 +173,19 @@ def _count(number: int, noun: str) -> str:
     return f"{number:,} {noun}" if number == 1 else f"{number:,} {noun}s"
 
 
-def describe_findings(row: Row) -> str:
+def describe_findings(row: SelftestRow) -> str:
     """`linearizable: stale read (+ 2)`: the first finding of the run, and how many more it has."""
     more = len(row.by) - 1
     return (row.by[0] + (f" (+ {more})" if more else "")) if row.by else ""
 
 
-def describe_needed_faults(row: Row) -> str:
+def describe_needed_faults(row: SelftestRow) -> str:
     if row.mattered is None:
         return ""
     return ", ".join(row.mattered) or "load alone"
 
 
-def describe_size(row: Row) -> str:
+def describe_size(row: SelftestRow) -> str:
     """`5 operations, 2 faults`: the size of the shrunk run."""
     if row.operations is None:
         return ""
@@ -198,7 +198,7 @@ class ResultTable(NamedTuple):
 
     title: str
     columns: Sequence[str]
-    rows: list[tuple[Row, Sequence[str]]]
+    rows: list[tuple[SelftestRow, Sequence[str]]]
     """Each row with its cells."""
 
 
@@ -210,7 +210,7 @@ _TITLES: dict[Sort, str] = {
 }
 
 
-def tables(rows: Iterable[Row]) -> Iterator[ResultTable]:
+def tables(rows: Iterable[SelftestRow]) -> Iterator[ResultTable]:
     """One table for each sort of cases."""
     rows = list(rows)
     for sort, title in _TITLES.items():
@@ -224,18 +224,18 @@ def tables(rows: Iterable[Row]) -> Iterator[ResultTable]:
             )
 
 
-def _cells_with_finding(row: Row) -> Sequence[str]:
+def _cells_with_finding(row: SelftestRow) -> Sequence[str]:
     outcome = row.outcome + (" with a hint" if row.hinted else "") + (f" ({row.problem})" if row.problem else "")
     figures = (f"{row.runs:,}", f"{row.seconds:.1f}")
     return row.title, outcome, describe_findings(row), *figures, describe_needed_faults(row), describe_size(row)
 
 
-def _cells_of_correct(row: Row) -> Sequence[str]:
+def _cells_of_correct(row: SelftestRow) -> Sequence[str]:
     reason = row.problem or ("" if row.outcome == NO_FALSE_ALARM else row.sentence or "")
     return row.title, row.outcome, f"{row.runs:,}", f"{row.seconds:.0f}", reason
 
 
-def as_markdown(summary: Summary) -> str:
+def as_markdown(summary: SelftestSummary) -> str:
     """The whole result as a page."""
     interrupted = " It was interrupted: the table has the results until then." if summary.interrupted else ""
     begin = f"Run on {summary.started[:10]} on the simulated cluster"
@@ -254,7 +254,7 @@ def markdown_table(columns: Sequence[str], rows: Iterable[Sequence[str]]) -> str
 # Files
 
 
-def write(folder: Path, summary: Summary) -> tuple[Path, Path]:
+def write(folder: Path, summary: SelftestSummary) -> tuple[Path, Path]:
     """Write `selftest.json` and `selftest.md`, and return their paths. Raises `RunFailed` if that fails."""
     try:
         folder.mkdir(parents=True, exist_ok=True)
@@ -266,22 +266,22 @@ def write(folder: Path, summary: Summary) -> tuple[Path, Path]:
         ) from error
 
 
-def as_json_text(summary: Summary) -> str:
+def as_json_text(summary: SelftestSummary) -> str:
     """The text of `selftest.json`, with one line for each row."""
     data = {"format": FORMAT, **asdict(summary)}
     data |= {"runs": summary.runs, "processor_seconds": round(summary.processor_seconds, 1)}
-    defaults = {field.name: field.default for field in fields(Row)}
+    defaults = {field.name: field.default for field in fields(SelftestRow)}
     rows = [{name: value for name, value in row.items() if value is not defaults[name]} for row in data.pop("rows")]
     lines = ",\n".join("  " + json.dumps(row, ensure_ascii=False) for row in rows)
     return json.dumps(data, indent=1, ensure_ascii=False)[:-2] + ',\n "rows": [\n' + lines + "\n ]\n}\n"
 
 
-def read(path: Path) -> Summary:
+def read(path: Path) -> SelftestSummary:
     """Read `selftest.json`. Raises `BadInput` for any other file."""
     try:
         data = json.loads(path.read_text("utf-8"))
         known = {name: data[name] for name in ("started", "jobs", "interrupted", "seconds", "shrunk")}
-        return Summary(**known, rows=TypeAdapter(tuple[Row, ...]).validate_python(data["rows"]))
+        return SelftestSummary(**known, rows=TypeAdapter(tuple[SelftestRow, ...]).validate_python(data["rows"]))
     except OSError as error:
         raise BadInput(f"cannot read {path} ({error.strerror}): name the selftest.json of a selftest") from error
     except (ValueError, KeyError, TypeError, ValidationError) as error:

@@ -36,7 +36,7 @@ from rashomon.harness.explore.simulate_and_check import (
 from rashomon.harness.simulator.run import SimulationResult, simulate
 from rashomon.harness.spec import RunSpec
 
-# Shares of the budget after which the search changes, see `_Search.run`.
+# Shares of the budget after which the search changes, see `_ShrinkSearch.run`.
 _END_OF_OWN_RUN = 0.4
 _END_OF_SIMILAR_RUNS = 0.8
 _AFTER_FINDING_NS = 100_000_000  # simulated time: the operations that are open have an end, too
@@ -89,7 +89,7 @@ def shrink(
     budget = ShrinkBudget(limit_seconds, max_attempts, cancelled)
     in_time = budget.interrupt(_END_OF_OWN_RUN, EXTRA_SECONDS)
     simulated, finding = _simulate_until_found(spec, kind, found_at_ns, in_time)
-    search = _Search(spec, finding, budget, progress, min_replicas, search_number)
+    search = _ShrinkSearch(spec, finding, budget, progress, min_replicas, search_number)
     scenario_run = spec if spec.scenario is not None else as_scenario(spec, simulated, finding.kind)
     kept = finding if scenario_run is spec and finding.sentence else _same_finding(scenario_run, finding, in_time)
     was_in_time = not in_time.is_set()
@@ -177,7 +177,7 @@ def _same_finding(spec: RunSpec, finding: RunFinding, interrupt: threading.Event
     return next((one for one in findings_of(spec, interrupt=interrupt) if one.is_like(finding)), None)
 
 
-class _Search:
+class _ShrinkSearch:
     """Looks for the smallest run with a finding of one kind."""
 
     def __init__(

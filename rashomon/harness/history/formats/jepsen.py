@@ -29,7 +29,7 @@ from typing import Any
 from rashomon.harness.history.events import NEMESIS, Event
 from rashomon.harness.history.formats import edn
 from rashomon.harness.history.formats.text import BadLine, numbered_lines, open_text
-from rashomon.harness.history.operations import TRANSACTION, Operation, PairedOperations
+from rashomon.harness.history.operations import TRANSACTION, HistoryOperation, PairedOperations
 from rashomon.harness.history.values import canonical, show
 
 RETURNING = frozenset({"read", "get", "dequeue", "pop", "contains"})
@@ -82,7 +82,7 @@ def drop_early_results(record: PairedOperations) -> bool:
     return True
 
 
-def is_read_of_nil(operation: Operation) -> bool:
+def is_read_of_nil(operation: HistoryOperation) -> bool:
     """Whether the operation is a read that returned null."""
     return operation.result is None and operation.f == "read" and operation.type == "ok"
 

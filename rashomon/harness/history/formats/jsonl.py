@@ -40,7 +40,14 @@ from rashomon.harness.history.formats.text import (
     open_text,
 )
 from rashomon.harness.history.formats.transactions import StepCollector
-from rashomon.harness.history.operations import TRANSACTION, TXN, Operation, PairedOperations, complete, without_failed
+from rashomon.harness.history.operations import (
+    TRANSACTION,
+    TXN,
+    HistoryOperation,
+    PairedOperations,
+    complete,
+    without_failed,
+)
 from rashomon.harness.history.values import MAX_DEPTH, canonical, parse_json, show
 
 _BLOCK_BYTES = 1 << 16
@@ -51,7 +58,7 @@ _DECODER = json.JSONDecoder()
 _parse_plain = Decoder().decode
 
 
-def read_jsonl(path: Path, rows: Rows) -> Iterator[tuple[int, Event | Operation]]:
+def read_jsonl(path: Path, rows: Rows) -> Iterator[tuple[int, Event | HistoryOperation]]:
     """Yield the events of a file, or its operations. A torn last line is left out: its writer was killed."""
     open_values: dict[Any, Any] = {}
     """By process, the value of its open operation."""
@@ -171,7 +178,7 @@ def _items_in_any_lines(path: Path) -> Iterator[tuple[int, Any]]:
             position = end
 
 
-class _Line(Struct, gc=False):
+class _EventLine(Struct, gc=False):
     """What an event tells of an operation. Its names are those of `rashomon.harness.history.events`."""
 
     process: int | str
@@ -200,8 +207,8 @@ def read_operations(
     line_numbers = array("q")
     lines = _lines(path, report, line_numbers, limits_depth=collector is None)
     default_f = None if collector is None else TXN
-    operations: list[Operation] = []
-    open_operations: dict[int | str, Operation] = {}
+    operations: list[HistoryOperation] = []
+    open_operations: dict[int | str, HistoryOperation] = {}
     """By process."""
     has_times = False
     latest = 0
@@ -237,7 +244,7 @@ def read_operations(
                     return None  # it may be a key and a value, as in Jepsen's histories
                 replica = event.replica
                 # There are few different functions, keys and replicas.
-                operation = open_operations[process] = Operation(
+                operation = open_operations[process] = HistoryOperation(
                     process, intern(f), intern(event.key), None if value is UNSET else value, None, "info", time,
                     None, None if replica is None else intern(replica), position, position, None,
                 )  # fmt: skip
@@ -271,12 +278,12 @@ def read_operations(
 
 def _lines(
     path: Path, report: Callable[[int], None], line_numbers: array[int], limits_depth: bool
-) -> Iterator[list[_Line]]:
+) -> Iterator[list[_EventLine]]:
     """Yield the lines of the file, in parts. Raises `ValueError` or `MsgspecError` if one is unusual.
 
     Without `limits_depth`, the caller has to reject values that are nested too deeply.
     """
-    decode = Decoder(_Line).decode_lines
+    decode = Decoder(_EventLine).decode_lines
     count, first_number = 0, 1
     for block in _blocks(path):
         report(count)

@@ -21,7 +21,7 @@ from rashomon.harness.history.formats.jepsen import ResultTracker
 from rashomon.harness.history.formats.jsonl import json_objects
 from rashomon.harness.history.formats.rows import make_operation
 from rashomon.harness.history.formats.text import BadLine, numbered_lines
-from rashomon.harness.history.operations import Operation
+from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import show
 
 LOG_LINE = re.compile(
@@ -41,7 +41,7 @@ def has_operations(head: str) -> bool:
     return all(f'"{name}"' in head for name in ("Input", "Call", "Output", "Return"))
 
 
-def read_porcupine(path: Path) -> Iterator[tuple[int, Event | Operation]]:
+def read_porcupine(path: Path) -> Iterator[tuple[int, Event | HistoryOperation]]:
     """Yield the events of a key-value log, or the operations of JSON."""
     return _read_log(path) if is_porcupine_log(path) else _read_json(path)
 
@@ -70,7 +70,7 @@ def _read_log(path: Path) -> Iterator[tuple[int, Event]]:
         yield number, results.add_result(event)
 
 
-def _read_json(path: Path) -> Iterator[tuple[int, Operation]]:
+def _read_json(path: Path) -> Iterator[tuple[int, HistoryOperation]]:
     busy_until: dict[Any, int] = {}
     """By client."""
     for line, item in json_objects(path):

@@ -23,7 +23,7 @@ from rashomon.harness.history.formats.rows import (
 from rashomon.harness.history.formats.text import BadLine
 from rashomon.harness.history.formats.timestamps import TimeOrder, with_timestamps
 from rashomon.harness.history.formats.transactions import StepCollector, collect_rows, with_defaults, with_results
-from rashomon.harness.history.operations import Operation, PairedOperations, pair_events
+from rashomon.harness.history.operations import HistoryOperation, PairedOperations, pair_events
 from rashomon.harness.history.values import PLAIN_TYPES
 
 _EVENT_KEYS = ("process", "f", "key", "value", "result", "type", "time", "replica")
@@ -31,7 +31,7 @@ _KEYS_BESIDES_STEPS = ("process", "f", "type", "time", "replica")
 
 
 def record_from(
-    items: Iterable[Mapping[str, Any] | Operation],
+    items: Iterable[Mapping[str, Any] | HistoryOperation],
     collector: StepCollector | None = None,
     time_order: TimeOrder = "sorted",
 ) -> PairedOperations:
@@ -59,10 +59,10 @@ def record_from(
         return PairedOperations()
     all_items = chain([first], rest)
     try:
-        if isinstance(first, Operation) or is_operation(_mapping(first, 0)):
+        if isinstance(first, HistoryOperation) or is_operation(_mapping(first, 0)):
             rows = Rows(are_transactions=collector is not None)
             record = record_from_intervals(_operations(all_items, rows, collector), lambda number: number)
-            return record if isinstance(first, Operation) else rows.finish(record)
+            return record if isinstance(first, HistoryOperation) else rows.finish(record)
         if collector is not None:
             return _pair_transactions(all_items, time_order, collector)
         events, has_times = with_timestamps(_events(all_items), time_order)
@@ -76,15 +76,15 @@ def record_from(
 
 
 def _operations(
-    items: Iterable[Mapping[str, Any] | Operation], rows: Rows, collector: StepCollector | None
-) -> list[Operation]:
-    def as_operation(item: Mapping[str, Any] | Operation, number: int) -> Operation:
-        if not isinstance(item, Operation):
+    items: Iterable[Mapping[str, Any] | HistoryOperation], rows: Rows, collector: StepCollector | None
+) -> list[HistoryOperation]:
+    def as_operation(item: Mapping[str, Any] | HistoryOperation, number: int) -> HistoryOperation:
+        if not isinstance(item, HistoryOperation):
             return rows.operation(_mapping(item, number), number)
         return item if collector is None else structs.replace(item)  # a collector empties the operation
 
     made = map(as_operation, items, count())
-    operations: list[Operation] = []
+    operations: list[HistoryOperation] = []
     try:
         for operation in made if collector is None else collect_rows(made, collector.add):
             operations.append(operation)
@@ -96,7 +96,7 @@ def _operations(
 
 
 def _pair_transactions(
-    items: Iterable[Mapping[str, Any] | Operation], time_order: TimeOrder, collector: StepCollector
+    items: Iterable[Mapping[str, Any] | HistoryOperation], time_order: TimeOrder, collector: StepCollector
 ) -> PairedOperations:
     """Pair the events of transactions as a stream. The collector converts their steps to plain values."""
 
@@ -105,7 +105,7 @@ def _pair_transactions(
             return item.copy()
         return dict(with_plain_values(_mapping(item, number), _KEYS_BESIDES_STEPS, number))
 
-    def collect(operation: Operation, number: int) -> None:
+    def collect(operation: HistoryOperation, number: int) -> None:
         try:
             collector.add(operation, number)
         except BadHistory as error:
@@ -125,7 +125,7 @@ def _mapping(item: object, number: int) -> Mapping[str, Any]:
     return item
 
 
-def _events(items: Iterable[Mapping[str, Any] | Operation]) -> Iterator[Event]:
+def _events(items: Iterable[Mapping[str, Any] | HistoryOperation]) -> Iterator[Event]:
     events = [dict(with_plain_values(_mapping(item, number), _EVENT_KEYS, number)) for number, item in enumerate(items)]
     keyed = has_keys(enumerate(events)) is True
     results = ResultTracker() if keyed or has_results_as_values(events) else None

@@ -55,7 +55,7 @@ from rashomon.harness.history.formats.transactions import (
     with_unknown_outcome_if_error,
 )
 from rashomon.harness.history.garbage import garbage_collection_paused
-from rashomon.harness.history.operations import Operation, PairedOperations, pair_events, set_positions_by_time
+from rashomon.harness.history.operations import HistoryOperation, PairedOperations, pair_events, set_positions_by_time
 from rashomon.node.registry import unknown_name
 
 _Parser = Callable[[Path, Rows], Iterator[tuple[int, Any]]]
@@ -112,7 +112,7 @@ class HistoryReader:
         """The line (from 1) in which the last event ended."""
         self.has_intervals = False
         """Whether the file has turned out to be a table of operations, not of events."""
-        self._operations: list[Operation] = []
+        self._operations: list[HistoryOperation] = []
         """Those of a table, in the order of its rows."""
         self.has_all_rows = True
         """Whether no row of a table of operations was left out."""
@@ -214,7 +214,7 @@ class HistoryReader:
         record.lines = self._lines
         return record
 
-    def _collect(self, collector: StepCollector, operation: Operation, number: int) -> None:
+    def _collect(self, collector: StepCollector, operation: HistoryOperation, number: int) -> None:
         try:
             collector.add(operation, number)
         except BadHistory as error:
@@ -223,10 +223,10 @@ class HistoryReader:
     def _peek(self, items: Iterator[Any]) -> Iterator[Any]:
         """Set `has_intervals` by the first item, and return all items."""
         first = list(islice(items, 1))
-        self.has_intervals = any(isinstance(item, Operation) for item in first)
+        self.has_intervals = any(isinstance(item, HistoryOperation) for item in first)
         return chain(first, items)
 
-    def _read_rows(self, rows: Iterable[Operation], whole: bool = True) -> PairedOperations:
+    def _read_rows(self, rows: Iterable[HistoryOperation], whole: bool = True) -> PairedOperations:
         operations = self._operations = list(rows)
         self.has_all_rows = whole or self._rows.ends_with_time
         if not whole:
@@ -290,7 +290,7 @@ class HistoryReader:
         except OSError as error:
             raise BadInput(f"{self.path}: can't be read ({error.strerror})") from error
 
-    def locate(self, operation: Operation) -> str:
+    def locate(self, operation: HistoryOperation) -> str:
         """Return `file:line` of an operation of the record."""
         numbers = (number for number, one in enumerate(self._operations) if one is operation)
         return f"{self.path}:{self._lines[next(numbers, operation.index)]}"
@@ -309,7 +309,7 @@ class HistoryReader:
         """Yield events or operations, without what stands in the last line if that may lack its end."""
         last = max((number for number, line in numbered_lines(self._file) if line.strip()), default=0)
         items, is_first = self._items(), True
-        last_row: Operation | None = None
+        last_row: HistoryOperation | None = None
         while True:
             try:
                 item = next(items)
@@ -324,7 +324,7 @@ class HistoryReader:
             is_first = False
             if self.line < last or self._ends_with_bracket:
                 yield item
-            elif isinstance(item, Operation):
+            elif isinstance(item, HistoryOperation):
                 last_row = item
 
     def _with_times(self, events: Iterable[Event]) -> Iterator[Event]:
@@ -341,7 +341,7 @@ class HistoryReader:
             yield event
 
 
-def _return_late(operation: Operation, operations: list[Operation]) -> None:
+def _return_late(operation: HistoryOperation, operations: list[HistoryOperation]) -> None:
     """Let an operation return as late as it can have: before the next one of its process, or after all others were called."""
     if operation.return_ns is not None:
         calls = [one.call_ns for one in operations]
@@ -351,12 +351,12 @@ def _return_late(operation: Operation, operations: list[Operation]) -> None:
         operation.return_ns = max(operation.return_ns, min(own, default=max(calls)))
 
 
-def record_from_intervals(operations: list[Operation], line_of: Callable[[int], int]) -> PairedOperations:
+def record_from_intervals(operations: list[HistoryOperation], line_of: Callable[[int], int]) -> PairedOperations:
     """Return the record of operations of which only the times are known.
 
     Raises `BadLine` if two operations of one process overlap; `line_of` returns the line of an operation by its number.
     """
-    last: dict[int | str, Operation] = {}
+    last: dict[int | str, HistoryOperation] = {}
     numbers = {id(operation): number for number, operation in enumerate(operations)}
     ordered = sorted(operations, key=lambda operation: operation.call_ns)
     for operation in ordered:

@@ -21,7 +21,7 @@ from rashomon.harness.history.events import HARNESS, NEMESIS, BadHistory, Event
 from rashomon.harness.history.formats.jepsen import ResultTracker
 from rashomon.harness.history.formats.steps import StepParser
 from rashomon.harness.history.formats.text import MAX_TIME_NS, NOTHING, SECOND, BadLine, in_seconds
-from rashomon.harness.history.operations import TXN, Operation, PairedOperations
+from rashomon.harness.history.operations import TXN, HistoryOperation, PairedOperations
 from rashomon.harness.history.values import PLAIN_TYPES, canonical, json_value, show
 
 FIELDS = {
@@ -242,7 +242,7 @@ class Rows:
         parts += [f"ignored: {', '.join(self._ignored)}"] if self._ignored else []
         return "; ".join(filter(None, parts))
 
-    def operation(self, item: Mapping[str, Any], number: int) -> Operation:
+    def operation(self, item: Mapping[str, Any], number: int) -> HistoryOperation:
         """Return the operation that a mapping describes, as `record_from` says. Raises `BadLine` with this number."""
         names = tuple(item)
         columns = self.columns(names, number)
@@ -489,7 +489,7 @@ def make_operation(
     returned: int | None,
     replica: str | None,
     error: str | None = None,
-) -> Operation:
+) -> HistoryOperation:
     """Return an operation of which only the times (nanoseconds) are known. Raises `BadLine` if something is wrong with it."""
     if isinstance(process, float) and process.is_integer():
         process = int(process)  # pandas writes whole numbers so
@@ -505,7 +505,7 @@ def make_operation(
         raise BadLine(line, f"the time {in_seconds(max(call, returned or 0))} is too late to be one")
     if type != "ok":
         result = None
-    return Operation(
+    return HistoryOperation(
         process, f, key, value, result, type, call, returned if type != "info" else None, replica, 0, 0, None, error
     )
 

@@ -49,7 +49,7 @@ from rashomon.harness.history.formats.rows import (
     make_operation,
 )
 from rashomon.harness.history.formats.text import MAX_TIME_NS, NOTHING, BadLine, numbered_lines
-from rashomon.harness.history.operations import Operation
+from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import parse_json, visible
 
 _DELIMITERS = ",;\t|"
@@ -72,7 +72,7 @@ def _has_names(line: str) -> bool:
     return has_steps_column(fields) or ("f" in fields and bool(fields & {"process", "call"}))
 
 
-def read_csv(path: Path, rows: Rows) -> Iterator[tuple[int, Event | Operation]]:
+def read_csv(path: Path, rows: Rows) -> Iterator[tuple[int, Event | HistoryOperation]]:
     """Yield the events, or the operations, of a table, each with its line."""
     above, delimiter, has_blanks = _find_names(path)
     table = csv.reader(
@@ -176,7 +176,7 @@ class _Cells:
         """The line and the text of the first word for nothing that was written as a value."""
         self._has_read_nothing = False
 
-    def operation(self, row: list[str], line: int) -> Operation:
+    def operation(self, row: list[str], line: int) -> HistoryOperation:
         """Return the operation of a row, whose last cell is empty."""
         process, kind, f, key, value, result, replica, error, call, returned, _ = self._pick(row)
         if self._nameless:

@@ -19,7 +19,7 @@ from rashomon.harness.history.events import HARNESS, NEMESIS, BadHistory, Event
 from rashomon.harness.history.formats.jepsen import is_keyed_transaction, is_transaction
 from rashomon.harness.history.formats.rows import find_field, has_steps_column, is_error_result
 from rashomon.harness.history.formats.steps import READ_FUNCTIONS
-from rashomon.harness.history.operations import TRANSACTION, TXN, Operation
+from rashomon.harness.history.operations import TRANSACTION, TXN, HistoryOperation
 from rashomon.harness.history.values import show
 
 ITEMS_TO_RECOGNIZE = 100
@@ -34,7 +34,7 @@ class StepCollector(Protocol):
     def clear(self) -> None:
         """Forget all transactions, because the history is read again from its beginning."""
 
-    def add(self, operation: Operation, number: int) -> None:
+    def add(self, operation: HistoryOperation, number: int) -> None:
         """Take `value` and `result` out of the operation. Raises `BadHistory` if they are not steps.
 
         `number` is that of the operation's last event or of its row, from 0. The reader sets the final times and positions of
@@ -44,7 +44,7 @@ class StepCollector(Protocol):
 
 def holds_transaction(item: object) -> bool:
     """Whether an event, an operation or a row is a transaction."""
-    if isinstance(item, Operation):
+    if isinstance(item, HistoryOperation):
         values = [item.value, item.result]
     elif isinstance(item, Mapping):
         fields = {find_field(str(name))[0]: value for name, value in item.items()}
@@ -119,7 +119,7 @@ def with_results(events: Iterable[Event]) -> Iterator[Event]:
         yield event
 
 
-def with_unknown_outcome_if_error(operation: Operation) -> Operation:
+def with_unknown_outcome_if_error(operation: HistoryOperation) -> HistoryOperation:
     """Return the transaction of a row, with an unknown outcome if its result is an error such as `timeout`."""
     if is_error_result(operation.result):
         operation.error = str(operation.result)
@@ -127,7 +127,9 @@ def with_unknown_outcome_if_error(operation: Operation) -> Operation:
     return operation
 
 
-def collect_rows(operations: Iterable[Operation], collect: Callable[[Operation, int], None]) -> Iterator[Operation]:
+def collect_rows(
+    operations: Iterable[HistoryOperation], collect: Callable[[HistoryOperation, int], None]
+) -> Iterator[HistoryOperation]:
     """Yield the transactions of a table or list after passing each to `collect`, with its number."""
     for number, operation in enumerate(operations):
         collect(with_unknown_outcome_if_error(operation), number)

@@ -15,7 +15,14 @@ from typing import NamedTuple
 from rashomon.harness.errors import BadInput
 from rashomon.harness.spec import is_described
 from rashomon.harness.studies.availability.failures import Episode, Failures
-from rashomon.harness.studies.availability.outages import CAUSES, Lost, Measured, Variant, machine_for, measure
+from rashomon.harness.studies.availability.outages import (
+    CAUSES,
+    AvailabilityVariant,
+    Lost,
+    Measured,
+    machine_for,
+    measure,
+)
 from rashomon.node.protocol import Protocol
 from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.registry import UnknownName
@@ -23,8 +30,8 @@ from rashomon.node.registry import UnknownName
 YEAR_SECONDS = 365 * 86_400
 CHECKPOINT_EVERY = 30  # writes, of which the client sends one a second
 
-HOT_STANDBY = Variant("log-shipping, hot", "log-shipping")
-COLD_STANDBY = Variant(
+HOT_STANDBY = AvailabilityVariant("log-shipping, hot", "log-shipping")
+COLD_STANDBY = AvailabilityVariant(
     "log-shipping, cold", "log-shipping", {"passive": True, "compact_every": CHECKPOINT_EVERY}, CHECKPOINT_EVERY
 )
 _VARIANTS = {"log-shipping": (HOT_STANDBY, COLD_STANDBY)}
@@ -48,7 +55,7 @@ class Estimate:
         return sum(self.seconds_a_year.values())
 
 
-class Comparison(NamedTuple):
+class PeriodComparison(NamedTuple):
     """The seconds without an answer in one period."""
 
     title: str
@@ -62,9 +69,9 @@ class Comparison(NamedTuple):
         return (self.added_up_seconds - self.whole_seconds) / max(self.whole_seconds, 1.0)
 
 
-def variants_of(systems: Iterable[str]) -> list[Variant]:
+def variants_of(systems: Iterable[str]) -> list[AvailabilityVariant]:
     """Return the rows for these protocols; for all shipped ones if there is none. Raises `BadInput`."""
-    variants: list[Variant] = []
+    variants: list[AvailabilityVariant] = []
     for name in dict.fromkeys(systems) or PROTOCOLS.paths:
         try:
             found = None if is_described(name) else PROTOCOLS[name]
@@ -73,11 +80,11 @@ def variants_of(systems: Iterable[str]) -> list[Variant]:
         if not (isinstance(found, type) and issubclass(found, Protocol)):
             raise BadInput(f"--system {name}: only protocols can be simulated: name one such as raft")
         machine_for(name)
-        variants += _VARIANTS.get(name) or [Variant(name, name)]
+        variants += _VARIANTS.get(name) or [AvailabilityVariant(name, name)]
     return variants
 
 
-def estimate(variant: Variant, failures: Failures, kills: int, replay_seconds: float) -> Estimate:
+def estimate(variant: AvailabilityVariant, failures: Failures, kills: int, replay_seconds: float) -> Estimate:
     """Simulate episodes with so many kills in all. Raises `RunFailed`."""
     episodes = failures.draw_episodes(kills)
     spans = [span for episode in episodes for span in episode]
@@ -85,14 +92,16 @@ def estimate(variant: Variant, failures: Failures, kills: int, replay_seconds: f
     return add_up(variant.title, failures, episodes, measured)
 
 
-def compare(variant: Variant, failures: Failures, seconds: float, replay_seconds: float) -> Comparison:
+def compare(
+    variant: AvailabilityVariant, failures: Failures, seconds: float, replay_seconds: float
+) -> PeriodComparison:
     """Simulate the failures of one period twice: only the time around each of them, and all of it. Raises `RunFailed`."""
     spans = failures.draw_period(seconds)
     added_up, whole = (
         sum(sum(one.lost.values()) for one in measure(variant, failures, spans, replay_seconds, whole))
         for whole in (False, True)
     )
-    return Comparison(variant.title, added_up, whole)
+    return PeriodComparison(variant.title, added_up, whole)
 
 
 def add_up(title: str, failures: Failures, episodes: Sequence[Episode], measured: Sequence[Measured]) -> Estimate:

@@ -68,7 +68,7 @@ class Measured(NamedTuple):
 
 
 @dataclass(frozen=True)
-class Variant:
+class AvailabilityVariant:
     """A protocol with options: one row of the table."""
 
     title: str
@@ -79,7 +79,7 @@ class Variant:
 
 
 def measure(
-    variant: Variant, failures: Failures, spans: Iterable[Span], replay_seconds: float, whole: bool = False
+    variant: AvailabilityVariant, failures: Failures, spans: Iterable[Span], replay_seconds: float, whole: bool = False
 ) -> list[Measured]:
     """Simulate the spans, one after the other. With `whole` nothing is left out.
 
@@ -107,7 +107,9 @@ def machine_for(protocol: str) -> str:
 class _Cluster:
     """A simulated cluster and its client."""
 
-    def __init__(self, variant: Variant, replicas: int, seed: int, replay_seconds: float, whole: bool) -> None:
+    def __init__(
+        self, variant: AvailabilityVariant, replicas: int, seed: int, replay_seconds: float, whole: bool
+    ) -> None:
         self._machine = machine_for(variant.protocol)
         spec = RunSpec(
             campaign="availability",

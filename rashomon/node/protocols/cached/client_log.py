@@ -49,7 +49,7 @@ MESSAGE_TEMPLATES = {
 
 
 @dataclass
-class Copy:
+class LogCopy:
     """What one replica has of a log: the newest version of each item up to a position."""
 
     life: int = 0
@@ -89,7 +89,7 @@ class ClientLog:
         self._io = io
         self._is_replicated = is_replicated
         self._retry_seconds = retry_seconds
-        self.copies: dict[str, Copy] = {io.id: Copy()}
+        self.copies: dict[str, LogCopy] = {io.id: LogCopy()}
         """By owner."""
         self._others = self.replicas_of(io.id)[1:]
         self._stored_at: dict[str, int | None] = dict.fromkeys(self._others, 0)
@@ -111,7 +111,7 @@ class ClientLog:
     # ---- the own log
 
     @property
-    def own(self) -> Copy:
+    def own(self) -> LogCopy:
         """The own log. If it `is_sealed`, this cache owns nothing any more, and must tell the server so."""
         return self.copies[self._io.id]
 
@@ -130,7 +130,7 @@ class ClientLog:
     def begin(self, life: int) -> None:
         """Begin a new life with an empty log, if this one is older. What waited to be stored never will be."""
         if life > self.own.life:
-            self.copies[self._io.id] = Copy(life)
+            self.copies[self._io.id] = LogCopy(life)
             self._stored_at = dict.fromkeys(self._others, 0)
             self._waiting.clear()
 
@@ -172,11 +172,11 @@ class ClientLog:
 
     # ---- copies of logs
 
-    def _copy(self, owner: str, life: int) -> Copy:
+    def _copy(self, owner: str, life: int) -> LogCopy:
         """The copy of a log. An older life of its owner is forgotten."""
         copy = self.copies.get(owner)
         if copy is None or copy.life < life:
-            copy = self.copies[owner] = Copy(life)
+            copy = self.copies[owner] = LogCopy(life)
         return copy
 
     def _on_log(self, owner: str, message: Message) -> None:
@@ -190,7 +190,7 @@ class ClientLog:
             self._record(_log_record(owner, copy, message["changes"]))
         self._io.send(owner, {"type": "logged", "life": life, "position": copy.position})
 
-    def _seal_copy(self, owner: str, life: int) -> Copy | None:
+    def _seal_copy(self, owner: str, life: int) -> LogCopy | None:
         """Take no more entries of a log. Returns its copy; None if a newer life has begun."""
         copy = self._copy(owner, life)
         if copy.life > life:
@@ -294,5 +294,5 @@ class ClientLog:
             self._compacts_at = max(_FIRST_COMPACTION, 2 * len(records))
 
 
-def _log_record(owner: str, copy: Copy, changes: Changes) -> Record:
+def _log_record(owner: str, copy: LogCopy, changes: Changes) -> Record:
     return {"type": "log", "owner": owner, "life": copy.life, "position": copy.position, "changes": changes}

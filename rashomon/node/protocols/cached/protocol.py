@@ -67,7 +67,7 @@ from rashomon.node.protocols.cached.client_log import ClientLog
 from rashomon.node.protocols.cached.concurrency import Concurrency, Locking, Optimistic
 from rashomon.node.protocols.cached.items import Items
 from rashomon.node.protocols.cached.options import CachedOptions
-from rashomon.node.protocols.cached.server import Server
+from rashomon.node.protocols.cached.server import CacheServer
 from rashomon.node.protocols.cached.store import Store
 from rashomon.node.protocols.group import Group, GroupHost, GroupIo
 from rashomon.node.protocols.multi_paxos import MultiPaxos
@@ -122,7 +122,7 @@ class Cached(GroupHost):
     background_messages = frozenset({"heartbeat", "renew", "lease"})
     message_templates = _TEMPLATES
 
-    server_class: ClassVar[type[Server]] = Server
+    server_class: ClassVar[type[CacheServer]] = CacheServer
     cache_class: ClassVar[type[Cache]] = Cache
     log_class: ClassVar[type[ClientLog]] = ClientLog
     store_class: ClassVar[type[Store]] = Store
@@ -144,7 +144,7 @@ class Cached(GroupHost):
         self.paxos: Group | None = None
         if io.id in servers:
             self.paxos = Group(self, SERVERS, servers, MultiPaxos, self.store_class(), options.for_paxos())
-        self.server: Server | None = None
+        self.server: CacheServer | None = None
         self.term = 0
         """The latest term whose server has polled this cache."""
         self.is_being_named = False

@@ -54,7 +54,7 @@ class Holder:
 
 
 @dataclass
-class Waiting:
+class WaitingRequest:
     """The `want` or `commit` of a cache's transaction."""
 
     holder: Holder
@@ -68,7 +68,7 @@ class Waiting:
             self.channel.send({"type": type, "request": self.message["request"], **fields})
 
 
-class Server:
+class CacheServer:
     def __init__(
         self, host: GroupHost, paxos: Group, log: ClientLog, options: CachedOptions, renewed_at: float
     ) -> None:
@@ -86,7 +86,7 @@ class Server:
         earlier_leases_end = self._earlier_leases_end(renewed_at)
         self.holders = {name: Holder(name, self.store.life(name), earlier_leases_end) for name in self.io.replicas}
         self.is_serving = False
-        self.line: dict[str, Waiting] = {}
+        self.line: dict[str, WaitingRequest] = {}
         """By cache, the earliest first. A cache runs one transaction at a time, so its request replaces its last one."""
         self.changing: Counter[str] = Counter()
         """The keys of commands that are on their way into the store."""
@@ -194,7 +194,7 @@ class Server:
                 del self.line[name]
         self._serve()
 
-    def _why_waiting(self, waiting: Waiting) -> str:
+    def _why_waiting(self, waiting: WaitingRequest) -> str:
         if not self.is_serving:
             unknown = ", ".join(name for name, holder in self.holders.items() if not holder.is_known)
             return f"the server {self.io.id} doesn't know yet what {unknown} holds"
@@ -258,7 +258,7 @@ class Server:
             needs = message["items"]
         else:
             needs = dict.fromkeys(message["read"], READ) | dict.fromkeys(message["written"], WRITE)
-        self.line[holder.name] = Waiting(holder, channel, message, needs, self.io.now())
+        self.line[holder.name] = WaitingRequest(holder, channel, message, needs, self.io.now())
 
     # ---- the line
 
@@ -288,7 +288,7 @@ class Server:
             if not self._break_deadlock():
                 return
 
-    def _conflicts(self, waiting: Waiting) -> Iterator[tuple[Holder, str]]:
+    def _conflicts(self, waiting: WaitingRequest) -> Iterator[tuple[Holder, str]]:
         """Return the caches whose answer to a callback a request needs, each with a key."""
         for holder in self.holders.values():
             for key, mode in waiting.needs.items():
@@ -298,11 +298,11 @@ class Server:
                 elif key in holder.holds and WRITE in (mode, holder.holds[key]):
                     yield holder, key
 
-    def _is_free(self, waiting: Waiting) -> bool:
+    def _is_free(self, waiting: WaitingRequest) -> bool:
         """Return whether a request can go on. Calls back what is in its way."""
         return self._call_back(waiting) and self.changing.keys().isdisjoint(waiting.needs)
 
-    def _call_back(self, waiting: Waiting) -> bool:
+    def _call_back(self, waiting: WaitingRequest) -> bool:
         """Call back what other caches hold of a request's items. Returns whether they hold nothing in its way."""
         callbacks: dict[str, dict[str, str | None]] = {}
         conflicts = list(self._conflicts(waiting))
@@ -316,7 +316,7 @@ class Server:
                 channel.send({"type": "callback", "items": items})
         return not conflicts
 
-    def _go_on(self, waiting: Waiting) -> None:
+    def _go_on(self, waiting: WaitingRequest) -> None:
         message = waiting.message
         if message["type"] == "commit" and (changed := self._first_changed(message)):
             waiting.answer("conflict", key=changed)
@@ -336,7 +336,7 @@ class Server:
             holder.holds.update(modes)
         return {key: [mode, *self.store.item(key)] for key, mode in modes.items()}
 
-    def _install(self, waiting: Waiting, mode: str) -> None:
+    def _install(self, waiting: WaitingRequest, mode: str) -> None:
         """Commit a transaction. Its cache then holds what it has written, in this mode."""
         changes = waiting.message["changes"]
         items = {key: [mode, *change] for key, change in changes.items()}

@@ -29,7 +29,7 @@ from typing import TypeVar
 
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.models.model import Model, State
-from rashomon.harness.history.operations import Operation, end_of
+from rashomon.harness.history.operations import HistoryOperation, end_of
 from rashomon.harness.history.values import canonical
 
 _T = TypeVar("_T")
@@ -56,7 +56,7 @@ class _TooMany(Exception):
 class Core:
     """Operations that contradict each other, whatever else happened."""
 
-    operations: list[Operation]
+    operations: list[HistoryOperation]
     """In order of invocation."""
     is_minimal: bool
     """Whether none of them can be made optional. False also if there were too many configurations to tell."""
@@ -65,8 +65,8 @@ class Core:
 
 
 def find_core(
-    operations: Sequence[Operation],
-    certain: Sequence[Operation],
+    operations: Sequence[HistoryOperation],
+    certain: Sequence[HistoryOperation],
     model: Model,
     budget: Budget,
     before: Sequence[State] = (),
@@ -115,7 +115,7 @@ def _beginnings(things: Sequence[_T]) -> Iterator[Sequence[_T]]:
 
 
 def is_contradiction(
-    certain: Collection[Operation], operations: Sequence[Operation], model: Model, budget: Budget
+    certain: Collection[HistoryOperation], operations: Sequence[HistoryOperation], model: Model, budget: Budget
 ) -> bool | None:
     """Whether these operations contradict each other, if all others are optional; None if that can't be told."""
     repeated, exact = _Timeline(operations, model, budget, [model.initial()], has_starts=False).tests
@@ -146,10 +146,10 @@ def find_smallest(things: Sequence[_T], fails: Callable[[Sequence[_T]], object])
 
 
 @dataclass(slots=True, eq=False)
-class _Entry:
+class _TimelineEntry:
     """An operation in the timeline."""
 
-    operation: Operation
+    operation: HistoryOperation
     bit: int
     """Different from those of all operations that are open at the same time."""
     is_pure: bool
@@ -163,7 +163,12 @@ class _Timeline:
     """The events of a history, and the two tests."""
 
     def __init__(
-        self, operations: Sequence[Operation], model: Model, budget: Budget, before: Sequence[State], has_starts: bool
+        self,
+        operations: Sequence[HistoryOperation],
+        model: Model,
+        budget: Budget,
+        before: Sequence[State],
+        has_starts: bool,
     ) -> None:
         """`before`: the states that are possible at first. `has_starts`: whether tests may begin later, which pays for many of
         them in a long history."""
@@ -173,10 +178,10 @@ class _Timeline:
         self.has_starts = has_starts
         self.last_states: list[State] = []
         """The states that were possible at the return at which a test failed last."""
-        self.events: list[tuple[_Entry, bool]] = []
+        self.events: list[tuple[_TimelineEntry, bool]] = []
         """Each operation, and whether it returns."""
         steps: dict[object, dict[State, tuple[State, ...]]] = {}
-        entries: dict[Operation, _Entry] = {}
+        entries: dict[HistoryOperation, _TimelineEntry] = {}
         last_bit: dict[object, int] = {}
         free: list[int] = []
         used = 0
@@ -194,11 +199,11 @@ class _Timeline:
                 must_follow = last_bit.get(identity, 0)
                 if one.ended is None:
                     last_bit[identity] = bit
-                entries[one] = _Entry(one, bit, model.pure(one), steps.setdefault(identity, {}), must_follow)
+                entries[one] = _TimelineEntry(one, bit, model.pure(one), steps.setdefault(identity, {}), must_follow)
             self.events.append((entries[one], returns))
         self.tests = _Test(self, repeats=True), _Test(self, repeats=False)
 
-    def step(self, entry: _Entry, state: State) -> tuple[State, ...]:
+    def step(self, entry: _TimelineEntry, state: State) -> tuple[State, ...]:
         known = entry.steps.get(state)
         if known is None:
             answer = self.model.step(state, entry.operation)
@@ -219,7 +224,7 @@ class _Test:
         self.was_unsure = False
         """Whether a test had too many configurations to tell."""
 
-    def fails(self, certain: Collection[Operation]) -> bool | None:
+    def fails(self, certain: Collection[HistoryOperation]) -> bool | None:
         """Return whether no order explains these operations; None if there are too many configurations to tell."""
         if not certain:
             return False
@@ -267,19 +272,19 @@ class _Start:
     position: int
     place: int
     configurations: list[_Configuration]
-    writers: list[_Entry]
+    writers: list[_TimelineEntry]
 
 
 class _Walk:
     """Goes through the events, with all configurations that are possible at each moment."""
 
-    def __init__(self, timeline: _Timeline, certain: set[Operation], repeats: bool, start: _Start) -> None:
+    def __init__(self, timeline: _Timeline, certain: set[HistoryOperation], repeats: bool, start: _Start) -> None:
         self.timeline = timeline
         self.certain = certain
         self.repeats = repeats
         self.writers = list(start.writers)
         """The open operations that may change the state. All others matter only if they are certain."""
-        self.pure: list[_Entry] = []
+        self.pure: list[_TimelineEntry] = []
         self.optional_bits = sum(one.bit for one in start.writers)
         self.pure_bits = 0
         self.last_states: list[State] = []
@@ -293,7 +298,7 @@ class _Walk:
     def configurations(self) -> list[_Configuration]:
         return [(state, mask) for (state, _), masks in self._known.items() for mask in masks]
 
-    def pass_event(self, entry: _Entry, returns: bool) -> bool:
+    def pass_event(self, entry: _TimelineEntry, returns: bool) -> bool:
         """Go past one event. Returns False if no configuration is possible after it."""
         is_certain = entry.operation in self.certain
         if entry.is_pure and not is_certain:
@@ -355,7 +360,7 @@ class _Walk:
                 self.timeline.budget.check()
             waiting += [one for one in self._after(*waiting.pop(), self.writers) if self._add(*one)]
 
-    def _after(self, state: State, mask: int, writers: Iterable[_Entry]) -> Iterator[_Configuration]:
+    def _after(self, state: State, mask: int, writers: Iterable[_TimelineEntry]) -> Iterator[_Configuration]:
         """Yield the configurations to which one of these open operations leads."""
         for entry in writers:
             bit = entry.bit

@@ -36,7 +36,7 @@ from rashomon.harness.checkers.models.queue import Queue, Stack
 from rashomon.harness.checkers.models.register import Register
 from rashomon.harness.checkers.models.revisions import Revisions
 from rashomon.harness.checkers.models.set import Set
-from rashomon.harness.history.operations import Operation, end_of
+from rashomon.harness.history.operations import HistoryOperation, end_of
 from rashomon.harness.history.values import canonical
 
 _SEARCHED_IN_PARTS = (Lock, Queue, Register, Stack)
@@ -50,13 +50,13 @@ _MAX_PART = 200
 class Counterexample:
     """One violation of one partition."""
 
-    failing_operation: Operation
+    failing_operation: HistoryOperation
     """The operation whose return shows the violation: of the proof, the one that returned last."""
     proof: Proof
 
 
 def find_counterexamples(
-    operations: Sequence[Operation], model: Model, result: PartitionResult, budget: Budget
+    operations: Sequence[HistoryOperation], model: Model, result: PartitionResult, budget: Budget
 ) -> Iterator[Counterexample]:
     """Yield the violations of a partition that is not linearizable.
 
@@ -64,7 +64,7 @@ def find_counterexamples(
     never. If the history still can't be explained, that is another violation. Ends early when the budget is spent, but not
     before the first violation.
     """
-    search = _Search(operations, model, budget)
+    search = _ViolationSearch(operations, model, budget)
     found = False
     try:
         for counterexample in search.find(result):
@@ -75,17 +75,17 @@ def find_counterexamples(
             yield _unproved_counterexample(operations, result)
 
 
-class _Search:
+class _ViolationSearch:
     """The search for the violations of one partition."""
 
-    def __init__(self, operations: Sequence[Operation], model: Model, budget: Budget) -> None:
+    def __init__(self, operations: Sequence[HistoryOperation], model: Model, budget: Budget) -> None:
         self.operations = operations
         self.model = model
         self.budget = budget
         self.end = max(max(one.began, return_of(one)) for one in operations)
-        self.weakened: dict[int, Operation | None] = {}
+        self.weakened: dict[int, HistoryOperation | None] = {}
         """By index: what is left of the failing operations of the violations that were found. None if nothing is."""
-        self.recorded: dict[int, Operation] = {}
+        self.recorded: dict[int, HistoryOperation] = {}
         """By index: the same operations as they were recorded."""
         self.unwritten: set[Hashable] = set()
         """Elements of a set that were read though nobody ever tried to add them. After the first finding they are left out."""
@@ -100,7 +100,7 @@ class _Search:
                 return
             result = self._decide(self._rest(self.operations))
 
-    def _find_in(self, part: Sequence[Operation], result: PartitionResult) -> Iterator[Counterexample]:
+    def _find_in(self, part: Sequence[HistoryOperation], result: PartitionResult) -> Iterator[Counterexample]:
         explained = -1
         while not result.linearizable:
             counterexample = self._counterexample(part, result, explained)
@@ -112,16 +112,16 @@ class _Search:
             part = self._rest(part)
             result = self._decide(part)
 
-    def _decide(self, operations: Sequence[Operation]) -> PartitionResult:
+    def _decide(self, operations: Sequence[HistoryOperation]) -> PartitionResult:
         return decide(operations, self.model, self.budget)
 
-    def _rest(self, operations: Sequence[Operation]) -> list[Operation]:
+    def _rest(self, operations: Sequence[HistoryOperation]) -> list[HistoryOperation]:
         """Return the operations with those that were weakened."""
         rest = [self.weakened.get(one.index, one) for one in operations]
         kept = [one for one in rest if one is not None]
         return _without_values(kept, self.unwritten, self.model) if self.unwritten else kept
 
-    def _part(self, result: PartitionResult) -> tuple[Sequence[Operation], PartitionResult]:
+    def _part(self, result: PartitionResult) -> tuple[Sequence[HistoryOperation], PartitionResult]:
         """Return the operations around the contradiction that was found, and the result for them.
 
         If these are too many, or don't contradict each other without the rest: the whole history.
@@ -135,7 +135,7 @@ class _Search:
         return part, found
 
     def _counterexample(
-        self, part: Sequence[Operation], result: PartitionResult, explained: int
+        self, part: Sequence[HistoryOperation], result: PartitionResult, explained: int
     ) -> Counterexample | None:
         """Return the first violation of this part, of which everything before the event `explained` can be explained.
 
@@ -163,8 +163,8 @@ class _Search:
         return Counterexample(original, dataclasses.replace(proof, shown=shown, core=core, all_writers=writers))
 
     def _first_violation(
-        self, part: Sequence[Operation], result: PartitionResult, explained: int
-    ) -> tuple[Sequence[Operation], PartitionResult, Operation]:
+        self, part: Sequence[HistoryOperation], result: PartitionResult, explained: int
+    ) -> tuple[Sequence[HistoryOperation], PartitionResult, HistoryOperation]:
         """Return the shortest beginning of the part that isn't linearizable, the result for it, and the operation that ends it.
 
         One wrong result often contradicts many others. The first one that shows it says best what happened.
@@ -200,11 +200,11 @@ class _Search:
                 return known, later, failing
         return part, result, failing
 
-    def _originals(self, changed: Sequence[Operation]) -> list[Operation]:
+    def _originals(self, changed: Sequence[HistoryOperation]) -> list[HistoryOperation]:
         indexes = {one.index for one in changed}
         return [one for one in self.operations if one.index in indexes]
 
-    def _weaken(self, failing: Operation) -> None:
+    def _weaken(self, failing: HistoryOperation) -> None:
         model = self.model
         unwritten = _unwritten_elements(failing, self.operations) if type(model) is Set else set()
         if unwritten:  # the same read may be wrong in other elements too
@@ -223,7 +223,9 @@ class _Search:
         self.recorded[failing.index], self.weakened[failing.index] = failing, rest
 
 
-def operations_around(named: Sequence[Operation], operations: Sequence[Operation], model: Model) -> Sequence[Operation]:
+def operations_around(
+    named: Sequence[HistoryOperation], operations: Sequence[HistoryOperation], model: Model
+) -> Sequence[HistoryOperation]:
     """Return the operations that were open between the first call and the last return of those named, and what they depend on.
 
     They are linearizable if the whole history is. The model is one of those searched in parts; the values of a register were
@@ -249,13 +251,13 @@ def operations_around(named: Sequence[Operation], operations: Sequence[Operation
     return sorted([*writers, *near], key=lambda one: one.began)
 
 
-def _holds_between(since: int, until: int, operations: Sequence[Operation]) -> Sequence[Operation]:
+def _holds_between(since: int, until: int, operations: Sequence[HistoryOperation]) -> Sequence[HistoryOperation]:
     """Return the acquires and releases of those who may have held a lock between these events, and of the last one before.
 
     Returns all operations if it isn't certain which acquire and release belong together.
     """
-    holds: list[list[Operation]] = []
-    of_owner: dict[Hashable, list[Operation]] = {}
+    holds: list[list[HistoryOperation]] = []
+    of_owner: dict[Hashable, list[HistoryOperation]] = {}
     for one in operations:
         if one.type == "info" or one.result is False:
             continue
@@ -279,18 +281,20 @@ def _holds_between(since: int, until: int, operations: Sequence[Operation]) -> S
     return sorted([*others, *(one for hold in kept for one in hold)], key=lambda one: one.began)
 
 
-def _without_values(operations: Sequence[Operation], values: set[Hashable], model: Model) -> list[Operation]:
+def _without_values(
+    operations: Sequence[HistoryOperation], values: set[Hashable], model: Model
+) -> list[HistoryOperation]:
     return project(operations, model, set(values_of(operations, model) or []) - values)
 
 
-def _unwritten_elements(read: Operation, operations: Sequence[Operation]) -> set[Hashable]:
+def _unwritten_elements(read: HistoryOperation, operations: Sequence[HistoryOperation]) -> set[Hashable]:
     """Return the elements of a set that were read though nobody ever tried to add them."""
     if read.f != "read":
         return set()
     return set(map(canonical, read.result)) - {canonical(one.value) for one in operations if one.f != "read"}
 
 
-def _unproved_counterexample(operations: Sequence[Operation], result: PartitionResult) -> Counterexample:
+def _unproved_counterexample(operations: Sequence[HistoryOperation], result: PartitionResult) -> Counterexample:
     """Return what is known without another search."""
     failing = result.failing_operation
     shown = result.proof or ([failing] if failing is not None else list(operations[-1:]))

@@ -22,7 +22,7 @@ from rashomon.harness.checkers.linearizable.explain.sentences.kv import explain_
 from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation
 from rashomon.harness.checkers.linearizable.fast.kv import KeyAsRegister, as_register
 from rashomon.harness.checkers.linearizable.processes import Job, NotTransferable, ProcessPool
-from rashomon.harness.checkers.linearizable.scheduler import Partition, should_isolate
+from rashomon.harness.checkers.linearizable.scheduler import KeyPartition, should_isolate
 from rashomon.harness.checkers.linearizable.search import SearchProgress
 from rashomon.harness.checkers.models.kv import KeyValue
 from rashomon.harness.checkers.models.model import Model
@@ -30,7 +30,7 @@ from rashomon.harness.checkers.models.register import Register
 from rashomon.harness.checkers.models.user_model import GuardedModel, guard_model, limit_guarded_model
 from rashomon.harness.checkers.result import Finding, sort_findings
 from rashomon.harness.history.garbage import garbage_collection_paused
-from rashomon.harness.history.operations import Operation
+from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import canonical
 
 _CHECKER = "linearizable"
@@ -49,7 +49,11 @@ _NOT_MINIMAL = " (a limit was reached: not all that is shown may be needed)"
 
 
 def explain_violations(
-    partitions: Sequence[Partition], model: Model, limits: Limits, seconds_left: float, final_reads: int | None = None
+    partitions: Sequence[KeyPartition],
+    model: Model,
+    limits: Limits,
+    seconds_left: float,
+    final_reads: int | None = None,
 ) -> list[Finding]:
     """Explain the partitions that are not linearizable, each by at least one finding.
 
@@ -86,7 +90,7 @@ def _with_extra_time(seconds_left: float, limits: Limits) -> float:
 def _explain_in_process(
     budget: Budget,
     progress: SearchProgress,
-    partitions: Sequence[Partition],
+    partitions: Sequence[KeyPartition],
     model: Model,
     time_seconds: float,
     memory_mb: int,
@@ -95,7 +99,7 @@ def _explain_in_process(
     return _explain_here(partitions, guard_model(model), Limits(time_seconds, memory_mb), seconds_left)
 
 
-def _unexplained(partition: Partition) -> Finding:
+def _unexplained(partition: KeyPartition) -> Finding:
     """Return what is known without asking the model again."""
     assert partition.result is not None
     failing = partition.result.failing_operation or partition.operations[-1]
@@ -105,7 +109,7 @@ def _unexplained(partition: Partition) -> Finding:
     )
 
 
-def _without_proof(failing: Operation) -> Explanation:
+def _without_proof(failing: HistoryOperation) -> Explanation:
     when = seconds(failing.return_ns or failing.call_ns)
     return Explanation(
         "no order",
@@ -115,7 +119,11 @@ def _without_proof(failing: Operation) -> Explanation:
 
 
 def _explain_here(
-    partitions: Sequence[Partition], model: Model, limits: Limits, seconds_left: float, final_reads: int | None = None
+    partitions: Sequence[KeyPartition],
+    model: Model,
+    limits: Limits,
+    seconds_left: float,
+    final_reads: int | None = None,
 ) -> list[Finding]:
     deadline = time.monotonic() + _with_extra_time(seconds_left, limits)
     firsts: list[Finding] = []
@@ -132,7 +140,7 @@ def _explain_here(
 
 
 def _findings_of_partition(
-    partition: Partition, model: Model, budget: Budget, final_reads: int | None
+    partition: KeyPartition, model: Model, budget: Budget, final_reads: int | None
 ) -> list[Finding]:
     """Return the findings of one partition: of several with the same subject or the same sentence, only the first."""
     view = _view(partition, model, budget)
@@ -156,9 +164,9 @@ def _subject(counterexample: Counterexample) -> frozenset[object]:
 class _View:
     """What is explained: the operations of a partition, or the same operations as those of a register."""
 
-    partition: Partition
-    operations: list[Operation]
-    failed: list[Operation]
+    partition: KeyPartition
+    operations: list[HistoryOperation]
+    failed: list[HistoryOperation]
     model: Model
     result: PartitionResult
     register: KeyAsRegister | None = None
@@ -167,24 +175,24 @@ class _View:
     def __post_init__(self) -> None:
         self._originals = {one.index: one for one in (*self.partition.operations, *self.partition.failed)}
 
-    def original(self, one: Operation) -> Operation:
+    def original(self, one: HistoryOperation) -> HistoryOperation:
         """Return the operation of the partition."""
         return self._originals[one.index]
 
-    def shown(self, counterexample: Counterexample) -> list[Operation]:
+    def shown(self, counterexample: Counterexample) -> list[HistoryOperation]:
         """Return the operations to show. An append that is explained as a cas comes with the read that shows its place."""
         shown = set(map(self.original, counterexample.proof.shown))
         shown |= {read for one in counterexample.proof.core if (read := self.read_of(one)) is not None}
         return sorted(shown, key=lambda one: one.began)
 
-    def read_of(self, one: Operation) -> Operation | None:
+    def read_of(self, one: HistoryOperation) -> HistoryOperation | None:
         """For an append that is explained as a cas, return the read that shows what it was appended to."""
         if self.register is None or one.f != "cas" or self.original(one).f != "append":
             return None
         return next(reversed(self.register.evidence_for(self.original(one))), None)
 
 
-def _view(partition: Partition, model: Model, budget: Budget) -> _View:
+def _view(partition: KeyPartition, model: Model, budget: Budget) -> _View:
     """A key of a key-value store is explained as a register if the fast algorithm decided it as one."""
     result = partition.result
     assert result is not None

@@ -18,7 +18,7 @@ from rashomon.harness.checkers.models.queue import Queue, Stack
 from rashomon.harness.checkers.models.register import Register, WriteOnce
 from rashomon.harness.checkers.models.set import Set
 from rashomon.harness.history.events import Event
-from rashomon.harness.history.operations import NEVER, Operation, end_of, pair_events
+from rashomon.harness.history.operations import NEVER, HistoryOperation, end_of, pair_events
 from rashomon.harness.history.values import canonical
 
 _READS = frozenset({"read", "get", "dequeue", "pop"})
@@ -34,7 +34,7 @@ class Gone(NamedTuple):
 
     key: str
     number: int
-    candidates: list[Operation]
+    candidates: list[HistoryOperation]
     """The operations that are gone. If it isn't known which of several they are, there are more than `number`."""
 
 
@@ -43,13 +43,13 @@ def keys_with_gone_operations(history: Sequence[Event], model: Model) -> set[str
     begin = final_reads_begin(history) if type(model) in _RULES else None
     if begin is None:
         return set()
-    by_key: dict[str, list[Operation]] = {event["key"]: [] for event in history[begin:] if "key" in event}
+    by_key: dict[str, list[HistoryOperation]] = {event["key"]: [] for event in history[begin:] if "key" in event}
     for operation in pair_events(history, lambda operation: operation.key in by_key).operations:
         by_key[operation.key].append(operation)
     return {key for key, operations in by_key.items() if find_gone(key, operations, model, begin)}
 
 
-def find_gone(key: str, operations: Sequence[Operation], model: Model, final_reads: int) -> Gone | None:
+def find_gone(key: str, operations: Sequence[HistoryOperation], model: Model, final_reads: int) -> Gone | None:
     """Return which acknowledged operations of a key are gone, or None if none certainly is.
 
     `operations` are those that are `ok` or `info`. The final reads are those that were called after the position `final_reads`.
@@ -91,17 +91,20 @@ def gone_statistics(gone: Sequence[Gone]) -> dict[str, Any]:
     }
 
 
-Found = tuple[int, list[Operation]]
+Found = tuple[int, list[HistoryOperation]]
 """How many operations are gone, and the candidates."""
 
 
 def _in_register(
-    operations: Sequence[Operation], changes: Sequence[Operation], last_reads: Sequence[Operation], model: Model
+    operations: Sequence[HistoryOperation],
+    changes: Sequence[HistoryOperation],
+    last_reads: Sequence[HistoryOperation],
+    model: Model,
 ) -> Found:
     """What was written after the value that is read in the end. Nothing if it isn't known who wrote that value."""
     if any(change.f == "append" for change in changes):
         return 0, []
-    writers: dict[Hashable, list[Operation]] = {}
+    writers: dict[Hashable, list[HistoryOperation]] = {}
     for change in changes:
         writers.setdefault(_written(change, model), []).append(change)
     seen_by: dict[Hashable, float] = {}
@@ -126,13 +129,13 @@ def _in_register(
 _NOTHING = object()
 
 
-def _written(change: Operation, model: Model) -> Hashable:
+def _written(change: HistoryOperation, model: Model) -> Hashable:
     if change.f == "delete":
         return model.initial()
     return canonical(change.value[1] if change.f == "cas" else change.value)
 
 
-def _seen(operation: Operation) -> Any:
+def _seen(operation: HistoryOperation) -> Any:
     """Return the value that an operation found in the register, or `_NOTHING`."""
     if operation.f in _READS:
         return canonical(operation.result)
@@ -140,7 +143,10 @@ def _seen(operation: Operation) -> Any:
 
 
 def _in_set(
-    operations: Sequence[Operation], changes: Sequence[Operation], last_reads: Sequence[Operation], model: Model
+    operations: Sequence[HistoryOperation],
+    changes: Sequence[HistoryOperation],
+    last_reads: Sequence[HistoryOperation],
+    model: Model,
 ) -> Found:
     """Elements that no last read has, unless they may have been removed again; and removals of elements that all have."""
     contents = [frozenset(map(canonical, read.result)) for read in last_reads]
@@ -150,7 +156,7 @@ def _in_set(
         place = (change.f, canonical(change.value))
         last_end[place] = max(last_end.get(place, -1.0), end_of(change))
 
-    def is_gone(change: Operation) -> bool:
+    def is_gone(change: HistoryOperation) -> bool:
         element = canonical(change.value)
         if change.f == "add":
             undone_by, is_missing = "remove", element not in found_by_any
@@ -163,7 +169,10 @@ def _in_set(
 
 
 def _in_log(
-    operations: Sequence[Operation], changes: Sequence[Operation], last_reads: Sequence[Operation], model: Model
+    operations: Sequence[HistoryOperation],
+    changes: Sequence[HistoryOperation],
+    last_reads: Sequence[HistoryOperation],
+    model: Model,
 ) -> Found:
     """Values that no last read has, or less often than they were appended."""
     contents = [Counter(map(canonical, read.result)) for read in last_reads]
@@ -171,7 +180,10 @@ def _in_log(
 
 
 def _in_queue(
-    operations: Sequence[Operation], changes: Sequence[Operation], last_reads: Sequence[Operation], model: Model
+    operations: Sequence[HistoryOperation],
+    changes: Sequence[HistoryOperation],
+    last_reads: Sequence[HistoryOperation],
+    model: Model,
 ) -> Found:
     """Values that never came out, though the queue was empty in the end. One of unknown outcome may have taken one value."""
     takes = [operation for operation in operations if operation.f in _READS]
@@ -184,9 +196,9 @@ def _in_queue(
     return max(0, count - sum(take.type == "info" for take in takes)), candidates
 
 
-def _missing(changes: Iterable[Operation], times_found: Callable[[Hashable], int]) -> Found:
+def _missing(changes: Iterable[HistoryOperation], times_found: Callable[[Hashable], int]) -> Found:
     """Compare how often each value was put in, for certain, with how often it was found."""
-    by_value: dict[Hashable, list[Operation]] = {}
+    by_value: dict[Hashable, list[HistoryOperation]] = {}
     for change in changes:
         if change.type == "ok":
             by_value.setdefault(canonical(change.value), []).append(change)
@@ -199,7 +211,10 @@ def _missing(changes: Iterable[Operation], times_found: Callable[[Hashable], int
 
 
 def _in_counter(
-    operations: Sequence[Operation], changes: Sequence[Operation], last_reads: Sequence[Operation], model: Model
+    operations: Sequence[HistoryOperation],
+    changes: Sequence[HistoryOperation],
+    last_reads: Sequence[HistoryOperation],
+    model: Model,
 ) -> Found:
     """The fewest additions that make up what the sum lacks. Nothing if there are amounts of both signs."""
     sign = -1 if any(change.value < 0 for change in changes) else 1

@@ -41,7 +41,7 @@ from rashomon.harness.checkers.models.log import Log
 from rashomon.harness.checkers.models.model import Model, State
 from rashomon.harness.checkers.models.queue import Queue, Stack
 from rashomon.harness.checkers.models.register import Register
-from rashomon.harness.history.operations import Operation, end_of, precedes
+from rashomon.harness.history.operations import HistoryOperation, end_of, precedes
 
 _MAX_SMALL_PROOF = 5
 """A proof of more operations is made smaller, even if each of them is needed."""
@@ -59,13 +59,13 @@ _FIRST_WIDTH = 200
 class Proof:
     """A few operations that can't be explained."""
 
-    shown: list[Operation]
+    shown: list[HistoryOperation]
     """In order of invocation. If nothing was proved in time: the operations concurrent with the failing one."""
     is_minimal: bool
     """Whether `core` was proved to have no order whatever else happened, and to need each operation for that."""
-    core: list[Operation] = field(default_factory=list)
+    core: list[HistoryOperation] = field(default_factory=list)
     """`shown` without the operations that only wrote what the others saw. Empty if nothing was proved."""
-    all_writers: list[Operation] = field(default_factory=list)
+    all_writers: list[HistoryOperation] = field(default_factory=list)
     """`shown` with all compare-and-sets that led to the values seen, if that makes a difference."""
     assumes_owners: bool = False
     """Whether the proof holds only if each process releases only a lock that it acquired itself."""
@@ -74,10 +74,10 @@ class Proof:
 
 
 def prove(
-    operations: Sequence[Operation],
+    operations: Sequence[HistoryOperation],
     result: PartitionResult,
-    failing: Operation,
-    recorded: Mapping[int, Operation],
+    failing: HistoryOperation,
+    recorded: Mapping[int, HistoryOperation],
     model: Model,
     budget: Budget,
 ) -> Proof:
@@ -94,7 +94,7 @@ def prove(
         return Proof(alone[:1] or named, True, alone[:1] or [one for one in named if one.type == "ok"])
     end = max(map(return_of, [failing, *([] if result.failing_operation else named)]))
 
-    def as_recorded(part: Sequence[Operation]) -> list[Operation]:
+    def as_recorded(part: Sequence[HistoryOperation]) -> list[HistoryOperation]:
         return [recorded.get(one.index, one) for one in part if one.began < end]
 
     history = as_recorded(operations)
@@ -131,7 +131,7 @@ def prove(
 
 
 def _is_small(
-    named: Sequence[Operation], operations: Sequence[Operation], recorded: Collection[int], model: Model
+    named: Sequence[HistoryOperation], operations: Sequence[HistoryOperation], recorded: Collection[int], model: Model
 ) -> bool:
     """Whether the contradiction that an algorithm named is as small a proof as can be had."""
     if type(model) is not Log and len(named) > 2 and len(operations) <= _MAX_NAMED:
@@ -141,7 +141,7 @@ def _is_small(
     return type(model) is not KeyValue and len(named) <= _MAX_SMALL_PROOF
 
 
-def _saw_too_many(one: Operation, operations: Sequence[Operation], model: Model) -> bool:
+def _saw_too_many(one: HistoryOperation, operations: Sequence[HistoryOperation], model: Model) -> bool:
     """Whether this operation of a counter or log saw more than can have been added or appended by then."""
     if one.type != "ok" or one.result is None or type(model) not in (Counter, Log):
         return False
@@ -153,7 +153,7 @@ def _saw_too_many(one: Operation, operations: Sequence[Operation], model: Model)
     return bool(seen > sum(other.began < end_of(one) for other in writers if other is not one))
 
 
-def _few_values(operations: Sequence[Operation], model: Model, budget: Budget) -> set[Hashable]:
+def _few_values(operations: Sequence[HistoryOperation], model: Model, budget: Budget) -> set[Hashable]:
     """Return a few values of a container such that what was done with them can't be explained; none if all can."""
 
     def fails(kept: Sequence[Hashable]) -> bool:
@@ -164,7 +164,7 @@ def _few_values(operations: Sequence[Operation], model: Model, budget: Budget) -
 
 
 def _find_core(
-    operations: Sequence[Operation], certain: Sequence[Operation], end: int, model: Model, budget: Budget
+    operations: Sequence[HistoryOperation], certain: Sequence[HistoryOperation], end: int, model: Model, budget: Budget
 ) -> tuple[Core | None, bool]:
     """Return the core, and whether it assumes that each process releases only a lock that it acquired itself.
 
@@ -190,7 +190,7 @@ class _AbstractRegister(Register):
         super().__init__()
         self._mentioned = mentioned
 
-    def step(self, state: State, operation: Operation) -> Sequence[State] | str:
+    def step(self, state: State, operation: HistoryOperation) -> Sequence[State] | str:
         answer = super().step(state, operation)
         if isinstance(answer, str):
             return answer
@@ -198,7 +198,7 @@ class _AbstractRegister(Register):
 
 
 def _find_core_of_register(
-    operations: Sequence[Operation], certain: Sequence[Operation], model: Model, budget: Budget
+    operations: Sequence[HistoryOperation], certain: Sequence[HistoryOperation], model: Model, budget: Budget
 ) -> Core | None:
     """Look for the core among the last operations. Before these, the register may hold any value that was written by then."""
     width = _FIRST_WIDTH
@@ -216,7 +216,7 @@ def _find_core_of_register(
         width *= 10
 
 
-def prefix_until(operations: Sequence[Operation], end: int, model: Model) -> list[Operation]:
+def prefix_until(operations: Sequence[HistoryOperation], end: int, model: Model) -> list[HistoryOperation]:
     """Return the operations that were called before `end`. Those that returned later have no outcome yet."""
     known = [
         one if end_of(one) < end or one.ended is None else unfinished(one) for one in operations if one.began < end
@@ -224,9 +224,9 @@ def prefix_until(operations: Sequence[Operation], end: int, model: Model) -> lis
     return [one for one in known if one.type == "ok" or not model.pure(one)]
 
 
-def unfinished(operation: Operation) -> Operation:
+def unfinished(operation: HistoryOperation) -> HistoryOperation:
     return replace(operation, type="info", result=None, return_ns=None, ended=None)
 
 
-def return_of(operation: Operation) -> int:
+def return_of(operation: HistoryOperation) -> int:
     return -1 if operation.ended is None else operation.ended

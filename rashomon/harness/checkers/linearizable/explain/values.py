@@ -22,7 +22,7 @@ from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.queue import Queue, Stack
 from rashomon.harness.checkers.models.register import Register, WriteOnce
 from rashomon.harness.checkers.models.set import Set
-from rashomon.harness.history.operations import Operation
+from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import canonical
 
 _WRITES = {Queue: "enqueue", Stack: "push", Log: "append"}
@@ -33,13 +33,13 @@ _READ_ALL = ("read", "list")
 """Functions that return all values at once."""
 
 
-def values_read(operation: Operation) -> list[Any]:
+def values_read(operation: HistoryOperation) -> list[Any]:
     """Return the values that a read of the whole container returned; of a mailbox, the messages without their marks."""
     values = operation.result or []
     return [entry[0] for entry in values] if operation.f == "list" else list(values)
 
 
-def values_of(operations: Sequence[Operation], model: Model) -> list[Hashable] | None:
+def values_of(operations: Sequence[HistoryOperation], model: Model) -> list[Hashable] | None:
     """Return all values in the order in which they were last written or seen; None if the model is no container."""
     if type(model) not in (Queue, Stack, Set, Log, Mailbox):
         return None
@@ -51,7 +51,7 @@ def values_of(operations: Sequence[Operation], model: Model) -> list[Hashable] |
     return list(last)
 
 
-def _values_in(operation: Operation, model: Model) -> list[Hashable]:
+def _values_in(operation: HistoryOperation, model: Model) -> list[Hashable]:
     if operation.f in _READ_ALL:
         return [canonical(value) for value in values_read(operation)]
     if type(model) in (Set, Mailbox) or operation.f == _WRITES[type(model)]:
@@ -59,7 +59,9 @@ def _values_in(operation: Operation, model: Model) -> list[Hashable]:
     return [] if operation.result is None else [canonical(operation.result)]
 
 
-def project(operations: Sequence[Operation], model: Model, values: Collection[Hashable]) -> list[Operation]:
+def project(
+    operations: Sequence[HistoryOperation], model: Model, values: Collection[Hashable]
+) -> list[HistoryOperation]:
     """Return the history of these values only. Operations keep their indexes."""
     kept = []
     for operation in operations:
@@ -76,7 +78,9 @@ def project(operations: Sequence[Operation], model: Model, values: Collection[Ha
     return kept
 
 
-def with_writers(core: Sequence[Operation], history: Sequence[Operation], model: Model) -> list[Operation]:
+def with_writers(
+    core: Sequence[HistoryOperation], history: Sequence[HistoryOperation], model: Model
+) -> list[HistoryOperation]:
     """Return the core, and for each value that it saw the operation that most likely wrote it.
 
     For models of users it isn't known what their operations write, so only the core is returned.
@@ -84,7 +88,9 @@ def with_writers(core: Sequence[Operation], history: Sequence[Operation], model:
     return [*core, *_writers_for(core, history, model)]
 
 
-def with_all_writers(core: Sequence[Operation], history: Sequence[Operation], model: Model) -> list[Operation]:
+def with_all_writers(
+    core: Sequence[HistoryOperation], history: Sequence[HistoryOperation], model: Model
+) -> list[HistoryOperation]:
     """Return the same, with the compare-and-sets that led to the values, one after the other."""
     shown = list(core)
     while writers := _writers_for(shown, history, model):
@@ -92,9 +98,11 @@ def with_all_writers(core: Sequence[Operation], history: Sequence[Operation], mo
     return shown
 
 
-def with_possible_writers(some: Sequence[Operation], history: Sequence[Operation], model: Model) -> list[Operation]:
+def with_possible_writers(
+    some: Sequence[HistoryOperation], history: Sequence[HistoryOperation], model: Model
+) -> list[HistoryOperation]:
     """Return these operations with all that may have written what they saw, what those saw, and so on."""
-    writers: dict[Hashable, list[Operation]] = {}
+    writers: dict[Hashable, list[HistoryOperation]] = {}
     for one in history:
         for value in _written(one, model):
             writers.setdefault(value, []).append(one)
@@ -108,10 +116,12 @@ def with_possible_writers(some: Sequence[Operation], history: Sequence[Operation
     return sorted(found.values(), key=lambda one: one.began)
 
 
-def _writers_for(observers: Sequence[Operation], history: Sequence[Operation], model: Model) -> list[Operation]:
+def _writers_for(
+    observers: Sequence[HistoryOperation], history: Sequence[HistoryOperation], model: Model
+) -> list[HistoryOperation]:
     """Return the writers of the values that these operations saw, and none of them wrote."""
     written = {value for one in observers for value in _written(one, model)}
-    found: list[Operation] = []
+    found: list[HistoryOperation] = []
     for observer in observers:
         for value in _seen(observer, model):
             if value in written or value == model.initial():
@@ -123,7 +133,9 @@ def _writers_for(observers: Sequence[Operation], history: Sequence[Operation], m
     return found
 
 
-def _writer(observer: Operation, value: Hashable, history: Sequence[Operation], model: Model) -> Operation | None:
+def _writer(
+    observer: HistoryOperation, value: Hashable, history: Sequence[HistoryOperation], model: Model
+) -> HistoryOperation | None:
     """Return the last write of the value that had returned before the observer was called, else the last that may have been
     seen."""
     candidates = [one for one in history if one is not observer and value in _written(one, model)]
@@ -134,7 +146,7 @@ def _writer(observer: Operation, value: Hashable, history: Sequence[Operation], 
     return max(during, key=lambda one: (one.type == "ok", one.began), default=None)
 
 
-def _written(one: Operation, model: Model) -> Iterable[Hashable]:
+def _written(one: HistoryOperation, model: Model) -> Iterable[Hashable]:
     """Return the value that is there right after this operation, if that is known."""
     kind = type(model)
     if kind in (Register, WriteOnce, KeyValue):
@@ -150,7 +162,7 @@ def _written(one: Operation, model: Model) -> Iterable[Hashable]:
     return ()
 
 
-def _seen(one: Operation, model: Model) -> Iterable[Hashable]:
+def _seen(one: HistoryOperation, model: Model) -> Iterable[Hashable]:
     """Return the value that must have been there for the operation to return this result, or to write what was seen."""
     kind = type(model)
     if one.type != "ok" and one.f != "cas":

@@ -36,12 +36,12 @@ from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.queue import Queue, Stack
 from rashomon.harness.checkers.models.register import WriteOnce
 from rashomon.harness.checkers.models.set import Set
-from rashomon.harness.history.operations import Operation
+from rashomon.harness.history.operations import HistoryOperation
 
 
 class FastAlgorithm(NamedTuple):
-    decide: Callable[[Sequence[Operation], Budget], Decision]
-    linearize: Callable[[Sequence[Operation], Budget], list[Operation]]
+    decide: Callable[[Sequence[HistoryOperation], Budget], Decision]
+    linearize: Callable[[Sequence[HistoryOperation], Budget], list[HistoryOperation]]
 
 
 FAST_ALGORITHMS: dict[type[Model], FastAlgorithm] = {

@@ -23,11 +23,11 @@ from rashomon.harness.checkers.linearizable.decision import (
     to_decision,
 )
 from rashomon.harness.checkers.linearizable.fast import register
-from rashomon.harness.checkers.linearizable.fast.monotonic import Steps
-from rashomon.harness.history.operations import Operation
+from rashomon.harness.checkers.linearizable.fast.monotonic import MonotonicSteps
+from rashomon.harness.history.operations import HistoryOperation
 
 
-def decide(operations: Sequence[Operation], budget: Budget) -> Decision:
+def decide(operations: Sequence[HistoryOperation], budget: Budget) -> Decision:
     """Decide a counter that is 0 at first. Undecided for most mixtures of amounts. Raises `Stopped`."""
     amounts = _amounts(operations)
     if len(amounts) > 1:
@@ -35,7 +35,7 @@ def decide(operations: Sequence[Operation], budget: Budget) -> Decision:
     return to_decision(lambda: _Counter(operations, next(iter(amounts), 1), budget).steps.assign())
 
 
-def linearize(operations: Sequence[Operation], budget: Budget) -> list[Operation]:
+def linearize(operations: Sequence[HistoryOperation], budget: Budget) -> list[HistoryOperation]:
     """Return the operations in an order that explains them. Raises `Contradiction`, `Undecided`, `Stopped`."""
     amounts = _amounts(operations)
     if len(amounts) > 1:
@@ -48,22 +48,22 @@ def linearize(operations: Sequence[Operation], budget: Budget) -> list[Operation
     return counter.steps.order(counter.without_effect)
 
 
-def _amounts(operations: Sequence[Operation]) -> set[int]:
+def _amounts(operations: Sequence[HistoryOperation]) -> set[int]:
     return {operation.value for operation in operations if operation.f == "add"} - {0}
 
 
 class _Counter:
     """A counter to which only `amount` is added, or 0."""
 
-    def __init__(self, operations: Sequence[Operation], amount: int, budget: Budget) -> None:
+    def __init__(self, operations: Sequence[HistoryOperation], amount: int, budget: Budget) -> None:
         self.amount = amount
-        self.steps = Steps(budget)
-        self.without_effect: list[Operation] = []
+        self.steps = MonotonicSteps(budget)
+        self.without_effect: list[HistoryOperation] = []
         """Adds of 0 that returned no sum."""
         for operation in budget.checking(operations):
             self._add(operation)
 
-    def _add(self, operation: Operation) -> None:
+    def _add(self, operation: HistoryOperation) -> None:
         is_step = operation.f == "add" and operation.value != 0
         if operation.type == "info" and not is_step:
             return
@@ -79,7 +79,7 @@ class _Counter:
             self.steps.add_observer(steps, operation)
 
 
-def _decide_as_register(operations: Sequence[Operation], budget: Budget) -> Decision:
+def _decide_as_register(operations: Sequence[HistoryOperation], budget: Budget) -> Decision:
     try:
         translated = _as_register(operations, budget)
     except Undecided as undecided:
@@ -89,14 +89,14 @@ def _decide_as_register(operations: Sequence[Operation], budget: Budget) -> Deci
     return dataclasses.replace(decision, proof=[original[operation.index] for operation in decision.proof])
 
 
-def _as_register(operations: Sequence[Operation], budget: Budget) -> list[Operation]:
+def _as_register(operations: Sequence[HistoryOperation], budget: Budget) -> list[HistoryOperation]:
     """Translate adds to compare-and-sets of a register. Raises `Undecided` if the register might give another verdict."""
     adds = [operation for operation in operations if operation.f == "add" and operation.value]
     if not (all(one.value > 0 for one in adds) or all(one.value < 0 for one in adds)):
         raise Undecided("both more and less was added, in different amounts")
     has_crashed_adds = False
     sums = {0}
-    translated: list[Operation] = []
+    translated: list[HistoryOperation] = []
     for operation in budget.checking(operations):
         if operation.f == "add" and operation.type == "info":
             has_crashed_adds |= operation.value != 0
@@ -115,5 +115,5 @@ def _as_register(operations: Sequence[Operation], budget: Budget) -> list[Operat
     return translated
 
 
-def _sum_seen(operation: Operation) -> object:
+def _sum_seen(operation: HistoryOperation) -> object:
     return operation.value[0] if operation.f == "cas" else operation.result

@@ -39,7 +39,7 @@ from rashomon.harness.checkers.linearizable.fast import FAST_ALGORITHMS
 from rashomon.harness.checkers.linearizable.search import SearchResult, Turns
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.queue import Queue
-from rashomon.harness.history.operations import Operation, end_of, precedes
+from rashomon.harness.history.operations import HistoryOperation, end_of, precedes
 from rashomon.harness.history.values import canonical
 
 _EFFORT_PER_TURN = 200_000
@@ -62,7 +62,7 @@ class _Reason:
     """The values that the reason is about."""
 
 
-def match_duplicates(operations: Sequence[Operation], model: Model, budget: Budget) -> Turns:
+def match_duplicates(operations: Sequence[HistoryOperation], model: Model, budget: Budget) -> Turns:
     """Look for a matching that explains a queue or a stack, empty at first.
 
     If there is none, the proof is all that was done with a few values. Gives up if there are too many ways to match equal
@@ -70,7 +70,7 @@ def match_duplicates(operations: Sequence[Operation], model: Model, budget: Budg
     """
     try:
         for with_unknown in (False, True):
-            result = yield from _Matching(operations, model, budget, with_unknown).find()
+            result = yield from _TakerMatching(operations, model, budget, with_unknown).find()
             if result is not None:
                 yield result
                 return
@@ -84,7 +84,7 @@ def match_duplicates(operations: Sequence[Operation], model: Model, budget: Budg
 class _Taker:
     """An operation that took a value out, with its options: the places of operations that may have put this value in."""
 
-    operation: Operation
+    operation: HistoryOperation
     options: list[int]
     """The most likely first."""
     equals: list[int]
@@ -93,10 +93,12 @@ class _Taker:
     ruled_out: dict[int, _Reason] = field(default_factory=dict)
 
 
-class _Matching:
+class _TakerMatching:
     """Which taker took what. Places are those in `operations`, numbers those in `takers`."""
 
-    def __init__(self, operations: Sequence[Operation], model: Model, budget: Budget, with_unknown: bool) -> None:
+    def __init__(
+        self, operations: Sequence[HistoryOperation], model: Model, budget: Budget, with_unknown: bool
+    ) -> None:
         """`with_unknown`: guess also what operations of unknown outcome took."""
         self.operations = operations
         self.budget = budget
@@ -168,7 +170,7 @@ class _Matching:
         self.takers.append(_Taker(operation, self._options(operation, puts.get(value, [])), list(equals)))
         equals.append(self.number_of[place])
 
-    def _options(self, taker: Operation, puts: Sequence[int]) -> list[int]:
+    def _options(self, taker: HistoryOperation, puts: Sequence[int]) -> list[int]:
         possible = [place for place in puts if not precedes(taker, self.operations[place])]
         if self.is_queue:
             return possible
@@ -224,7 +226,7 @@ class _Matching:
                     return equal
         return None
 
-    def _is_crossed(self, operation: Operation, option: int, other: _Taker) -> bool:
+    def _is_crossed(self, operation: HistoryOperation, option: int, other: _Taker) -> bool:
         """Return whether the earlier of two takers took what was put in later. Of nested operations none is earlier."""
         assert other.chosen is not None
         put, other_put = self.operations[option], self.operations[other.chosen]
@@ -273,7 +275,7 @@ class _Matching:
                 if places is None or option in places:
                     del taker.ruled_out[other]
 
-    def _renamed(self) -> list[Operation]:
+    def _renamed(self) -> list[HistoryOperation]:
         """Return the operations with each value replaced by the place of the operation that put it in."""
         renamed = []
         for place, one in enumerate(self.operations):
@@ -288,7 +290,9 @@ class _Matching:
                 renamed.append(replace(one, type="ok", result=chosen, return_ns=one.call_ns, ended=end))
         return renamed
 
-    def _learn(self, renamed: Sequence[Operation], proof: Sequence[Operation]) -> Generator[None, None, None]:
+    def _learn(
+        self, renamed: Sequence[HistoryOperation], proof: Sequence[HistoryOperation]
+    ) -> Generator[None, None, None]:
         """Rule out the pairs of the proof if they fail alone, else all pairs together. Then choose again."""
         names = {name for one in proof if (name := self._name(one)) is not None}
         few = [one for one in renamed if (name := self._name(one)) is None or name in names]
@@ -311,7 +315,7 @@ class _Matching:
         values = frozenset(canonical(self.operations[name].value) for name in names)
         return _Reason({**not_chosen, **chosen}, values)
 
-    def _name(self, renamed: Operation) -> int | None:
+    def _name(self, renamed: HistoryOperation) -> int | None:
         name = renamed.value if renamed.f == self.put else renamed.result if renamed.type == "ok" else None
         assert name is None or isinstance(name, int)
         return name
@@ -326,6 +330,6 @@ class _Matching:
         return Contradiction("no way to match equal values is explained", kept)
 
 
-def _is_earlier(one: Operation, other: Operation) -> bool:
+def _is_earlier(one: HistoryOperation, other: HistoryOperation) -> bool:
     """Return whether it was called earlier and, if it returned, returned earlier too."""
     return one.began < other.began and (end_of(one) < end_of(other) or one.ended is other.ended is None)

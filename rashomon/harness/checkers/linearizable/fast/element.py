@@ -23,10 +23,10 @@ from collections.abc import Sequence
 from heapq import heappop, heappush
 
 from rashomon.harness.checkers.linearizable.decision import Undecided
-from rashomon.harness.history.operations import Operation, end_of
+from rashomon.harness.history.operations import HistoryOperation, end_of
 
 
-def find_failing_operation(operations: Sequence[Operation]) -> Operation | None:
+def find_failing_operation(operations: Sequence[HistoryOperation]) -> HistoryOperation | None:
     """Return the operation whose result no order explains by the time it returns, or None if the history is linearizable.
 
     The element is outside at first. Raises `Undecided` if an add or a remove was completed, but doesn't say what it changed.

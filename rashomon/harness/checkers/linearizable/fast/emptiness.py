@@ -17,13 +17,13 @@ from collections.abc import Iterable, Sequence
 from operator import itemgetter
 from typing import TypeVar
 
-from rashomon.harness.history.operations import Operation, end_of
+from rashomon.harness.history.operations import HistoryOperation, end_of
 
 _T = TypeVar("_T")
 
 
 def first_empty_moments(
-    operations: Sequence[Operation], occupied: Iterable[tuple[float, float, object]]
+    operations: Sequence[HistoryOperation], occupied: Iterable[tuple[float, float, object]]
 ) -> list[float]:
     """For each operation, return the first event, from its call on, right after which the container can be empty.
 
@@ -45,7 +45,7 @@ def first_empty_moments(
     return moments
 
 
-def prove_never_empty(operation: Operation, occupied: Sequence[tuple[float, float, _T]]) -> list[_T]:
+def prove_never_empty(operation: HistoryOperation, occupied: Sequence[tuple[float, float, _T]]) -> list[_T]:
     """Return the fewest values of which one is surely inside at every moment of the operation. There must be some."""
     values = []
     covered_until: float = operation.began

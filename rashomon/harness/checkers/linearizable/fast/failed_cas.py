@@ -40,21 +40,21 @@ from rashomon.harness.checkers.linearizable.decision import Contradiction, Undec
 from rashomon.harness.checkers.linearizable.fast.late_schedule import late_schedule
 from rashomon.harness.checkers.linearizable.fast.register_clusters import (
     Chain,
-    Cluster,
     FailedCas,
     RegisterHistory,
+    ValueCluster,
     is_failed_cas,
     is_writer,
     observed_values,
     written_value,
 )
-from rashomon.harness.history.operations import NEVER, Operation
+from rashomon.harness.history.operations import NEVER, HistoryOperation
 
 _WIDTHS = (1, 4, 64)
 """How many partial schedules a sweep keeps. The first sweep is the fastest, and finds a schedule for most histories."""
 _ALWAYS_THERE = "a cas failed although its expected value was there all the time"
 
-Schedule = list[tuple[Any, Cluster]]
+Schedule = list[tuple[Any, ValueCluster]]
 """The gap in which each cluster begins, in order. The first cluster is that of the initial value."""
 
 
@@ -69,12 +69,12 @@ def check_failed_cas(history: RegisterHistory) -> None:
     _find_schedule(history, failed_cas)
 
 
-def linearize_clusters(history: RegisterHistory) -> list[Operation]:
+def linearize_clusters(history: RegisterHistory) -> list[HistoryOperation]:
     """Return the operations in an order that explains them. Call `check_failed_cas` first. Raises `Undecided`."""
     schedule = _late_schedule(history) or _find_schedule(history, _depending_on_order(history))
     place_of = {cluster: place for place, (_, cluster) in enumerate(schedule)}
     gaps = [gap for gap, _ in schedule]
-    entries: list[tuple[int, int, Operation]] = []
+    entries: list[tuple[int, int, HistoryOperation]] = []
     for operation in history.budget.checking(history.operations):
         if is_writer(operation):
             cluster = history.cluster_of[written_value(operation)]
@@ -91,7 +91,7 @@ def linearize_clusters(history: RegisterHistory) -> list[Operation]:
     return [operation for _, _, operation in entries]
 
 
-def _place_of_failed_cas(failed: Operation, expected: int | None, gaps: Sequence[int]) -> int:
+def _place_of_failed_cas(failed: HistoryOperation, expected: int | None, gaps: Sequence[int]) -> int:
     """Return a place in the schedule at which the cas finds another value than that at the place `expected`."""
     place = bisect_right(gaps, failed.began + 1) - 1
     if place != expected:
@@ -152,7 +152,7 @@ def _is_impossible(failed: FailedCas) -> bool:
     return max(cluster.last_call_so_far, next_begins) > failed.returned
 
 
-def _proof(history: RegisterHistory, failed: FailedCas) -> list[Operation]:
+def _proof(history: RegisterHistory, failed: FailedCas) -> list[HistoryOperation]:
     """Return operations that prove that the cas can't have failed.
 
     They are the cas, all operations from the write of the expected value to the return of the cas, later operations that saw
@@ -183,11 +183,11 @@ def _proof(history: RegisterHistory, failed: FailedCas) -> list[Operation]:
     ]
 
 
-def _written(operation: Operation) -> list[Hashable]:
+def _written(operation: HistoryOperation) -> list[Hashable]:
     return [written_value(operation)] if is_writer(operation) else []
 
 
-_Entries = tuple[Any, int, Cluster] | None
+_Entries = tuple[Any, int, ValueCluster] | None
 """The entries (gap, cluster) of a schedule as a linked list, from the last to the first. Schedules share beginnings."""
 
 _Event = tuple[Any, int, int, Callable[[Any, int], None], Any]
@@ -198,7 +198,7 @@ _Event = tuple[Any, int, int, Callable[[Any, int], None], Any]
 class _PartialSchedule:
     """A schedule of everything up to now."""
 
-    cluster: Cluster
+    cluster: ValueCluster
     """The current cluster: its value is what the register holds now."""
     since: int
     """The gap in which the current cluster began."""
@@ -210,15 +210,15 @@ class _PartialSchedule:
     """The entries of the current chain."""
     ahead: frozenset[Chain]
     """Chains that began before their deadline, which is still to come."""
-    fillers: frozenset[Cluster]
+    fillers: frozenset[ValueCluster]
     """Crashed writes and cas whose value nobody saw, used only to let a failed cas find another value."""
 
-    def enter(self, cluster: Cluster, gap: int) -> _PartialSchedule:
+    def enter(self, cluster: ValueCluster, gap: int) -> _PartialSchedule:
         """Go on to a cluster of the current chain."""
         current = (self.current, gap, cluster)
         return _PartialSchedule(cluster, gap, self.chain_since, self.earlier, current, self.ahead, self.fillers)
 
-    def begin(self, head: Cluster, gap: int) -> _PartialSchedule:
+    def begin(self, head: ValueCluster, gap: int) -> _PartialSchedule:
         """Finish the current chain, and begin another one with its first cluster."""
         done = self.finish(gap)
         earlier = _join(done.earlier, done.current)
@@ -284,8 +284,8 @@ class _Sweep:
             reverse=True,
         )
         """Crashed writes and cas whose value nobody saw and whose call is still to come. The next one is last."""
-        self.spare_writes: list[Cluster] = []
-        self.spare_cas: dict[Cluster, list[Cluster]] = {}
+        self.spare_writes: list[ValueCluster] = []
+        self.spare_cas: dict[ValueCluster, list[ValueCluster]] = {}
 
     def run(self) -> Schedule:
         for number, (position, _, _, handle, subject) in enumerate(self._events()):
@@ -334,7 +334,7 @@ class _Sweep:
                 schedules.append(schedule.insert(chain))
         self._go_on(schedules, "two chains can't be kept apart")
 
-    def _on_successor(self, cluster: Cluster, gap: int) -> None:
+    def _on_successor(self, cluster: ValueCluster, gap: int) -> None:
         self.schedules = [
             schedule.enter(cluster, gap)
             if schedule.cluster.chain is cluster.chain and schedule.cluster.place_in_chain < cluster.place_in_chain
@@ -372,7 +372,7 @@ class _Sweep:
 
     def _keep_best(self) -> None:
         """Of schedules that differ only in when their cluster began, keep the latest. Of the rest, keep the `width` best."""
-        latest: dict[tuple[Cluster, frozenset[Chain], frozenset[Cluster]], _PartialSchedule] = {}
+        latest: dict[tuple[ValueCluster, frozenset[Chain], frozenset[ValueCluster]], _PartialSchedule] = {}
         for schedule in self.schedules:
             key = (schedule.cluster, schedule.ahead, schedule.fillers)
             if key not in latest or latest[key].since < schedule.since:
@@ -422,7 +422,7 @@ class _Sweep:
                 begun = self._begin(schedule, chain, gap)
                 yield replace(begun, ahead=begun.ahead | {chain})
 
-    def _filler(self, schedule: _PartialSchedule, gap: int) -> Cluster | None:
+    def _filler(self, schedule: _PartialSchedule, gap: int) -> ValueCluster | None:
         while self.future_fillers and self.future_fillers[-1].began < gap:
             cluster = self.future_fillers.pop()
             if not cluster.is_cas:
@@ -461,9 +461,9 @@ class _Sweep:
 
 def verify(history: RegisterHistory, schedule: Schedule) -> str | None:
     """Return None if each operation can take effect in its cluster as scheduled, else a sentence that says why not."""
-    begins: dict[Cluster, int] = {}
-    ends: dict[Cluster, float] = {}
-    previous: Cluster | None = None
+    begins: dict[ValueCluster, int] = {}
+    ends: dict[ValueCluster, float] = {}
+    previous: ValueCluster | None = None
     for gap, cluster in schedule:
         if cluster in begins:
             return "a cluster was scheduled twice"
@@ -486,7 +486,7 @@ def verify(history: RegisterHistory, schedule: Schedule) -> str | None:
 
 
 def _problem_of_failed_cas(
-    failed_cas: Iterable[FailedCas], begins: dict[Cluster, int], ends: dict[Cluster, float]
+    failed_cas: Iterable[FailedCas], begins: dict[ValueCluster, int], ends: dict[ValueCluster, float]
 ) -> str | None:
     for failed in failed_cas:
         cluster = failed.cluster

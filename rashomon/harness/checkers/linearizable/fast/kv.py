@@ -31,7 +31,7 @@ from msgspec.structs import replace
 
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.linearizable.decision import Contradiction, Undecided
-from rashomon.harness.history.operations import Operation
+from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import canonical, show
 
 _Text = str | tuple[Any, ...]
@@ -42,13 +42,13 @@ _Text = str | tuple[Any, ...]
 class KeyAsRegister:
     """The operations of a key as those of a register. They keep their `index`."""
 
-    operations: list[Operation]
-    original: dict[int, Operation]
+    operations: list[HistoryOperation]
+    original: dict[int, HistoryOperation]
     """By index: the operation of the key."""
-    evidence_for: Callable[[Operation], list[Operation]] = lambda append: []
+    evidence_for: Callable[[HistoryOperation], list[HistoryOperation]] = lambda append: []
     """For an append that became a cas: the get that shows what it was appended to, and the writers of what that get saw."""
 
-    def original_proof(self, proof: Iterable[Operation]) -> list[Operation]:
+    def original_proof(self, proof: Iterable[HistoryOperation]) -> list[HistoryOperation]:
         """Return the operations of the key that prove what these operations of the register prove."""
         kept = set()
         for operation in proof:
@@ -57,7 +57,7 @@ class KeyAsRegister:
         return sorted(kept, key=lambda operation: operation.began)
 
 
-def as_register(operations: Sequence[Operation], initial: Hashable, budget: Budget) -> KeyAsRegister:
+def as_register(operations: Sequence[HistoryOperation], initial: Hashable, budget: Budget) -> KeyAsRegister:
     """Translate a key to a register that is linearizable exactly if the key is.
 
     Raises `Contradiction` if the key surely isn't linearizable, and `Undecided` if there is no such register.
@@ -74,11 +74,11 @@ def as_register(operations: Sequence[Operation], initial: Hashable, budget: Budg
     return _Appends(operations, initial, budget).translate()
 
 
-def _by_index(operations: Sequence[Operation]) -> dict[int, Operation]:
+def _by_index(operations: Sequence[HistoryOperation]) -> dict[int, HistoryOperation]:
     return {operation.index: operation for operation in operations}
 
 
-def _renamed(operation: Operation) -> Operation:
+def _renamed(operation: HistoryOperation) -> HistoryOperation:
     if operation.f == "cas":
         return operation
     return replace(operation, f="read" if operation.f == "get" else "write")
@@ -87,28 +87,28 @@ def _renamed(operation: Operation) -> Operation:
 class _Appends:
     """Translates a key that was appended to. A WRITER is a put or an append."""
 
-    def __init__(self, operations: Sequence[Operation], initial: Hashable, budget: Budget) -> None:
+    def __init__(self, operations: Sequence[HistoryOperation], initial: Hashable, budget: Budget) -> None:
         self.operations = operations
         self.initial = initial
         self.budget = budget
-        self.writer_of: dict[_Text, Operation] = {}
+        self.writer_of: dict[_Text, HistoryOperation] = {}
         self.lengths: list[int] = []
         """The lengths of written values, the most frequent first."""
         self.split_from_end = True
         """Whether no value is the end of another one. Otherwise none is the beginning of another one."""
         self.split: _Text = ""
         """What was split from its beginning last."""
-        self.splits: dict[int, Operation] = {}
+        self.splits: dict[int, HistoryOperation] = {}
         """By its end in `split`: the writer of each value."""
-        self.before: dict[Operation, Operation | None] = {}
+        self.before: dict[HistoryOperation, HistoryOperation | None] = {}
         """For each writer whose value was read: the writer of the value before it, or None if there is none."""
-        self.read_in: dict[Operation, tuple[_Text, int, Operation]] = {}
+        self.read_in: dict[HistoryOperation, tuple[_Text, int, HistoryOperation]] = {}
         """For each writer whose value was read: the whole result, where in it the value ends, and the get."""
 
     def translate(self) -> KeyAsRegister:
         self._collect_writers()
         self._check_values()
-        results: dict[Operation, Any] = {}
+        results: dict[HistoryOperation, Any] = {}
         for operation in self.budget.checking(self.operations):
             if operation.f == "get" and operation.type == "ok":
                 results[operation] = self._last_value(operation)
@@ -145,7 +145,7 @@ class _Appends:
                 return
         raise Undecided("a value written is the end of another one, and one is the beginning of another one")
 
-    def _last_value(self, get: Operation) -> Any:
+    def _last_value(self, get: HistoryOperation) -> Any:
         """Split the result of a get from its end, and return the last value. Raises `Contradiction`."""
         whole = _text(get.result)
         if not whole:
@@ -175,7 +175,7 @@ class _Appends:
         assert last is not None
         return last.value
 
-    def _writer_at(self, whole: _Text, end: int) -> Operation | None:
+    def _writer_at(self, whole: _Text, end: int) -> HistoryOperation | None:
         """Return the writer of the value that ends at this place."""
         if not self.split_from_end:
             return self._split_from_beginning(whole).get(end)
@@ -184,7 +184,7 @@ class _Appends:
                 return writer  # the only one: no value is the end of another one
         return None
 
-    def _split_from_beginning(self, whole: _Text) -> dict[int, Operation]:
+    def _split_from_beginning(self, whole: _Text) -> dict[int, HistoryOperation]:
         """Return the writers of the values in this text by the places where they end, as far as it can be split."""
         if self.split[: len(whole)] == whole:
             return self.splits
@@ -197,14 +197,14 @@ class _Appends:
         self.split = whole[:end]
         return self.splits
 
-    def _writer_from(self, whole: _Text, start: int) -> Operation | None:
+    def _writer_from(self, whole: _Text, start: int) -> HistoryOperation | None:
         """Return the writer of the value that begins at this place."""
         for length in self.lengths:
             if (writer := self.writer_of.get(whole[start : start + length])) is not None:
                 return writer  # the only one: no value is the beginning of another one
         return None
 
-    def _translated(self, operation: Operation, results: dict[Operation, Any]) -> Operation:
+    def _translated(self, operation: HistoryOperation, results: dict[HistoryOperation, Any]) -> HistoryOperation:
         if operation.f == "get":
             return replace(operation, f="read", result=results.get(operation))
         if operation.f == "put" or operation not in self.before:
@@ -215,7 +215,7 @@ class _Appends:
             operation, f="cas", value=[expected, operation.value], result=True if operation.type == "ok" else None
         )
 
-    def _evidence_for(self, operation: Operation) -> list[Operation]:
+    def _evidence_for(self, operation: HistoryOperation) -> list[HistoryOperation]:
         if operation.f == "get":
             return self._writers_in(operation) if operation.type == "ok" else []
         if operation.f == "append" and operation in self.before:
@@ -223,7 +223,7 @@ class _Appends:
             return [*self._writers_in(get), get]
         return []
 
-    def _writers_in(self, *gets: Operation) -> list[Operation]:
+    def _writers_in(self, *gets: HistoryOperation) -> list[HistoryOperation]:
         """Return the writers of all values in these results, in the order of their calls."""
         writers = set()
         for get in gets:
@@ -234,11 +234,11 @@ class _Appends:
                 end -= len(writer.value)
         return sorted(writers, key=lambda operation: operation.began)
 
-    def _impossible_result(self, get: Operation) -> Contradiction:
+    def _impossible_result(self, get: HistoryOperation) -> Contradiction:
         proof = [*self._writers_in(get), get]
         return Contradiction("no order of what was written gives what was read", proof, is_minimal=True)
 
-    def _appended_twice(self, append: Operation, get: Operation) -> Contradiction:
+    def _appended_twice(self, append: HistoryOperation, get: HistoryOperation) -> Contradiction:
         gets = sorted({self.read_in[append][2], get}, key=lambda one: one.began)
         proof = [*self._writers_in(*gets), *gets]
         return Contradiction("one append was read in two places", proof, is_minimal=True)

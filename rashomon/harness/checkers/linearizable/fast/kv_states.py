@@ -24,7 +24,7 @@ from itertools import pairwise
 
 from rashomon.harness.checkers.models.kv import KeyValue
 from rashomon.harness.checkers.models.model import Model, State
-from rashomon.harness.history.operations import NEVER, Operation, end_of
+from rashomon.harness.history.operations import NEVER, HistoryOperation, end_of
 from rashomon.harness.history.values import canonical
 
 NEVER_READ: State = ("other",)  # different from the canonical form of every JSON value
@@ -41,7 +41,7 @@ class LookaheadModel(Model):
     name = "lookahead"
     functions = {}
 
-    def __init__(self, model: Model, operations: Sequence[Operation], texts: _Texts) -> None:
+    def __init__(self, model: Model, operations: Sequence[HistoryOperation], texts: _Texts) -> None:
         self.model = model
         self._texts = texts
         self._events = sorted(
@@ -61,10 +61,10 @@ class LookaheadModel(Model):
     def initial(self) -> State:
         return self.model.initial()
 
-    def step(self, state: State, operation: Operation) -> Sequence[State] | str:
+    def step(self, state: State, operation: HistoryOperation) -> Sequence[State] | str:
         return self.model.step(state, operation)
 
-    def pure(self, operation: Operation) -> bool:
+    def pure(self, operation: HistoryOperation) -> bool:
         return self.model.pure(operation)
 
     def abstractions(self) -> Iterator[tuple[int, StateAbstraction]]:
@@ -107,10 +107,10 @@ class StateAbstraction(Model):
     def initial(self) -> State:
         return self.model.initial()
 
-    def pure(self, operation: Operation) -> bool:
+    def pure(self, operation: HistoryOperation) -> bool:
         return self.model.pure(operation)
 
-    def step(self, state: State, operation: Operation) -> Sequence[State] | str:
+    def step(self, state: State, operation: HistoryOperation) -> Sequence[State] | str:
         if state != NEVER_READ:
             answer = self.model.step(state, operation)
         elif operation.f == "append":
@@ -155,7 +155,7 @@ class _Texts:
         return "".join([self._codes.get(item, _UNKNOWN_ITEM) for item in value[1:]])
 
 
-def with_lookahead(model: Model, operations: Sequence[Operation]) -> Model:
+def with_lookahead(model: Model, operations: Sequence[HistoryOperation]) -> Model:
     """Return a `LookaheadModel` for a key that is appended to and holds only strings or only arrays, else the model itself.
 
     With both kinds of values an append may fail, so values that are never read matter too.
@@ -176,22 +176,22 @@ def with_lookahead(model: Model, operations: Sequence[Operation]) -> Model:
     return LookaheadModel(model, operations, texts)
 
 
-def with_values_read(model: Model, operations: Sequence[Operation]) -> Model:
+def with_values_read(model: Model, operations: Sequence[HistoryOperation]) -> Model:
     """Return the model with one state for all values that are never read, under the same conditions."""
     lookahead = with_lookahead(model, operations)
     return lookahead.abstraction() if isinstance(lookahead, LookaheadModel) else model
 
 
-def _writes(operation: Operation) -> bool:
+def _writes(operation: HistoryOperation) -> bool:
     return operation.f in ("put", "append") or (operation.f == "cas" and operation.result is not False)
 
 
-def _replaces_value(operation: Operation, model: Model) -> bool:
+def _replaces_value(operation: HistoryOperation, model: Model) -> bool:
     """Return whether the operation surely replaced the whole value."""
     return operation.f in ("put", "delete") and operation.type == "ok" and not model.pure(operation)
 
 
-def _expected_value(operation: Operation, model: Model, texts: _Texts) -> Iterator[tuple[int, float, str]]:
+def _expected_value(operation: HistoryOperation, model: Model, texts: _Texts) -> Iterator[tuple[int, float, str]]:
     """Yield the call, the return and the encoded value that the operation read or expected, if it did.
 
     A delete tells whether the key held its initial value.

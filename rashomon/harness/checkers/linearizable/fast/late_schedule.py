@@ -23,7 +23,12 @@ from collections import defaultdict
 from heapq import heappop, heappush
 from itertools import accumulate
 
-from rashomon.harness.checkers.linearizable.fast.register_clusters import Chain, Cluster, FailedCas, RegisterHistory
+from rashomon.harness.checkers.linearizable.fast.register_clusters import (
+    Chain,
+    FailedCas,
+    RegisterHistory,
+    ValueCluster,
+)
 from rashomon.harness.history.operations import NEVER
 
 _MOST_CHAINS = 100
@@ -33,7 +38,7 @@ _Place = tuple[float, bool, int, Chain]
 """The gap in which a chain begins, whether it is forward (it comes last in its gap), its number, and the chain."""
 
 
-def late_schedule(history: RegisterHistory) -> list[tuple[float, Cluster]] | None:
+def late_schedule(history: RegisterHistory) -> list[tuple[float, ValueCluster]] | None:
     """Return the gap in which each cluster begins, in order; None if the attempt has failed. The result must be verified."""
     return _LateSchedule(history).find()
 
@@ -41,11 +46,11 @@ def late_schedule(history: RegisterHistory) -> list[tuple[float, Cluster]] | Non
 class _LateSchedule:
     def __init__(self, history: RegisterHistory) -> None:
         self._places = _latest_places(history)
-        self._begins: dict[Cluster, float] = {}
+        self._begins: dict[ValueCluster, float] = {}
         self._budget = history.budget
-        self._failed_cas: defaultdict[Cluster, list[FailedCas]] = defaultdict(list)
+        self._failed_cas: defaultdict[ValueCluster, list[FailedCas]] = defaultdict(list)
         """By the cluster of the value that they expected, in the order of their calls."""
-        self._first_returns: dict[Cluster, list[int]] = {}
+        self._first_returns: dict[ValueCluster, list[int]] = {}
         """By the same clusters, the first return of the last failed cas, of the last two, and so on."""
         for failed in history.failed_cas:
             self._failed_cas[failed.cluster].append(failed)
@@ -66,20 +71,20 @@ class _LateSchedule:
                     self._add_impossible(cluster, begin, end)
                 end = begin
 
-    def find(self) -> list[tuple[float, Cluster]] | None:
+    def find(self) -> list[tuple[float, ValueCluster]] | None:
         while self._impossible:
             if not self._make_possible(heappop(self._impossible)[1]):
                 return None
         begins = self._begins
         return [(begins[cluster], cluster) for _, _, _, chain in self._places for cluster in chain.clusters]
 
-    def _add_impossible(self, cluster: Cluster, begin: float, end: float) -> None:
+    def _add_impossible(self, cluster: ValueCluster, begin: float, end: float) -> None:
         """Add the failed cas that could not have failed if the value that they expected, the cluster's, is there so long."""
         for failed in self._failed_cas.get(cluster, ()):
             if begin <= failed.call and failed.returned < end:
                 heappush(self._impossible, (failed.returned, failed))
 
-    def _covers(self, cluster: Cluster, begin: float, end: float) -> bool:
+    def _covers(self, cluster: ValueCluster, begin: float, end: float) -> bool:
         """Whether some cas could not have failed if the value that it expected, the cluster's, was there from begin to end."""
         failed_cas = self._failed_cas.get(cluster)
         if failed_cas is None:
@@ -131,14 +136,14 @@ class _LateSchedule:
                 return True
         return False
 
-    def _begin_early(self, cluster: Cluster, place: int, gap: float) -> bool:
+    def _begin_early(self, cluster: ValueCluster, place: int, gap: float) -> bool:
         """Let the cluster, of the chain at `place`, begin in the gap and end as before. Return False if it can't."""
         if cluster.begins_after >= gap or self._covers(cluster, gap, self._end_of(cluster, place)):
             return False
         self._begins[cluster] = gap
         return True
 
-    def _end_of(self, cluster: Cluster, place: int) -> float:
+    def _end_of(self, cluster: ValueCluster, place: int) -> float:
         return self._begin_of(place + 1) if cluster.successor is None else self._begins[cluster.successor]
 
     def _begin_of(self, place: int) -> float:

@@ -34,7 +34,7 @@ from itertools import pairwise
 
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.linearizable.decision import Contradiction, Decision, Undecided, to_decision
-from rashomon.harness.history.operations import NEVER, Operation, end_of
+from rashomon.harness.history.operations import NEVER, HistoryOperation, end_of
 from rashomon.harness.history.values import canonical
 
 
@@ -42,20 +42,20 @@ from rashomon.harness.history.values import canonical
 class _Hold:
     """A time in which one owner has the lock."""
 
-    acquire: Operation
-    release: Operation | None = None
+    acquire: HistoryOperation
+    release: HistoryOperation | None = None
 
     def is_certain(self) -> bool:
         """Return whether the lock is surely held at some moment. Only then is the place in the sequence certain."""
         return end_of(self.acquire) < (NEVER if self.release is None else self.release.began)
 
 
-def decide(operations: Sequence[Operation], budget: Budget) -> Decision:
+def decide(operations: Sequence[HistoryOperation], budget: Budget) -> Decision:
     """Decide a lock that is free at first. Raises `Stopped`."""
     return to_decision(lambda: linearize(operations, budget))
 
 
-def linearize(operations: Sequence[Operation], budget: Budget) -> list[Operation]:
+def linearize(operations: Sequence[HistoryOperation], budget: Budget) -> list[HistoryOperation]:
     """Return the operations in an order that explains them. Raises `Contradiction`, `Undecided`, `Stopped`."""
     lock = _Lock(operations, budget)
     try:
@@ -70,14 +70,14 @@ def linearize(operations: Sequence[Operation], budget: Budget) -> list[Operation
 class _Lock:
     """The history of one lock."""
 
-    def __init__(self, operations: Sequence[Operation], budget: Budget) -> None:
+    def __init__(self, operations: Sequence[HistoryOperation], budget: Budget) -> None:
         self.budget = budget
         self.refused = [one for one in operations if one.result is False]
-        self.of_owner: defaultdict[Hashable, list[Operation]] = defaultdict(list)
+        self.of_owner: defaultdict[Hashable, list[HistoryOperation]] = defaultdict(list)
         """By owner: successful operations."""
-        self.crashed_releases: defaultdict[Hashable, list[Operation]] = defaultdict(list)
+        self.crashed_releases: defaultdict[Hashable, list[HistoryOperation]] = defaultdict(list)
         """By owner: the last call first."""
-        self.crashed_acquires: list[Operation] = []
+        self.crashed_acquires: list[HistoryOperation] = []
         for operation in budget.checking(operations):
             if operation.value is None:
                 raise Undecided("an owner has no name")
@@ -95,24 +95,24 @@ class _Lock:
                 self.crashed_releases[owner].insert(0, operation)
         self.may_have_another_hold = any(map(self._may_be_released, self.crashed_acquires))
         """Whether a crashed acquire may have been released."""
-        self.sequence: list[Operation] = []
+        self.sequence: list[HistoryOperation] = []
         """Acquires and releases that took effect, in order."""
         self.owner_after: list[Hashable] = [None]
         """By number of operations done in the sequence: the owner who has the lock, or None."""
 
-    def _may_be_released(self, crashed: Operation) -> bool:
+    def _may_be_released(self, crashed: HistoryOperation) -> bool:
         owner = canonical(crashed.value)
         known = self.of_owner.get(owner)
         return owner in self.crashed_releases or (known is not None and end_of(known[-1]) > crashed.began)
 
-    def may_be_released_in(self, proof: Sequence[Operation]) -> bool:
+    def may_be_released_in(self, proof: Sequence[HistoryOperation]) -> bool:
         """Return whether a crashed release may end a hold of the proof: one without its own release."""
         successful = [one for one in proof if one.type == "ok" and one.result is not False]
         released = {canonical(one.value) for one in successful if one.f == "release"}
         acquired = {canonical(one.value) for one in successful if one.f == "acquire"}
         return not (acquired - released).isdisjoint(self.crashed_releases)
 
-    def linearize(self) -> list[Operation]:
+    def linearize(self) -> list[HistoryOperation]:
         self.budget.check()
         holds = sorted(
             (hold for owner in self.of_owner for hold in self._holds(owner)), key=lambda h: end_of(h.acquire)
@@ -144,11 +144,11 @@ class _Lock:
                 raise Contradiction("released without holding", proof[-3:], is_minimal=True)
         return holds
 
-    def _crashed_releases_of(self, hold: _Hold) -> list[Operation]:
+    def _crashed_releases_of(self, hold: _Hold) -> list[HistoryOperation]:
         """Return those of its owner that end no other hold, the last call first."""
         return self.crashed_releases.get(canonical(hold.acquire.value), [])
 
-    def _use_crashed_release(self, hold: _Hold, next_acquire: Operation) -> None:
+    def _use_crashed_release(self, hold: _Hold, next_acquire: HistoryOperation) -> None:
         """Let a crashed release end a hold that must have ended before the next acquire returned."""
         crashed = self._crashed_releases_of(hold)
         if not crashed or crashed[-1].began > end_of(next_acquire):
@@ -177,12 +177,12 @@ class _Lock:
         if self.owner_after[-1] is None and self.crashed_acquires:
             self._append(self.crashed_acquires[0], canonical(self.crashed_acquires[0].value))
 
-    def _append(self, operation: Operation, owner: Hashable) -> None:
+    def _append(self, operation: HistoryOperation, owner: Hashable) -> None:
         self.sequence.append(operation)
         self.owner_after.append(owner)
 
     def _check_fencing_tokens(self, holds: Sequence[_Hold]) -> None:
-        greatest: Operation | None = None
+        greatest: HistoryOperation | None = None
         for hold in holds:
             acquire = hold.acquire
             if acquire.result is None or acquire.result is True:
@@ -211,7 +211,9 @@ class _Lock:
                 raise self._two_holders(place, since, until)
         return earliest, latest
 
-    def _with_refused(self, earliest: Sequence[int], latest: Sequence[float], uncertain_from: float) -> list[Operation]:
+    def _with_refused(
+        self, earliest: Sequence[int], latest: Sequence[float], uncertain_from: float
+    ) -> list[HistoryOperation]:
         """Return the sequence with the refused operations, each at a moment that explains its refusal.
 
         From the event at `uncertain_from` on, the holds may have had another order.
@@ -234,13 +236,18 @@ class _Lock:
         entries.sort(key=lambda entry: entry[:3])
         return [operation for _, _, _, operation in entries]
 
-    def _explains(self, place: int, refused: Operation) -> bool:
+    def _explains(self, place: int, refused: HistoryOperation) -> bool:
         """Return whether the operation is refused after so many operations of the sequence."""
         owner = self.owner_after[place]
         return owner is not None if refused.f == "acquire" else owner != canonical(refused.value)
 
     def _wrongly_refused(
-        self, refused: Operation, place: int, earliest: Sequence[int], latest: Sequence[float], uncertain_from: float
+        self,
+        refused: HistoryOperation,
+        place: int,
+        earliest: Sequence[int],
+        latest: Sequence[float],
+        uncertain_from: float,
     ) -> Exception:
         """Return a `Contradiction` if the lock surely didn't change hands while the operation was open, else `Undecided`."""
         before = latest[place - 1] if place else -1

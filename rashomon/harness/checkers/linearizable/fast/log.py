@@ -16,17 +16,17 @@ from collections.abc import Hashable, Sequence
 
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.linearizable.decision import Contradiction, Decision, Undecided, to_decision
-from rashomon.harness.checkers.linearizable.fast.monotonic import Steps
-from rashomon.harness.history.operations import Operation, precedes
+from rashomon.harness.checkers.linearizable.fast.monotonic import MonotonicSteps
+from rashomon.harness.history.operations import HistoryOperation, precedes
 from rashomon.harness.history.values import canonical, show
 
 
-def decide(operations: Sequence[Operation], budget: Budget) -> Decision:
+def decide(operations: Sequence[HistoryOperation], budget: Budget) -> Decision:
     """Decide a log that is empty at first. Undecided if a value was appended twice. Raises `Stopped`."""
     return to_decision(lambda: linearize(operations, budget))
 
 
-def linearize(operations: Sequence[Operation], budget: Budget) -> list[Operation]:
+def linearize(operations: Sequence[HistoryOperation], budget: Budget) -> list[HistoryOperation]:
     """Return the operations in an order that explains them. Raises `Contradiction`, `Undecided`, `Stopped`."""
     log = _Log(operations, budget)
     try:
@@ -41,11 +41,11 @@ def linearize(operations: Sequence[Operation], budget: Budget) -> list[Operation
 class _Log:
     """The history of one log."""
 
-    def __init__(self, operations: Sequence[Operation], budget: Budget) -> None:
+    def __init__(self, operations: Sequence[HistoryOperation], budget: Budget) -> None:
         self.budget = budget
-        self.steps = Steps(budget)
-        self.appends: dict[Hashable, Operation] = {}
-        self.place_read: dict[Operation, int] = {}
+        self.steps = MonotonicSteps(budget)
+        self.appends: dict[Hashable, HistoryOperation] = {}
+        self.place_read: dict[HistoryOperation, int] = {}
         """The place at which the value of an append was read, counted from 1."""
         for operation in budget.checking(operations):
             if operation.f == "append":
@@ -62,7 +62,7 @@ class _Log:
         for read in self.reads:
             self._add_read(read)
 
-    def _add_longest_read(self, read: Operation) -> None:
+    def _add_longest_read(self, read: HistoryOperation) -> None:
         for place, value in enumerate(self.budget.checking(read.result), start=1):
             append = self.appends.get(canonical(value))
             if append is None:
@@ -73,7 +73,7 @@ class _Log:
                 raise Contradiction("a value was read at two places", [append, read], is_minimal=True)
             self.place_read[append] = place
 
-    def _add_read(self, read: Operation) -> None:
+    def _add_read(self, read: HistoryOperation) -> None:
         self.budget.check()
         longest = self.longest
         assert longest is not None
@@ -89,7 +89,7 @@ class _Log:
         for append in self.budget.checking(self.appends.values()):
             self._place(append)
 
-    def _place(self, append: Operation) -> None:
+    def _place(self, append: HistoryOperation) -> None:
         place_read = self.place_read.get(append)
         returned = append.result + 1 if append.type == "ok" and append.result is not None else None
         if returned is not None and returned < 1:
@@ -103,7 +103,7 @@ class _Log:
         else:
             self.steps.add_placed(place, append)
 
-    def with_evidence(self, operations: Sequence[Operation]) -> list[Operation]:
+    def with_evidence(self, operations: Sequence[HistoryOperation]) -> list[HistoryOperation]:
         """Return the proof with the read that shows the places of its appends.
 
         If a read lacks the value of an append that had returned before it, these two are proof enough.

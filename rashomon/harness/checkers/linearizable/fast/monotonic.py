@@ -25,7 +25,7 @@ from heapq import heappop, heappush
 
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.linearizable.decision import Contradiction
-from rashomon.harness.history.operations import Operation, end_of
+from rashomon.harness.history.operations import HistoryOperation, end_of
 
 _STEPS_PER_BUDGET_CHECK = 4096
 _MAX_STEPS_IN_PROOF = 6
@@ -34,33 +34,33 @@ _MAX_MISSING_STEPS = 1000
 """A wrong sum may be any number. If it is higher than all steps by more than this, the best explanation isn't looked for."""
 
 
-class Steps:
+class MonotonicSteps:
     """Add what is known of the steps, then call `assign`, then `order`. The first step has the number 1."""
 
     def __init__(self, budget: Budget) -> None:
         self.budget = budget
-        self.unplaced: list[Operation] = []
+        self.unplaced: list[HistoryOperation] = []
         """Operations that may be any step. Append to this list."""
-        self.observers: list[tuple[int, Operation]] = []
-        self.assigned: list[Operation] = []
+        self.observers: list[tuple[int, HistoryOperation]] = []
+        self.assigned: list[HistoryOperation] = []
         """The operation of each step."""
         self.moments: list[int] = []
         """The event right after which each step takes effect."""
-        self._placed: dict[int, Operation] = {}
+        self._placed: dict[int, HistoryOperation] = {}
         """By step: the operation that is known to be this step."""
-        self._seen_done: dict[int, Operation] = {}
+        self._seen_done: dict[int, HistoryOperation] = {}
         """By step: of the operations that saw this step as the last one done, the one that returned first."""
-        self._seen_undone: dict[int, Operation] = {}
+        self._seen_undone: dict[int, HistoryOperation] = {}
         """By step: of the operations that saw this step as the next one to do, the one that was called last."""
 
-    def add_observer(self, steps: int, operation: Operation) -> None:
+    def add_observer(self, steps: int, operation: HistoryOperation) -> None:
         """Add an operation that changed nothing, and saw that exactly so many steps were done."""
         self.observers.append((steps, operation))
         if steps:
             self._seen_done[steps] = _first_to_return(self._seen_done.get(steps), operation) or operation
         self._seen_undone[steps + 1] = _last_called(self._seen_undone.get(steps + 1), operation) or operation
 
-    def add_placed(self, step: int, operation: Operation) -> None:
+    def add_placed(self, step: int, operation: HistoryOperation) -> None:
         """Add an operation that is known to be this step. Raises `Contradiction` if another one is."""
         other = self._placed.setdefault(step, operation)
         if other is not operation:
@@ -72,14 +72,14 @@ class Steps:
         last = max(max(placed, default=0), max(self._seen_done, default=0))
         if last > len(placed) + len(self.unplaced) + _MAX_MISSING_STEPS:
             raise Contradiction("too few steps", [placed.get(last) or self._seen_done[last]], is_minimal=True)
-        ends: list[Operation | None] = [None] * (last + 2)
+        ends: list[HistoryOperation | None] = [None] * (last + 2)
         """By step: the operation whose return ends the window."""
         for step in range(last, 0, -1):
             ends[step] = _first_to_return(_first_to_return(ends[step + 1], self._seen_done.get(step)), placed.get(step))
-        begin: Operation | None = None
+        begin: HistoryOperation | None = None
         """The operation whose call begins the window."""
         waiting = sorted(self.unplaced, key=lambda operation: operation.began, reverse=True)
-        called: list[tuple[float, int, Operation]] = []
+        called: list[tuple[float, int, HistoryOperation]] = []
         for step in range(1, last + 1):
             if step % _STEPS_PER_BUDGET_CHECK == 0:
                 self.budget.check()
@@ -105,7 +105,13 @@ class Steps:
         for operation in sorted((one for one in rest if one.ended is not None), key=end_of):
             self._assign(operation, begin, last + 1, ends)
 
-    def _assign(self, chosen: Operation, begin: Operation | None, step: int, ends: Sequence[Operation | None]) -> None:
+    def _assign(
+        self,
+        chosen: HistoryOperation,
+        begin: HistoryOperation | None,
+        step: int,
+        ends: Sequence[HistoryOperation | None],
+    ) -> None:
         """Let the operation be the next step. Raises `Contradiction` if it returned before the window begins."""
         if begin is not None and end_of(chosen) < begin.began:
             raise self._too_many(chosen, begin, step, ends)
@@ -114,7 +120,7 @@ class Steps:
         self.moments.append(max(moment, self.moments[-1]) if self.moments else moment)
 
     def _too_many(
-        self, chosen: Operation, begin: Operation, step: int, ends: Sequence[Operation | None]
+        self, chosen: HistoryOperation, begin: HistoryOperation, step: int, ends: Sequence[HistoryOperation | None]
     ) -> Contradiction:
         """Prove that more steps were done before `begin` was called than it saw.
 
@@ -130,7 +136,7 @@ class Steps:
         few = done if len(done) <= _MAX_STEPS_IN_PROOF else done[:1]
         return Contradiction("too many steps", [*observers, *few], is_minimal=True)
 
-    def order(self, anywhere: Sequence[Operation] = ()) -> list[Operation]:
+    def order(self, anywhere: Sequence[HistoryOperation] = ()) -> list[HistoryOperation]:
         """Return all operations in order, after `assign`. Those in `anywhere` take effect when they are called."""
         checking = self.budget.checking
         entries = [(step, 0, step, operation) for step, operation in enumerate(checking(self.assigned), start=1)]
@@ -140,13 +146,13 @@ class Steps:
         return [operation for _, _, _, operation in entries]
 
 
-def _first_to_return(one: Operation | None, other: Operation | None) -> Operation | None:
+def _first_to_return(one: HistoryOperation | None, other: HistoryOperation | None) -> HistoryOperation | None:
     if one is None or other is None:
         return one or other
     return one if end_of(one) < end_of(other) else other
 
 
-def _last_called(one: Operation | None, other: Operation | None) -> Operation | None:
+def _last_called(one: HistoryOperation | None, other: HistoryOperation | None) -> HistoryOperation | None:
     if one is None or other is None:
         return one or other
     return one if one.began > other.began else other

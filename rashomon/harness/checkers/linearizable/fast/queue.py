@@ -35,19 +35,19 @@ from dataclasses import dataclass
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.linearizable.decision import Contradiction, Decision, Undecided, to_decision
 from rashomon.harness.checkers.linearizable.fast.emptiness import first_empty_moments, prove_never_empty, suffix_minima
-from rashomon.harness.history.operations import NEVER, Operation, end_of, precedes
+from rashomon.harness.history.operations import NEVER, HistoryOperation, end_of, precedes
 from rashomon.harness.history.values import canonical, show
 
 _VALUES_PER_BUDGET_CHECK = 1024
 
 
 @dataclass(slots=True, eq=False)
-class _Value:
+class _QueuedValue:
     """One value: the operations that enqueued and dequeued it."""
 
-    enqueue: Operation
-    dequeue: Operation | None = None
-    taker: Operation | None = None
+    enqueue: HistoryOperation
+    dequeue: HistoryOperation | None = None
+    taker: HistoryOperation | None = None
     """`dequeue`, or the crashed dequeue that is assumed to have taken the value."""
     inside_until: float = NEVER
     """The call of `taker`. Until then the value is surely inside."""
@@ -56,20 +56,20 @@ class _Value:
     def inside_from(self) -> float:
         return NEVER if self.enqueue.ended is None else self.enqueue.ended
 
-    def take(self, taker: Operation) -> None:
+    def take(self, taker: HistoryOperation) -> None:
         self.taker, self.inside_until = taker, taker.began
 
 
-_Occupied = list[tuple[float, float, _Value]]
+_Occupied = list[tuple[float, float, _QueuedValue]]
 """Intervals in which a value is surely inside; those that end before they begin are empty."""
 
 
-def decide(operations: Sequence[Operation], budget: Budget) -> Decision:
+def decide(operations: Sequence[HistoryOperation], budget: Budget) -> Decision:
     """Decide a queue that is empty at first. Undecided if a value was enqueued twice. Raises `Stopped`."""
     return to_decision(lambda: _Queue(operations, budget).check())
 
 
-def linearize(operations: Sequence[Operation], budget: Budget) -> list[Operation]:
+def linearize(operations: Sequence[HistoryOperation], budget: Budget) -> list[HistoryOperation]:
     """Return the operations in an order that explains them. Raises `Contradiction`, `Undecided`, `Stopped`."""
     queue = _Queue(operations, budget)
     queue.check()
@@ -79,14 +79,14 @@ def linearize(operations: Sequence[Operation], budget: Budget) -> list[Operation
 class _Queue:
     """The history of one queue, grouped by value."""
 
-    def __init__(self, operations: Sequence[Operation], budget: Budget) -> None:
+    def __init__(self, operations: Sequence[HistoryOperation], budget: Budget) -> None:
         self.operations = operations
         self.budget = budget
-        self.values: dict[Hashable, _Value] = {}
-        self.empty_dequeues: list[Operation] = []
-        self.crashed_dequeues: list[Operation] = []
-        self.dequeued: list[_Value] = []
-        self.remaining: list[_Value] = []
+        self.values: dict[Hashable, _QueuedValue] = {}
+        self.empty_dequeues: list[HistoryOperation] = []
+        self.crashed_dequeues: list[HistoryOperation] = []
+        self.dequeued: list[_QueuedValue] = []
+        self.remaining: list[_QueuedValue] = []
         """Values that were not dequeued and have no deadline."""
 
     def check(self) -> None:
@@ -109,7 +109,7 @@ class _Queue:
                 name = canonical(operation.value)
                 if name in self.values:
                     raise Undecided(f"the value {show(operation.value)} was not enqueued only once")
-                self.values[name] = _Value(operation)
+                self.values[name] = _QueuedValue(operation)
             elif operation.type == "info":
                 self.crashed_dequeues.append(operation)
             elif operation.result is None:
@@ -123,7 +123,7 @@ class _Queue:
             elif value.enqueue.type == "info":
                 del self.values[name]
 
-    def _dequeue(self, dequeue: Operation) -> None:
+    def _dequeue(self, dequeue: HistoryOperation) -> None:
         value = self.values.get(canonical(dequeue.result))
         if value is not None and value.dequeue is None and not precedes(dequeue, value.enqueue):
             value.dequeue = dequeue
@@ -147,7 +147,7 @@ class _Queue:
                 proof = _operations(latest) | _operations(later)
                 raise Contradiction("two values were dequeued in the wrong order", proof, is_minimal=True)
 
-    def _assign_crashed_dequeues(self) -> list[Operation]:
+    def _assign_crashed_dequeues(self) -> list[HistoryOperation]:
         """Assign crashed dequeues to the values that have a deadline, and collect the others in `remaining`.
 
         Returns the crashed dequeues that are left over.
@@ -157,11 +157,11 @@ class _Queue:
         first_dequeued = suffix_minima([(end_of(value.dequeue), value) for value in by_call])
         first_empty = suffix_minima([(end_of(empty), empty) for empty in self.empty_dequeues])
         empty_calls = [empty.began for empty in self.empty_dequeues]
-        due: list[tuple[float, int, _Value, _Value | Operation]] = []
+        due: list[tuple[float, int, _QueuedValue, _QueuedValue | HistoryOperation]] = []
         for value in self.values.values():
             if value.dequeue is not None:
                 continue
-            reasons: list[tuple[float, _Value | Operation]] = []
+            reasons: list[tuple[float, _QueuedValue | HistoryOperation]] = []
             if (place := bisect_right(calls, value.inside_from)) < len(first_dequeued):
                 reasons.append(first_dequeued[place])
             if (place := bisect_right(empty_calls, value.inside_from)) < len(first_empty):
@@ -178,12 +178,14 @@ class _Queue:
             value.take(self.crashed_dequeues[number])
         return self.crashed_dequeues[len(due) :]
 
-    def _never_dequeued(self, due: Sequence[tuple[float, int, _Value, _Value | Operation]]) -> Contradiction:
+    def _never_dequeued(
+        self, due: Sequence[tuple[float, int, _QueuedValue, _QueuedValue | HistoryOperation]]
+    ) -> Contradiction:
         last_deadline = due[-1][0]
         proof = {crashed for crashed in self.crashed_dequeues if crashed.began < last_deadline}
         for _, _, value, reason in due:
             proof |= {value.enqueue}
-            proof |= {reason} if isinstance(reason, Operation) else _operations(reason)
+            proof |= {reason} if isinstance(reason, HistoryOperation) else _operations(reason)
         return Contradiction("a value that must have been dequeued was not", proof, is_minimal=True)
 
     def _check_empty_dequeues(self, occupied: _Occupied, is_certain: bool) -> None:
@@ -198,11 +200,13 @@ class _Queue:
                 raise Contradiction("found empty while a value was inside", proof, is_minimal=True)
 
 
-def _operations(value: _Value) -> set[Operation]:
+def _operations(value: _QueuedValue) -> set[HistoryOperation]:
     return {value.enqueue} if value.dequeue is None else {value.enqueue, value.dequeue}
 
 
-def _linearize(values: Sequence[_Value], empty_dequeues: Sequence[Operation], budget: Budget) -> list[Operation]:
+def _linearize(
+    values: Sequence[_QueuedValue], empty_dequeues: Sequence[HistoryOperation], budget: Budget
+) -> list[HistoryOperation]:
     """Return all operations in order, for a history without the four patterns. Raises `Stopped`.
 
     Each empty dequeue takes effect at the first moment at which no value is surely inside. These moments divide the values into
@@ -210,10 +214,10 @@ def _linearize(values: Sequence[_Value], empty_dequeues: Sequence[Operation], bu
     """
     moments = first_empty_moments(empty_dequeues, ((one.inside_from, one.inside_until, one) for one in values))
     borders = sorted(set(moments))
-    groups: list[list[_Value]] = [[] for _ in range(len(borders) + 1)]
+    groups: list[list[_QueuedValue]] = [[] for _ in range(len(borders) + 1)]
     for value in budget.checking(values):
         groups[bisect_left(borders, max(value.enqueue.began, value.inside_until))].append(value)
-    entries: list[tuple[float, int, int, int, Operation]] = []
+    entries: list[tuple[float, int, int, int, HistoryOperation]] = []
     """Moment; group; enqueues, then dequeues, then empty dequeues; place in the queue; operation."""
     for moment, empty in zip(moments, empty_dequeues, strict=True):
         entries.append((moment, bisect_left(borders, moment), 2, empty.began, empty))
@@ -233,7 +237,7 @@ def _linearize(values: Sequence[_Value], empty_dequeues: Sequence[Operation], bu
     return [entry[4] for entry in entries]
 
 
-def _in_queue_order(values: Sequence[_Value], budget: Budget) -> list[_Value]:
+def _in_queue_order(values: Sequence[_QueuedValue], budget: Budget) -> list[_QueuedValue]:
     """Return the values in an order in which they can be enqueued and dequeued. Values that stay inside come last.
 
     One value must come before another if its enqueue or dequeue returned before the other's enqueue was called, or its dequeue
@@ -245,13 +249,13 @@ def _in_queue_order(values: Sequence[_Value], budget: Budget) -> list[_Value]:
     by_enqueue_call = sorted(leaving, key=lambda value: value.enqueue.began, reverse=True)
     by_dequeue_call = sorted(leaving, key=lambda value: value.inside_until, reverse=True)
     budget.check()
-    half_ready: set[_Value] = set()
+    half_ready: set[_QueuedValue] = set()
     """Values of which one operation, enqueue or dequeue, needn't wait for another value."""
-    ready: list[_Value] = []
-    order: list[_Value] = []
-    done: set[_Value] = set()
+    ready: list[_QueuedValue] = []
+    order: list[_QueuedValue] = []
+    done: set[_QueuedValue] = set()
 
-    def release(value: _Value) -> None:
+    def release(value: _QueuedValue) -> None:
         if value in half_ready:
             ready.append(value)
         else:

@@ -9,10 +9,10 @@ from rashomon.harness.checkers.linearizable.decision import Contradiction, Decis
 from rashomon.harness.checkers.linearizable.fast.failed_cas import check_failed_cas, linearize_clusters
 from rashomon.harness.checkers.linearizable.fast.register_clusters import RegisterHistory
 from rashomon.harness.history.garbage import garbage_collection_paused
-from rashomon.harness.history.operations import Operation
+from rashomon.harness.history.operations import HistoryOperation
 
 
-def decide(operations: Sequence[Operation], initial: Hashable, budget: Budget) -> Decision:
+def decide(operations: Sequence[HistoryOperation], initial: Hashable, budget: Budget) -> Decision:
     """Decide a register that holds `initial` at first, in O(n log n).
 
     Undecided if a value was written twice, and for a few histories with failed compare-and-sets. Raises `Stopped`.
@@ -31,7 +31,7 @@ def decide(operations: Sequence[Operation], initial: Hashable, budget: Budget) -
     return Decision(True)
 
 
-def linearize(operations: Sequence[Operation], initial: Hashable, budget: Budget) -> list[Operation]:
+def linearize(operations: Sequence[HistoryOperation], initial: Hashable, budget: Budget) -> list[HistoryOperation]:
     """Return the operations in an order that explains them. Raises `Contradiction`, `Undecided`, `Stopped`."""
     history = RegisterHistory(operations, initial, budget)
     try:

@@ -34,11 +34,11 @@ from itertools import pairwise
 
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.linearizable.decision import Contradiction, Undecided
-from rashomon.harness.history.operations import NEVER, Operation, end_of
+from rashomon.harness.history.operations import NEVER, HistoryOperation, end_of
 from rashomon.harness.history.values import canonical, show
 
 
-class Cluster:
+class ValueCluster:
     """One value: the operation that wrote it, and when it was seen. Times are positions of events in the history."""
 
     __slots__ = (
@@ -57,7 +57,7 @@ class Cluster:
         "writer",
     )
 
-    def __init__(self, writer: Operation | None, replaced_value: Hashable, is_cas: bool) -> None:
+    def __init__(self, writer: HistoryOperation | None, replaced_value: Hashable, is_cas: bool) -> None:
         """`writer` is None for the initial value. `replaced_value` is what a cas expected to find."""
         self.writer = writer
         self.replaced_value = replaced_value
@@ -67,7 +67,7 @@ class Cluster:
         self.first_return: float = -1 if writer is None else end_of(writer)
         self.happened: bool = self.first_return < NEVER
         """Whether the write certainly took effect: it returned, or its value was seen."""
-        self.successor: Cluster | None = None
+        self.successor: ValueCluster | None = None
         """The cluster right after this one in the chain."""
         self.chain: Chain | None = None
         self.place_in_chain: int = 0
@@ -84,7 +84,7 @@ class Chain:
 
     __slots__ = ("clusters", "first_return", "is_forward", "last_call", "number")
 
-    def __init__(self, clusters: list[Cluster], number: int) -> None:
+    def __init__(self, clusters: list[ValueCluster], number: int) -> None:
         """`number` is different for each chain."""
         self.clusters = clusters
         self.number = number
@@ -93,7 +93,7 @@ class Chain:
         self.is_forward: bool = self.first_return < self.last_call or clusters[0].writer is None
 
     @property
-    def head(self) -> Cluster:
+    def head(self) -> ValueCluster:
         return self.clusters[0]
 
 
@@ -101,8 +101,8 @@ class Chain:
 class FailedCas:
     """A cas that returned false. Between `call` and `returned` the register once held another value than that of `cluster`."""
 
-    operation: Operation
-    cluster: Cluster
+    operation: HistoryOperation
+    cluster: ValueCluster
     call: int
     returned: int
 
@@ -110,11 +110,11 @@ class FailedCas:
 class RegisterHistory:
     """The history of one register, grouped into clusters and chains."""
 
-    def __init__(self, operations: Sequence[Operation], initial: Hashable, budget: Budget) -> None:
+    def __init__(self, operations: Sequence[HistoryOperation], initial: Hashable, budget: Budget) -> None:
         self.operations = operations
         self.initial = initial
         self.budget = budget
-        self.cluster_of: dict[Hashable, Cluster] = {initial: Cluster(None, None, False)}
+        self.cluster_of: dict[Hashable, ValueCluster] = {initial: ValueCluster(None, None, False)}
         self.failed_cas: list[FailedCas] = []
         self.chains: list[Chain] = []
         self.forward: list[Chain] = []
@@ -138,12 +138,12 @@ class RegisterHistory:
                 value = operation.value
                 if type(value) is not int:  # a call takes longer
                     value = canonical(value)
-                cluster = Cluster(operation, None, False)
+                cluster = ValueCluster(operation, None, False)
             elif operation.f == "cas" and operation.result is not False:
                 expected, value = map(canonical, operation.value)
                 if expected == value:
                     continue
-                cluster = Cluster(operation, expected, True)
+                cluster = ValueCluster(operation, expected, True)
             else:
                 continue
             if value in cluster_of:
@@ -209,7 +209,7 @@ class RegisterHistory:
             in_circle = next(cluster for cluster in happened if cluster.chain is None)
             raise Contradiction("compare-and-sets in a circle", self._evidence_for(in_circle))
 
-    def _chain(self, clusters: list[Cluster]) -> Chain:
+    def _chain(self, clusters: list[ValueCluster]) -> Chain:
         if len(clusters) == 1 and clusters[0].first_return >= clusters[0].began:
             cluster = clusters[0]  # most chains: the same as below, but faster
             cluster.begins_before = cluster.first_return
@@ -262,17 +262,17 @@ class RegisterHistory:
         proof = self.operations_at(one.first_return, one.last_call, other.first_return, other.last_call)
         return Contradiction("two values each precede the other", proof)
 
-    def operations_at(self, *positions: float) -> list[Operation]:
+    def operations_at(self, *positions: float) -> list[HistoryOperation]:
         """Return the operations that were called or returned at these positions."""
         wanted = set(positions)
         return [operation for operation in self.operations if operation.began in wanted or operation.ended in wanted]
 
-    def _evidence_for(self, cluster: Cluster) -> list[Operation]:
+    def _evidence_for(self, cluster: ValueCluster) -> list[HistoryOperation]:
         """Return operations that show that the value was written.
 
         That is the write if it returned, else the first operation that saw the value, else the evidence for the next cluster.
         """
-        proof: list[Operation] = []
+        proof: list[HistoryOperation] = []
         seen: set[int] = set()
         while cluster.writer is not None and id(cluster) not in seen:
             seen.add(id(cluster))
@@ -287,9 +287,9 @@ class RegisterHistory:
             cluster = cluster.successor
         return proof
 
-    def with_evidence(self, operations: Iterable[Operation]) -> list[Operation]:
+    def with_evidence(self, operations: Iterable[HistoryOperation]) -> list[HistoryOperation]:
         """Add the writes of all values that the operations saw, and for crashed writes the evidence that they took effect."""
-        todo, kept = list(operations), set[Operation]()
+        todo, kept = list(operations), set[HistoryOperation]()
         while todo:
             operation = todo.pop()
             if operation in kept:
@@ -305,7 +305,7 @@ class RegisterHistory:
         return sorted(kept, key=lambda operation: operation.began)
 
 
-def observed_values(operation: Operation) -> list[Hashable]:
+def observed_values(operation: HistoryOperation) -> list[Hashable]:
     """Return the value that the operation read, or that a cas expected, as a list: empty if there is none."""
     if operation.f == "read":
         return [canonical(operation.result)] if operation.type == "ok" else []
@@ -314,16 +314,16 @@ def observed_values(operation: Operation) -> list[Hashable]:
     return []
 
 
-def written_value(operation: Operation) -> Hashable:
+def written_value(operation: HistoryOperation) -> Hashable:
     """Return the value that a write or a cas wrote, or would have written."""
     return canonical(operation.value if operation.f == "write" else operation.value[1])
 
 
-def is_failed_cas(operation: Operation) -> bool:
+def is_failed_cas(operation: HistoryOperation) -> bool:
     return operation.f == "cas" and operation.result is False
 
 
-def is_writer(operation: Operation) -> bool:
+def is_writer(operation: HistoryOperation) -> bool:
     """Return whether the register may hold another value after the operation than before."""
     if operation.f != "cas":
         return operation.f == "write"

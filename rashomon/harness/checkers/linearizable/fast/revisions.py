@@ -38,7 +38,7 @@ from typing import NamedTuple
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.linearizable.decision import Contradiction, Decision, Undecided, to_decision
 from rashomon.harness.checkers.models.revisions import Revisions, is_change, is_in_range, revision_of
-from rashomon.harness.history.operations import Operation, end_of
+from rashomon.harness.history.operations import HistoryOperation, end_of
 from rashomon.harness.history.values import canonical
 
 _ATTEMPTS = 10
@@ -51,14 +51,14 @@ _NOTHING = -2
 _ANY: Hashable = ("any value",)
 
 
-def decide(operations: Sequence[Operation], model: Revisions, budget: Budget) -> Decision:
+def decide(operations: Sequence[HistoryOperation], model: Revisions, budget: Budget) -> Decision:
     """Decide a store. Undecided if it isn't found which changes of unknown outcome took effect. Raises `Stopped`."""
     return to_decision(lambda: linearize(operations, model, budget))
 
 
-def linearize(operations: Sequence[Operation], model: Revisions, budget: Budget) -> list[Operation]:
+def linearize(operations: Sequence[HistoryOperation], model: Revisions, budget: Budget) -> list[HistoryOperation]:
     """Return the operations in an order that explains them. Raises `Contradiction`, `Undecided`, `Stopped`."""
-    history = _History(operations, model, budget)
+    history = _ObservedRevisions(operations, model, budget)
     history.compare_times()
     known = history.compare_contents()
     history.find_writers()
@@ -79,14 +79,14 @@ def linearize(operations: Sequence[Operation], model: Revisions, budget: Budget)
     raise Undecided("the changes of unknown outcome that fill the missing revisions were not found")
 
 
-def written(operation: Operation) -> Hashable | None:
+def written(operation: HistoryOperation) -> Hashable | None:
     """Return the value that the operation puts if it changes the store; None if it deletes the key."""
     if operation.f == "txn":
         return canonical(operation.value[2]) if operation.value[1] == "put" else None
     return canonical(operation.value)
 
 
-def claim(operation: Operation) -> tuple[Hashable, int]:
+def claim(operation: HistoryOperation) -> tuple[Hashable, int]:
     """Return what an acknowledged operation shows of its key right before it: the value, and the last change."""
     f, result = operation.f, operation.result
     if f == "get":
@@ -104,13 +104,13 @@ class _Reading:
 
     key: str
     value: Hashable
-    shown_by: Operation
+    shown_by: HistoryOperation
 
 
-class _History:
+class _ObservedRevisions:
     """What the answers of a store show, and the best contradiction among them."""
 
-    def __init__(self, operations: Sequence[Operation], model: Revisions, budget: Budget) -> None:
+    def __init__(self, operations: Sequence[HistoryOperation], model: Revisions, budget: Budget) -> None:
         self.model = model
         self.budget = budget
         self.contradiction: Contradiction | None = None
@@ -121,20 +121,20 @@ class _History:
         self.order = [entry[3] for entry in known]
         """The acknowledged operations."""
         self.revisions = [entry[0] for entry in known]
-        self.changes: dict[int, Operation] = {}
+        self.changes: dict[int, HistoryOperation] = {}
         """The acknowledged changes, by revision."""
         for revision, only_read, _, one in known:
             if revision < model.first_revision + (not only_read):
                 self.contradict("the store began at a later revision", one)
             elif not only_read and self.changes.setdefault(revision, one) is not one:
                 self.contradict("two changes had one revision", self.changes[revision], one)
-        self.first_returns: list[Operation] = list(self.order)
+        self.first_returns: list[HistoryOperation] = list(self.order)
         """By place in `order`: the operation that returned first of this one and all later ones."""
         for place in range(len(self.order) - 2, -1, -1):
             self.first_returns[place] = min(self.order[place], self.first_returns[place + 1], key=end_of)
         self.readings: dict[int, _Reading] = {}
         """What was read of the missing revisions."""
-        self.writers: dict[tuple[str, Hashable], list[Operation]] = defaultdict(list)
+        self.writers: dict[tuple[str, Hashable], list[HistoryOperation]] = defaultdict(list)
         """By key and value, and by key and `_ANY`: the unknown changes that may have put it."""
         for one in self.unknown:
             if written(one) is not None:
@@ -146,19 +146,19 @@ class _History:
             self.calls.setdefault((one.key, written(one) is not None), one.began)
         self._claims: dict[str, list[tuple[float, int]]] = defaultdict(list)
         """By key: when something is seen of it (by a change half a revision earlier), and the last change that is seen."""
-        self._ranges: list[tuple[int, Operation]] = []
+        self._ranges: list[tuple[int, HistoryOperation]] = []
         keys = {one.key for one in operations if one.f != "range"}
         keys.update(key for one in self.order if one.f == "range" for key in one.result[0])
         self._keys = sorted(keys)
 
-    def contradict(self, reason: str, *operations: Operation) -> None:
+    def contradict(self, reason: str, *operations: HistoryOperation) -> None:
         """Keep the contradiction if it shows earlier than the one that is known, or at the same time by fewer operations."""
         end = (max(map(end_of, operations)), len(operations))
         if self.contradiction is None or end < self._end_of_contradiction:
             self.contradiction = Contradiction(reason, operations, is_minimal=True)
             self._end_of_contradiction = end
 
-    def claims(self, one: Operation) -> Iterator[tuple[str, Hashable, int]]:
+    def claims(self, one: HistoryOperation) -> Iterator[tuple[str, Hashable, int]]:
         """Yield what an acknowledged operation shows: key, value, and revision of the key's last change."""
         if one.f == "range":
             found = one.result[0]
@@ -169,7 +169,7 @@ class _History:
         elif one.f != "put":
             yield one.key, *claim(one)
 
-    def first_return(self, revision: int) -> Operation:
+    def first_return(self, revision: int) -> HistoryOperation:
         """Return the operation that returned first of those that showed this revision or a higher one."""
         return self.first_returns[bisect_left(self.revisions, revision)]
 
@@ -211,7 +211,7 @@ class _History:
                 comparison.add(revision, one.key, written(one), one)
         return comparison.known
 
-    def _add_reading(self, one: Operation, key: str, value: Hashable, modified: int, limit: int) -> None:
+    def _add_reading(self, one: HistoryOperation, key: str, value: Hashable, modified: int, limit: int) -> None:
         if not self.model.first_revision < modified <= limit:
             self.contradict("a key was changed at an impossible revision", one)
             return
@@ -228,7 +228,7 @@ class _History:
 
     def find_writers(self) -> None:
         """Find values that were read and that nobody can have put."""
-        readers: dict[tuple[str, Hashable], list[Operation]] = defaultdict(list)
+        readers: dict[tuple[str, Hashable], list[HistoryOperation]] = defaultdict(list)
         for revision, reading in sorted(self.readings.items()):
             what = reading.key, reading.value
             writers, reader = self.writers.get(what, []), reading.shown_by
@@ -276,20 +276,20 @@ class _Known(NamedTuple):
     changed: int
     """The revision of its last change. If there is no such key, it wasn't there at this revision."""
     is_there: bool
-    shown_by: Operation | None
+    shown_by: HistoryOperation | None
     """Shows both. None: the key was never there."""
     seen_at: int
     """The last revision at which the key was seen like this, by `seen_by`."""
-    seen_by: Operation | None
+    seen_by: HistoryOperation | None
 
 
 class _Comparison:
     """Compares what operations show of a key, revision by revision."""
 
-    def __init__(self, history: _History) -> None:
+    def __init__(self, history: _ObservedRevisions) -> None:
         self._history = history
         self._readings = sorted(history.readings, reverse=True)
-        self._taken: list[tuple[int, Operation]] = []
+        self._taken: list[tuple[int, HistoryOperation]] = []
         """The revisions so far whose changes are known, and the operations that show them."""
         first = history.model.first_revision
         self.known: dict[str, list[_Known]] = defaultdict(lambda: [_Known(first, False, None, first, None)])
@@ -306,12 +306,12 @@ class _Comparison:
                 self._contradict("what was read can't have been put any more", known.shown_by, reading.shown_by)
             self.add(number, reading.key, reading.value, reading.shown_by)
 
-    def add(self, revision: int, key: str, value: Hashable | None, shown_by: Operation) -> None:
+    def add(self, revision: int, key: str, value: Hashable | None, shown_by: HistoryOperation) -> None:
         """Add a change of the key."""
         self.known[key].append(_Known(revision, value is not None, shown_by, revision, shown_by))
         self._taken.append((revision, shown_by))
 
-    def compare(self, one: Operation, key: str, modified: int) -> None:
+    def compare(self, one: HistoryOperation, key: str, modified: int) -> None:
         """Compare what an operation shows of a key with what is known."""
         known = self.known[key][-1]
         revision = revision_of(one) - is_change(one)
@@ -327,7 +327,7 @@ class _Comparison:
         if not is_there:
             self.known[key].append(_Known(revision, False, one, revision, one))
 
-    def _look_for_change(self, one: Operation, known: _Known, call: float, revision: int) -> None:
+    def _look_for_change(self, one: HistoryOperation, known: _Known, call: float, revision: int) -> None:
         """The key was put or deleted since it was last seen: by an unknown change, the first of which was called at `call`.
 
         The latest missing revision has the latest deadline.
@@ -347,7 +347,7 @@ class _Comparison:
         if call > end_of(first):
             self._contradict("the key was put or deleted too late", known.seen_by, first, *later, one)
 
-    def _contradict(self, reason: str, *operations: Operation | None) -> None:
+    def _contradict(self, reason: str, *operations: HistoryOperation | None) -> None:
         self._history.contradict(reason, *(one for one in operations if one is not None))
 
 
@@ -363,10 +363,10 @@ class _Matching:
     (Hall's theorem).
     """
 
-    def __init__(self, history: _History, known: Mapping[str, Sequence[_Known]]) -> None:
+    def __init__(self, history: _ObservedRevisions, known: Mapping[str, Sequence[_Known]]) -> None:
         self._history = history
         self._known = known
-        self._left_out: set[Operation] = set()
+        self._left_out: set[HistoryOperation] = set()
         """Operations that are not used as obstacles."""
 
     def find_contradiction(self) -> None:
@@ -382,23 +382,23 @@ class _Matching:
         if proof:
             raise Contradiction("nobody can have made a revision", proof, is_minimal=True)
 
-    def _find_proof(self) -> list[Operation]:
+    def _find_proof(self) -> list[HistoryOperation]:
         history = self._history
         wanted = sorted(history.readings)
         if not history.model.gaps and history.revisions:
             numbers = range(history.model.first_revision + 1, history.revisions[-1] + 1)
             wanted = [number for number in numbers if number not in history.changes]
-        made: dict[Operation, int] = {}
+        made: dict[HistoryOperation, int] = {}
         for revision in history.budget.checking(wanted):
             proof = self._match(revision, made)
             if proof:
                 return proof
         return []
 
-    def _match(self, revision: int, made: dict[Operation, int]) -> list[Operation]:
+    def _match(self, revision: int, made: dict[HistoryOperation, int]) -> list[HistoryOperation]:
         """Find a change for the revision; others may get another revision for it. If there is none, return the proof."""
-        proof: dict[Operation, None] = {}
-        came_from: dict[Operation, int] = {}
+        proof: dict[HistoryOperation, None] = {}
+        came_from: dict[HistoryOperation, int] = {}
         revisions = [revision]
         for number in revisions:
             first = self._history.first_return(number)
@@ -414,7 +414,7 @@ class _Matching:
                 if one in made:
                     revisions.append(made[one])
                     continue
-                change: Operation | None = one
+                change: HistoryOperation | None = one
                 while change is not None:  # pass the revisions on along the path
                     number = came_from[change]
                     before = next((other for other, its in made.items() if its == number), None)
@@ -423,7 +423,7 @@ class _Matching:
                 return []
         return list(proof)
 
-    def _obstacle(self, one: Operation, revision: int) -> Sequence[Operation] | None:
+    def _obstacle(self, one: HistoryOperation, revision: int) -> Sequence[HistoryOperation] | None:
         """Return None if an unknown change may have made the revision, else the operations that show that it didn't."""
         history, value = self._history, written(one)
         reading = history.readings.get(revision)
@@ -466,9 +466,9 @@ class _Matching:
 class _Execution:
     """One attempt to execute all operations in the order of their revisions."""
 
-    def __init__(self, history: _History, spared: Mapping[Operation, int]) -> None:
-        self.order: list[Operation] = []
-        self.used_too_early: list[Operation] = []
+    def __init__(self, history: _ObservedRevisions, spared: Mapping[HistoryOperation, int]) -> None:
+        self.order: list[HistoryOperation] = []
+        self.used_too_early: list[HistoryOperation] = []
         """If the attempt failed: unknown changes that would have been needed later."""
         self._history = history
         self._spared = spared
@@ -477,10 +477,10 @@ class _Execution:
         """The revision of the last change of each key that is there."""
         self._waiting = history.unknown[::-1]
         """The unknown changes that can't take effect yet."""
-        self._called: dict[str, dict[tuple[bool, int], list[tuple[int, int, Operation]]]] = defaultdict(dict)
+        self._called: dict[str, dict[tuple[bool, int], list[tuple[int, int, HistoryOperation]]]] = defaultdict(dict)
         """The others, by key, then by whether they put something and the revision that they expect: heaps with the one to use
         first on top."""
-        self._used: dict[Operation, None] = {}
+        self._used: dict[HistoryOperation, None] = {}
         self._readings = sorted(history.readings)
 
     def run(self) -> bool:
@@ -505,12 +505,12 @@ class _Execution:
             last = revision
         return True
 
-    def _call(self, one: Operation) -> None:
+    def _call(self, one: HistoryOperation) -> None:
         kind = written(one) is not None, one.value[0] if one.f == "txn" else _NOTHING
         heap = self._called[one.key].setdefault(kind, [])
         heappush(heap, (self._spared.get(one, 0), one.began, one))
 
-    def _execute(self, one: Operation, revision: int) -> None:
+    def _execute(self, one: HistoryOperation, revision: int) -> None:
         self.order.append(one)
         if written(one) is None:
             del self._held[one.key]
@@ -542,14 +542,14 @@ class _Execution:
                 return False
         return True
 
-    def _is_possible(self, one: Operation) -> bool:
+    def _is_possible(self, one: HistoryOperation) -> bool:
         """Whether an unknown change would change the store now."""
         held = self._held.get(one.key, _MISSING)
         return (one.f != "txn" or one.value[0] == held) and (held != _MISSING or written(one) is not None)
 
-    def _best(self, revision: int) -> Operation | None:
+    def _best(self, revision: int) -> HistoryOperation | None:
         """Return the unknown change that should make a revision that nobody read, if there is one."""
-        best: tuple[tuple[float, ...], Operation] | None = None
+        best: tuple[tuple[float, ...], HistoryOperation] | None = None
         for key, heaps in self._called.items():
             claim_of_key = self._history.next_claim(key, revision)
             for kind in product((True, False), (_NOTHING, self._held.get(key, _MISSING))):
@@ -562,7 +562,7 @@ class _Execution:
                         best = rank, heap[0][2]
         return None if best is None else best[1]
 
-    def _rank(self, one: Operation, revision: int, when: float, claimed: int) -> tuple[float, ...] | None:
+    def _rank(self, one: HistoryOperation, revision: int, when: float, claimed: int) -> tuple[float, ...] | None:
         """Return a lower rank for an unknown change that is better used now; None if it contradicts the next read of its key.
 
         `when` and `claimed` are what `next_claim` returned.

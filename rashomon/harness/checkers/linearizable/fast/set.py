@@ -22,13 +22,13 @@ from collections.abc import Hashable, Sequence
 
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.linearizable.decision import Contradiction, Decision, Undecided, to_decision
-from rashomon.harness.history.operations import Operation, end_of
+from rashomon.harness.history.operations import HistoryOperation, end_of
 from rashomon.harness.history.values import canonical, show
 
 
-def split_by_element(operations: Sequence[Operation]) -> list[list[Operation]] | None:
+def split_by_element(operations: Sequence[HistoryOperation]) -> list[list[HistoryOperation]] | None:
     """Return the operations of each element, or None if the whole set is read."""
-    elements: dict[Hashable, list[Operation]] = {}
+    elements: dict[Hashable, list[HistoryOperation]] = {}
     for operation in operations:
         if operation.f == "read":
             return None
@@ -36,12 +36,12 @@ def split_by_element(operations: Sequence[Operation]) -> list[list[Operation]] |
     return list(elements.values())
 
 
-def decide(operations: Sequence[Operation], budget: Budget) -> Decision:
+def decide(operations: Sequence[HistoryOperation], budget: Budget) -> Decision:
     """Decide a set that only grows, empty at first. Undecided if elements are removed, asked for, or added twice."""
     return to_decision(lambda: _GrowingSet(operations, budget).check())
 
 
-def linearize(operations: Sequence[Operation], budget: Budget) -> list[Operation]:
+def linearize(operations: Sequence[HistoryOperation], budget: Budget) -> list[HistoryOperation]:
     """Return the operations in an order that explains them. Raises `Contradiction`, `Undecided`, `Stopped`."""
     growing = _GrowingSet(operations, budget)
     growing.check()
@@ -51,16 +51,16 @@ def linearize(operations: Sequence[Operation], budget: Budget) -> list[Operation
 class _GrowingSet:
     """The history of a set whose elements are added once and never removed."""
 
-    def __init__(self, operations: Sequence[Operation], budget: Budget) -> None:
+    def __init__(self, operations: Sequence[HistoryOperation], budget: Budget) -> None:
         self.budget = budget
-        self.adds: dict[Hashable, Operation] = {}
-        self.reads: list[tuple[frozenset[Hashable], Operation]] = []
+        self.adds: dict[Hashable, HistoryOperation] = {}
+        self.reads: list[tuple[frozenset[Hashable], HistoryOperation]] = []
         """Sorted by size."""
         for operation in budget.checking(operations):
             self._collect(operation)
         self.reads.sort(key=lambda entry: (len(entry[0]), entry[1].began))
 
-    def _collect(self, operation: Operation) -> None:
+    def _collect(self, operation: HistoryOperation) -> None:
         if operation.f == "read":
             if operation.type == "ok":
                 self.budget.check()
@@ -76,14 +76,14 @@ class _GrowingSet:
     def check(self) -> None:
         """Raises `Contradiction` if a read can't take effect at any moment."""
         earliest: float = -1
-        last_called: Operation | None = None
+        last_called: HistoryOperation | None = None
         """The read at hand takes effect after the call of this operation, at `earliest`."""
         unseen = set(self.adds)
         unseen_by_return = sorted(
             (add for add in self.adds.values() if add.ended is not None), key=end_of, reverse=True
         )
         seen: frozenset[Hashable] = frozenset()
-        previous: Operation | None = None
+        previous: HistoryOperation | None = None
         for elements, read in self.reads:
             self.budget.check()
             for element in elements - seen:
@@ -107,9 +107,9 @@ class _GrowingSet:
                     raise Contradiction("an earlier operation saw more", {*proof, early}, is_minimal=True)
             seen, previous = elements, read
 
-    def order(self) -> list[Operation]:
+    def order(self) -> list[HistoryOperation]:
         """Return all operations in order, after `check`: each read right after the adds that it was the first to see."""
-        order: list[Operation] = []
+        order: list[HistoryOperation] = []
         seen: frozenset[Hashable] = frozenset()
         for elements, read in self.reads:
             order += sorted((self.adds[element] for element in elements - seen), key=lambda add: add.began)
@@ -118,7 +118,7 @@ class _GrowingSet:
         rest = (add for element, add in self.adds.items() if element not in seen and add.ended is not None)
         return [*order, *sorted(rest, key=lambda add: add.began)]
 
-    def _with_adds(self, reads: list[Operation]) -> list[Operation]:
+    def _with_adds(self, reads: list[HistoryOperation]) -> list[HistoryOperation]:
         """Return the reads, and the adds of what they saw."""
         proof = set(reads)
         for read in reads:

@@ -30,27 +30,27 @@ from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.linearizable.decision import Contradiction, Decision, Undecided, to_decision
 from rashomon.harness.checkers.linearizable.fast.emptiness import first_empty_moments, prove_never_empty, suffix_minima
 from rashomon.harness.checkers.linearizable.fast.nesting import EMPTY, Lifetime, Moment, nest
-from rashomon.harness.history.operations import Operation, end_of
+from rashomon.harness.history.operations import HistoryOperation, end_of
 from rashomon.harness.history.values import canonical, show
 
 _MAX_VALUES_TO_MINIMIZE = 300  # a proof with more values is returned as it is
 
 
 @dataclass(slots=True, eq=False)
-class _Value:
+class _StackedValue:
     """One value: the operations that pushed and popped it."""
 
-    push: Operation
-    pop: Operation | None = None
+    push: HistoryOperation
+    pop: HistoryOperation | None = None
     """Perhaps a crashed pop that is assumed to have taken the value."""
 
 
-def decide(operations: Sequence[Operation], budget: Budget) -> Decision:
+def decide(operations: Sequence[HistoryOperation], budget: Budget) -> Decision:
     """Decide a stack that is empty at first. Undecided if a value was pushed twice. Raises `Stopped`."""
     return to_decision(lambda: linearize(operations, budget))
 
 
-def linearize(operations: Sequence[Operation], budget: Budget) -> list[Operation]:
+def linearize(operations: Sequence[HistoryOperation], budget: Budget) -> list[HistoryOperation]:
     """Return the operations in an order that explains them. Raises `Contradiction`, `Undecided`, `Stopped`."""
     stack = _Stack(operations, budget)
     try:
@@ -60,7 +60,9 @@ def linearize(operations: Sequence[Operation], budget: Budget) -> list[Operation
             raise
     assigned = stack.assign_crashed_pops()
     # No other choice leaves the remaining values inside for a shorter time: if this fails, every choice does.
-    stack.linearize([value if value.pop else _Value(value.push, stack.crashed_pops[0]) for value in stack.values])
+    stack.linearize(
+        [value if value.pop else _StackedValue(value.push, stack.crashed_pops[0]) for value in stack.values]
+    )
     try:
         return stack.linearize(assigned)
     except Contradiction as contradiction:
@@ -70,18 +72,18 @@ def linearize(operations: Sequence[Operation], budget: Budget) -> list[Operation
 class _Stack:
     """The history of one stack, grouped by value."""
 
-    def __init__(self, operations: Sequence[Operation], budget: Budget) -> None:
+    def __init__(self, operations: Sequence[HistoryOperation], budget: Budget) -> None:
         self.budget = budget
-        self.empty_pops: list[Operation] = []
-        self.crashed_pops: list[Operation] = []
+        self.empty_pops: list[HistoryOperation] = []
+        self.crashed_pops: list[HistoryOperation] = []
         self.end = 1 + max((max(one.began, one.ended or 0) for one in operations), default=0)
-        values: dict[Hashable, _Value] = {}
+        values: dict[Hashable, _StackedValue] = {}
         for operation in budget.checking(operations):
             if operation.f == "push":
                 name = canonical(operation.value)
                 if name in values:
                     raise Undecided(f"the value {show(operation.value)} was not pushed only once")
-                values[name] = _Value(operation)
+                values[name] = _StackedValue(operation)
             elif operation.type == "info":
                 self.crashed_pops.append(operation)
             elif operation.result is None:
@@ -92,7 +94,7 @@ class _Stack:
         self.values = [value for value in values.values() if value.push.ended is not None or value.pop is not None]
         self.remaining = [value for value in self.values if value.pop is None]
 
-    def linearize(self, values: Sequence[_Value]) -> list[Operation]:
+    def linearize(self, values: Sequence[_StackedValue]) -> list[HistoryOperation]:
         """Return the order of all operations if the values without a pop stay inside. Raises `Contradiction`."""
         lifetimes = [self._lifetime(value) for value in self.budget.checking(values)]
         moments = self._moments_of_empty_pops(values, lifetimes)
@@ -106,13 +108,13 @@ class _Stack:
         moments.sort(key=lambda entry: entry[0])
         return [operation for _, operation in moments]
 
-    def _lifetime(self, value: _Value) -> Lifetime:
+    def _lifetime(self, value: _StackedValue) -> Lifetime:
         pop_call = self.end if value.pop is None else value.pop.began
         return Lifetime(value.push.began, end_of(value.push), pop_call, end_of(value.pop))
 
     def _moments_of_empty_pops(
-        self, values: Sequence[_Value], lifetimes: Sequence[Lifetime]
-    ) -> list[tuple[Moment, Operation]]:
+        self, values: Sequence[_StackedValue], lifetimes: Sequence[Lifetime]
+    ) -> list[tuple[Moment, HistoryOperation]]:
         """Let each empty pop take effect at the first moment at which no value is surely inside."""
         if not self.empty_pops:
             return []
@@ -121,7 +123,7 @@ class _Stack:
             for lifetime, value in zip(lifetimes, values, strict=True)
             if lifetime.push_return < lifetime.pop_call
         ]
-        moments: list[tuple[Moment, Operation]] = []
+        moments: list[tuple[Moment, HistoryOperation]] = []
         events = first_empty_moments(self.empty_pops, occupied)
         for number, (empty, event) in enumerate(zip(self.empty_pops, events, strict=True)):
             if event > end_of(empty):
@@ -129,15 +131,15 @@ class _Stack:
             moments.append(((int(event) + 1, EMPTY, number), empty))
         return moments
 
-    def assign_crashed_pops(self) -> list[_Value]:
+    def assign_crashed_pops(self) -> list[_StackedValue]:
         """Return all values, with crashed pops assigned to those that have a deadline. Raises `Contradiction`."""
         popped = [value for value in self.values if value.pop is not None]
         first_empty = suffix_minima([(end_of(empty), empty) for empty in self.empty_pops])
         empty_calls = [empty.began for empty in self.empty_pops]
-        due: list[tuple[float, _Value, _Value | Operation]] = []
+        due: list[tuple[float, _StackedValue, _StackedValue | HistoryOperation]] = []
         below = _first_popped_below(popped, self.remaining)
         for value in self.remaining:
-            reasons: list[tuple[float, _Value | Operation]] = []
+            reasons: list[tuple[float, _StackedValue | HistoryOperation]] = []
             if value in below:
                 reasons.append((end_of(below[value].pop), below[value]))
             place = bisect_right(empty_calls, value.push.ended or 0)
@@ -147,33 +149,35 @@ class _Stack:
                 deadline, reason = min(reasons, key=lambda entry: entry[0])
                 due.append((deadline, value, reason))
         due.sort(key=lambda entry: (entry[0], entry[1].push.began))
-        assigned: dict[_Value, _Value] = {}
+        assigned: dict[_StackedValue, _StackedValue] = {}
         for number, (deadline, value, _) in enumerate(due):
             if number >= len(self.crashed_pops) or self.crashed_pops[number].began > deadline:
                 raise self._never_popped(due[: number + 1])
-            assigned[value] = _Value(value.push, self.crashed_pops[number])
+            assigned[value] = _StackedValue(value.push, self.crashed_pops[number])
         return [assigned.get(value, value) for value in self.values]
 
-    def _never_popped(self, due: Sequence[tuple[float, _Value, _Value | Operation]]) -> Contradiction:
+    def _never_popped(
+        self, due: Sequence[tuple[float, _StackedValue, _StackedValue | HistoryOperation]]
+    ) -> Contradiction:
         last_deadline = due[-1][0]
         proof = {crashed for crashed in self.crashed_pops if crashed.began < last_deadline}
         for _, value, reason in due:
             proof |= {value.push}
-            proof |= {reason} if isinstance(reason, Operation) else _operations(reason)
+            proof |= {reason} if isinstance(reason, HistoryOperation) else _operations(reason)
         return Contradiction("a value that must have been popped was not", proof, is_minimal=True)
 
-    def _never_empty(self, empty: Operation, cover: Sequence[_Value]) -> Contradiction:
+    def _never_empty(self, empty: HistoryOperation, cover: Sequence[_StackedValue]) -> Contradiction:
         crashed = set() if len(cover) == 1 and cover[0].pop is None else self._crashed_pops_of(cover)
         proof = {empty}.union(*map(_operations, cover)) | crashed
         return Contradiction("found empty while a value was inside", proof, is_minimal=True)
 
-    def _crashed_pops_of(self, values: Sequence[_Value]) -> set[Operation]:
+    def _crashed_pops_of(self, values: Sequence[_StackedValue]) -> set[HistoryOperation]:
         """Return all crashed pops if they may have taken one of the values."""
         crashed = set(self.crashed_pops)
         return crashed if any(value.pop is None or value.pop in crashed for value in values) else set()
 
     def _not_nested(
-        self, values: Sequence[_Value], lifetimes: Sequence[Lifetime], stuck: Sequence[Lifetime]
+        self, values: Sequence[_StackedValue], lifetimes: Sequence[Lifetime], stuck: Sequence[Lifetime]
     ) -> Contradiction:
         """Prove it with two values if possible, else with as few of the stuck ones as possible."""
         value_of = dict(zip(lifetimes, values, strict=True))
@@ -200,7 +204,7 @@ class _Stack:
         return kept
 
 
-def _pop(value: _Value | None, pop: Operation) -> None:
+def _pop(value: _StackedValue | None, pop: HistoryOperation) -> None:
     if value is not None and value.pop is None and end_of(pop) > value.push.began:
         value.pop = pop
         return
@@ -209,13 +213,15 @@ def _pop(value: _Value | None, pop: Operation) -> None:
     raise Contradiction("a value was popped that wasn't inside", proof, is_minimal=True)
 
 
-def _first_popped_below(popped: Sequence[_Value], values: Sequence[_Value]) -> dict[_Value, _Value]:
+def _first_popped_below(
+    popped: Sequence[_StackedValue], values: Sequence[_StackedValue]
+) -> dict[_StackedValue, _StackedValue]:
     """For each value that surely lies above popped ones, return the one below it whose pop returned first."""
     by_push = sorted((value for value in popped if value.push.ended is not None), key=lambda value: end_of(value.push))
     calls = sorted(value.pop.began for value in by_push if value.pop is not None)
-    first_popped: list[_Value | None] = [None] * (len(calls) + 1)
+    first_popped: list[_StackedValue | None] = [None] * (len(calls) + 1)
     """A Fenwick tree over the calls of the pops, the latest call first: the value whose pop returned first."""
-    below: dict[_Value, _Value] = {}
+    below: dict[_StackedValue, _StackedValue] = {}
     done = 0
     for value in sorted(values, key=lambda value: value.push.began):
         while done < len(by_push) and end_of(by_push[done].push) < value.push.began:
@@ -241,5 +247,5 @@ def _copy(lifetime: Lifetime) -> Lifetime:
     return Lifetime(lifetime.push_call, lifetime.push_return, lifetime.pop_call, lifetime.pop_return)
 
 
-def _operations(value: _Value) -> set[Operation]:
+def _operations(value: _StackedValue) -> set[HistoryOperation]:
     return {value.push} if value.pop is None else {value.push, value.pop}

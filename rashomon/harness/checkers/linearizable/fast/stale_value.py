@@ -19,7 +19,7 @@ from typing import NamedTuple
 
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.models.model import State
-from rashomon.harness.history.operations import Operation, end_of
+from rashomon.harness.history.operations import HistoryOperation, end_of
 from rashomon.harness.history.values import canonical
 
 _NOTHING = object()
@@ -27,7 +27,7 @@ _MAX_LENGTHS = 20
 """Of the values appended, at most so many lengths are looked for at the end of each value that was read."""
 
 
-def find_stale_value(operations: Sequence[Operation], initial: State, budget: Budget) -> list[Operation]:
+def find_stale_value(operations: Sequence[HistoryOperation], initial: State, budget: Budget) -> list[HistoryOperation]:
     """Return the operation that saw a stale value, the first one to return, and before it the one that proves it.
 
     If nobody can have written the value, the first one is alone. Returns an empty list if no value is known to be stale.
@@ -43,7 +43,7 @@ def find_stale_value(operations: Sequence[Operation], initial: State, budget: Bu
     """Of the operations that had returned, the one that was called last, and a value that it saw or wrote."""
     other = _Shown(None, None)
     """The same for all other values."""
-    found: list[Operation] = []
+    found: list[HistoryOperation] = []
     for one in budget.checking(operations):
         value = next(_values_seen(one), _NOTHING)
         if value is _NOTHING or (found and end_of(one) > end_of(found[-1])):
@@ -70,21 +70,21 @@ def find_stale_value(operations: Sequence[Operation], initial: State, budget: Bu
 class _Shown(NamedTuple):
     """An operation that saw or wrote this value."""
 
-    operation: Operation | None
+    operation: HistoryOperation | None
     value: Hashable
 
     def call(self) -> int:
         return -1 if self.operation is None else self.operation.began
 
 
-def _values_seen(one: Operation) -> Iterator[Hashable]:
+def _values_seen(one: HistoryOperation) -> Iterator[Hashable]:
     if one.type == "ok" and one.f in ("read", "get"):
         yield canonical(one.result)
     elif one.type == "ok" and one.f == "cas" and one.result:
         yield canonical(one.value[0])
 
 
-def _values_written(one: Operation, initial: State) -> Iterator[Hashable]:
+def _values_written(one: HistoryOperation, initial: State) -> Iterator[Hashable]:
     """Yield the value that the operation wrote, or may have written if its outcome is unknown. Not for an append."""
     if one.f in ("write", "put"):
         yield canonical(one.value)
@@ -97,7 +97,7 @@ def _values_written(one: Operation, initial: State) -> Iterator[Hashable]:
 class _Writes:
     """When each value may have been written."""
 
-    def __init__(self, operations: Sequence[Operation], initial: State, budget: Budget) -> None:
+    def __init__(self, operations: Sequence[HistoryOperation], initial: State, budget: Budget) -> None:
         self._calls: dict[tuple[bool, Hashable], list[int]] = {(False, initial): [-1]}
         """By whether the value was appended, and the value: in order, the calls of the operations that may have written it."""
         self._returns: dict[tuple[bool, Hashable], list[float]] = {(False, initial): [-1]}
@@ -112,7 +112,7 @@ class _Writes:
             for value in _values_written(one, initial):
                 self._add((False, value), one)
 
-    def _add(self, written: tuple[bool, Hashable], one: Operation) -> None:
+    def _add(self, written: tuple[bool, Hashable], one: HistoryOperation) -> None:
         returns = self._returns.setdefault(written, [])
         returns.append(max(end_of(one), returns[-1]) if returns else end_of(one))
         self._calls.setdefault(written, []).append(one.began)

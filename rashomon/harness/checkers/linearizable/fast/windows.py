@@ -33,7 +33,7 @@ from rashomon.harness.checkers.linearizable.fast.register_clusters import (
     written_value,
 )
 from rashomon.harness.checkers.models.model import Model, State
-from rashomon.harness.history.operations import NEVER, Operation, end_of
+from rashomon.harness.history.operations import NEVER, HistoryOperation, end_of
 
 
 @dataclass
@@ -41,7 +41,7 @@ class Window:
     """Operations of a register that holds `initial` at first, in the order of their invocations."""
 
     initial: Hashable
-    operations: list[Operation]
+    operations: list[HistoryOperation]
 
 
 class WithInitialState(Model):
@@ -57,14 +57,14 @@ class WithInitialState(Model):
     def initial(self) -> State:
         return self.state
 
-    def step(self, state: State, operation: Operation) -> Sequence[State] | str:
+    def step(self, state: State, operation: HistoryOperation) -> Sequence[State] | str:
         return self.model.step(state, operation)
 
-    def pure(self, operation: Operation) -> bool:
+    def pure(self, operation: HistoryOperation) -> bool:
         return self.model.pure(operation)
 
 
-def split_into_windows(operations: Sequence[Operation], initial: Hashable) -> list[Window]:
+def split_into_windows(operations: Sequence[HistoryOperation], initial: Hashable) -> list[Window]:
     """Return the windows in order. The history is linearizable exactly if each of them is."""
     crashed = [one for one in operations if one.type == "info" and is_writer(one)]
     seen = _TimesSeen(operations)
@@ -88,7 +88,9 @@ def split_into_windows(operations: Sequence[Operation], initial: Hashable) -> li
     return [window for window in windows if window.operations]
 
 
-def _cuts(operations: Sequence[Operation], obstacles: Sequence[tuple[float, float]]) -> list[tuple[int, Hashable]]:
+def _cuts(
+    operations: Sequence[HistoryOperation], obstacles: Sequence[tuple[float, float]]
+) -> list[tuple[int, Hashable]]:
     """Return the positions of events right after which the history can be cut, and what the register holds there.
 
     `obstacles` are intervals in which no cut can be made, sorted.
@@ -132,7 +134,7 @@ def _cuts(operations: Sequence[Operation], obstacles: Sequence[tuple[float, floa
 class _TimesSeen:
     """When each value was seen: read, or expected by a compare-and-set."""
 
-    def __init__(self, operations: Sequence[Operation]) -> None:
+    def __init__(self, operations: Sequence[HistoryOperation]) -> None:
         self.returns: dict[Hashable, list[float]] = {}
         self.first_call_from: dict[Hashable, list[int]] = {}
         """For each of these returns, the earliest call of operations that returned then or later."""

@@ -16,16 +16,16 @@ from collections.abc import Hashable, Sequence
 
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.linearizable.decision import Contradiction, Decision, to_decision
-from rashomon.harness.history.operations import Operation, end_of
+from rashomon.harness.history.operations import HistoryOperation, end_of
 from rashomon.harness.history.values import canonical
 
 
-def decide(operations: Sequence[Operation], budget: Budget) -> Decision:
+def decide(operations: Sequence[HistoryOperation], budget: Budget) -> Decision:
     """Decide a write-once register that is empty at first. Raises `Stopped`."""
     return to_decision(lambda: linearize(operations, budget))
 
 
-def linearize(operations: Sequence[Operation], budget: Budget) -> list[Operation]:
+def linearize(operations: Sequence[HistoryOperation], budget: Budget) -> list[HistoryOperation]:
     """Return the operations in an order that explains them. Raises `Contradiction`, `Stopped`."""
     budget.check()
     found_nothing = [one for one in operations if one.type == "ok" and one.f == "read" and one.result is None]
@@ -54,11 +54,13 @@ def linearize(operations: Sequence[Operation], budget: Budget) -> list[Operation
     return [*found_nothing, write, *found_value]
 
 
-def _found_value(operation: Operation) -> bool:
+def _found_value(operation: HistoryOperation) -> bool:
     return operation.result is False if operation.f == "write" else operation.result is not None
 
 
-def _effective_write(writes: Sequence[Operation], found_value: Sequence[Operation]) -> Operation | None:
+def _effective_write(
+    writes: Sequence[HistoryOperation], found_value: Sequence[HistoryOperation]
+) -> HistoryOperation | None:
     """Return the write that took effect. Raises `Contradiction` if two writes were acknowledged."""
     acknowledged = [one for one in writes if one.type == "ok"]
     if len(acknowledged) > 1:
@@ -72,7 +74,7 @@ def _effective_write(writes: Sequence[Operation], found_value: Sequence[Operatio
     return None
 
 
-def _with_evidence(write: Operation, reads: Sequence[Operation]) -> list[Operation]:
+def _with_evidence(write: HistoryOperation, reads: Sequence[HistoryOperation]) -> list[HistoryOperation]:
     """Return the write that took effect. If it was not acknowledged, a read that shows its effect comes with it."""
     if write.type == "ok":
         return [write]

@@ -17,7 +17,7 @@ from itertools import combinations
 from rashomon.harness.checkers.describe import called, returned, span, via, what, who
 from rashomon.harness.checkers.linearizable.explain.sentences.failed_operation import find_explaining
 from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation, did_by
-from rashomon.harness.history.operations import Operation, end_of, precedes
+from rashomon.harness.history.operations import HistoryOperation, end_of, precedes
 from rashomon.harness.history.values import show
 
 _MAX_LISTED = 4
@@ -52,11 +52,11 @@ def _with_repeated_adds(violation: Violation, explanation: Explanation) -> Expla
     return Explanation(explanation.anomaly, f"{explanation.sentence}; {named} may have been counted twice", also_named)
 
 
-def _have_one_sign(adds: Sequence[Operation]) -> bool:
+def _have_one_sign(adds: Sequence[HistoryOperation]) -> bool:
     return len({one.value > 0 for one in adds}) < 2
 
 
-def _not_a_multiple(observers: Sequence[Operation], adds: Sequence[Operation]) -> Explanation | None:
+def _not_a_multiple(observers: Sequence[HistoryOperation], adds: Sequence[HistoryOperation]) -> Explanation | None:
     """A sum of 7, say, though all amounts added by then were multiples of 2."""
     for one in observers:
         in_time = [add for add in adds if not precedes(one, add)]
@@ -71,7 +71,10 @@ def _not_a_multiple(observers: Sequence[Operation], adds: Sequence[Operation]) -
 
 
 def _out_of_bounds(
-    observers: Sequence[Operation], counted: Collection[Operation], adds: Sequence[Operation], by_sums: bool = False
+    observers: Sequence[HistoryOperation],
+    counted: Collection[HistoryOperation],
+    adds: Sequence[HistoryOperation],
+    by_sums: bool = False,
 ) -> Explanation | None:
     """A sum below the least, or above the greatest, that is possible after an earlier sum, or after 0 at the beginning.
 
@@ -99,10 +102,10 @@ class _Limits:
 
     def __init__(
         self,
-        early: Operation | None,
-        late: Operation,
-        counted: Collection[Operation],
-        adds: Sequence[Operation],
+        early: HistoryOperation | None,
+        late: HistoryOperation,
+        counted: Collection[HistoryOperation],
+        adds: Sequence[HistoryOperation],
         by_sums: bool,
     ) -> None:
         """`early` returned the earlier sum; None means 0, at the beginning.
@@ -115,7 +118,7 @@ class _Limits:
         own = late.value if late.f == "add" else 0
         last = late.result - own
         self.least = self.most = first + own
-        self.done: list[Operation] = []
+        self.done: list[HistoryOperation] = []
         """The adds that count as done."""
         self.possible_increases = 0
         """How many adds of more than 0 can have been done."""
@@ -146,7 +149,7 @@ def _count_of_adds(count: int, is_after: bool, by_sums: bool) -> str:
     return f"{adds} can have been done{after}{reason}"
 
 
-def _same_sum_twice(observers: Sequence[Operation], adds: Sequence[Operation]) -> Explanation | None:
+def _same_sum_twice(observers: Sequence[HistoryOperation], adds: Sequence[HistoryOperation]) -> Explanation | None:
     """Two adds that returned the same sum, though all amounts are above 0, or all below."""
     for one, other in combinations(observers if _have_one_sign(adds) else [], 2):
         if one.f == other.f == "add" and one.value and other.value and one.result == other.result:
@@ -169,19 +172,19 @@ def _no_adds_fit(violation: Violation) -> Explanation:
     return Explanation("no such sum", sentence, tuple(open_adds))
 
 
-def _saw_sum(one: Operation) -> str:
+def _saw_sum(one: HistoryOperation) -> str:
     """`p2 read 7 (n1)`, `p3 added 2 and was told the sum 9 (n1)`."""
     if one.f == "add":
         return f"{who(one)} added {show(one.value)} and was told the sum {show(one.result)}{via(one)}"
     return f"{who(one)} read {show(one.result)}{via(one)}"
 
 
-def _saw_sum_during(one: Operation) -> str:
+def _saw_sum_during(one: HistoryOperation) -> str:
     """`p2 read 7 (n1), asked at 1.000 s and answered at 2.000 s`."""
     return f"{_saw_sum(one)}, asked at {called(one)} and answered at {returned(one)}"
 
 
-def _listed(operations: Sequence[Operation]) -> list[str]:
+def _listed(operations: Sequence[HistoryOperation]) -> list[str]:
     """Say of the first few operations what each did, and of the others how many there are."""
     listed = [
         f"{_saw_sum(one)} by {returned(one)}" if one.type == "ok" and one.result is not None else did_by(one)

@@ -18,7 +18,7 @@ from rashomon.harness.checkers.models.log import Log
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.queue import Queue, Stack
 from rashomon.harness.checkers.models.set import Set
-from rashomon.harness.history.operations import Operation
+from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import canonical
 
 _WRITES: dict[type[Model], str] = {Queue: "enqueue", Stack: "push", Set: "add", Log: "append", Counter: "add"}
@@ -44,7 +44,7 @@ def add_failed_operations(violation: Violation, explanation: Explanation) -> Exp
     return Explanation(explanation.anomaly, f"{explanation.sentence}, {_not_counting(failed)}", also_named)
 
 
-def _related(violation: Violation, are_counted: bool) -> list[Operation]:
+def _related(violation: Violation, are_counted: bool) -> list[HistoryOperation]:
     """Return the failed writes that were called in time: of any value if operations are counted, else of values in the core."""
     kind = type(violation.model)
     end = violation.last.ended or 0
@@ -57,7 +57,7 @@ def _related(violation: Violation, are_counted: bool) -> list[Operation]:
     return [one for one in failed if canonical(one.value) in values]
 
 
-def find_explaining(violation: Violation, operations: Sequence[Operation]) -> list[Operation]:
+def find_explaining(violation: Violation, operations: Sequence[HistoryOperation]) -> list[HistoryOperation]:
     """Return the fewest of these that explain the violation if they took effect once more than they should have.
 
     Returns none if that can't be told.
@@ -70,14 +70,14 @@ def find_explaining(violation: Violation, operations: Sequence[Operation]) -> li
     return next((choice for choice in choices if _is_violation_with(violation, choice) is False), [])
 
 
-def _is_violation_with(violation: Violation, failed: Sequence[Operation]) -> bool | None:
+def _is_violation_with(violation: Violation, failed: Sequence[HistoryOperation]) -> bool | None:
     """Whether the core is still a contradiction if these may have taken effect; None if that can't be told."""
     possible = [replace(one, type="info", result=None, return_ns=None, ended=None) for one in failed]
     history = sorted([*violation.known, *possible], key=lambda one: one.began)
     return is_contradiction(violation.core, history, violation.model, violation.budget)
 
 
-def _not_counting(failed: Sequence[Operation]) -> str:
+def _not_counting(failed: Sequence[HistoryOperation]) -> str:
     names = " and ".join(map(what, failed[:_MAX_NAMED]))
     if len(failed) > _MAX_NAMED:
         names += f" and {len(failed) - _MAX_NAMED} more"

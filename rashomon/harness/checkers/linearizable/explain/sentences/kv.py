@@ -11,7 +11,7 @@ from rashomon.harness.checkers.describe import called, did, returned, seen, span
 from rashomon.harness.checkers.linearizable.explain.sentences import any_model
 from rashomon.harness.checkers.linearizable.explain.sentences.missing_value import lost_or_stale
 from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation, did_by
-from rashomon.harness.history.operations import Operation, precedes
+from rashomon.harness.history.operations import HistoryOperation, precedes
 from rashomon.harness.history.values import canonical, show
 
 
@@ -30,7 +30,10 @@ def explain(violation: Violation) -> Explanation:
 
 
 def explain_lost_append(
-    shown: Sequence[Operation], history: Sequence[Operation], final_reads: int | None, values_are_unique: bool
+    shown: Sequence[HistoryOperation],
+    history: Sequence[HistoryOperation],
+    final_reads: int | None,
+    values_are_unique: bool,
 ) -> Explanation | None:
     """Explain a read that lacks an appended value, though nothing was put that can have replaced it.
 
@@ -52,7 +55,7 @@ def explain_lost_append(
 
 
 def _missing(
-    early: Operation, late: Operation, history: Sequence[Operation], final_reads: int | None
+    early: HistoryOperation, late: HistoryOperation, history: Sequence[HistoryOperation], final_reads: int | None
 ) -> Explanation | None:
     """The append had returned before the read was called."""
     if early.f != "append" or not precedes(early, late):
@@ -64,10 +67,10 @@ def _missing(
 
 
 def _skipped(
-    early: Operation,
-    late: Operation,
-    shown: Sequence[Operation],
-    history: Sequence[Operation],
+    early: HistoryOperation,
+    late: HistoryOperation,
+    shown: Sequence[HistoryOperation],
+    history: Sequence[HistoryOperation],
     final_reads: int | None,
 ) -> Explanation | None:
     """The append had returned before another append was called whose value was read."""
@@ -83,7 +86,7 @@ def _skipped(
     return Explanation("lost write" if is_lost else "order reversed", sentence)
 
 
-def _may_have_replaced(one: Operation, early: Operation, late: Operation) -> bool:
+def _may_have_replaced(one: HistoryOperation, early: HistoryOperation, late: HistoryOperation) -> bool:
     """Whether this operation may have replaced the value of `early` before `late` read the key."""
     if one.f in ("append", "get") or precedes(one, early) or precedes(late, one):
         return False
@@ -91,11 +94,15 @@ def _may_have_replaced(one: Operation, early: Operation, late: Operation) -> boo
 
 
 def _lost_or_stale(
-    history: Sequence[Operation], early: Operation, late: Operation, final_reads: int | None, found_newer: bool
+    history: Sequence[HistoryOperation],
+    early: HistoryOperation,
+    late: HistoryOperation,
+    final_reads: int | None,
+    found_newer: bool,
 ) -> Anomaly:
     """Choose the name for a value that `late` did not find. What replaced the key's value may have replaced this one too."""
 
-    def finds(one: Operation) -> bool | None:
+    def finds(one: HistoryOperation) -> bool | None:
         if one.f == "get":
             return _holds(one.result, early.value) if one.type == "ok" else None
         return None if one.f == "append" or one.result is False else True
@@ -123,18 +130,20 @@ def _appended_twice(violation: Violation) -> Explanation | None:
     return None
 
 
-def _all_parts(read: Operation, history: Sequence[Operation]) -> list[tuple[Operation, int]]:
+def _all_parts(read: HistoryOperation, history: Sequence[HistoryOperation]) -> list[tuple[HistoryOperation, int]]:
     parts, unknown = _take_apart(read, history)
     return parts if unknown == 0 else []
 
 
-def _take_apart(read: Operation, history: Sequence[Operation]) -> tuple[list[tuple[Operation, int]], int | None]:
+def _take_apart(
+    read: HistoryOperation, history: Sequence[HistoryOperation]
+) -> tuple[list[tuple[HistoryOperation, int]], int | None]:
     """Find the writes of all parts of the value that was read, the last part first, each with the place where its part starts.
 
     Also returns where the part ends that nobody wrote: 0 if there is none, None if a part may come from several writes.
     """
     writes = [one for one in history if one.f in ("append", "put") and type(one.value) is type(read.result)]
-    parts: list[tuple[Operation, int]] = []
+    parts: list[tuple[HistoryOperation, int]] = []
     end = len(read.result or "")
     while end:
         fitting = [one for one in writes if _ends_with(read.result[:end], one.value)]
@@ -154,7 +163,7 @@ def _are_equal(one: Any, other: Any) -> bool:
     return one == other and canonical(one) == canonical(other)
 
 
-def _from_nowhere(violation: Violation, late: Operation) -> Explanation | None:
+def _from_nowhere(violation: Violation, late: HistoryOperation) -> Explanation | None:
     """A value that nobody wrote, or that no order of the writes gives."""
     if late.result is None or any(one.f == "get" for one in violation.others):
         return None
@@ -183,7 +192,7 @@ def _from_nowhere(violation: Violation, late: Operation) -> Explanation | None:
     return Explanation("value from nowhere", f"{read} nobody ever wrote that")
 
 
-def _stale(violation: Violation, late: Operation) -> Explanation | None:
+def _stale(violation: Violation, late: HistoryOperation) -> Explanation | None:
     """A read that contradicts one earlier operation."""
     if len(violation.core) != 2:
         return None
@@ -198,10 +207,10 @@ def _stale(violation: Violation, late: Operation) -> Explanation | None:
     return Explanation("stale read", sentence)
 
 
-def _no_order_gives(violation: Violation, late: Operation) -> Explanation:
+def _no_order_gives(violation: Violation, late: HistoryOperation) -> Explanation:
     others = ", and ".join(map(did_by, violation.others))
     return Explanation("no order", f"{_got(late)}, but no order of what was written gives that: {others}")
 
 
-def _got(late: Operation) -> str:
+def _got(late: HistoryOperation) -> str:
     return f"{who(late)} began to read at {called(late)} and got {seen(late.result)}{via(late)}"

@@ -13,7 +13,7 @@ from rashomon.harness.checkers.linearizable.explain.core import is_contradiction
 from rashomon.harness.checkers.linearizable.explain.sentences import any_model
 from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation, did_by
 from rashomon.harness.checkers.models.lock import holder_of
-from rashomon.harness.history.operations import Operation, end_of, precedes
+from rashomon.harness.history.operations import HistoryOperation, end_of, precedes
 from rashomon.harness.history.values import canonical, show
 
 _MAX_ACQUIRES = 4
@@ -59,7 +59,9 @@ def _wrong_token(violation: Violation) -> Explanation | None:
     return explanation if is_violation is False else None
 
 
-def _compare_tokens(early: Operation, late: Operation, release: Operation | None) -> Explanation | None:
+def _compare_tokens(
+    early: HistoryOperation, late: HistoryOperation, release: HistoryOperation | None
+) -> Explanation | None:
     if early.result == late.result:
         sentence = f"{_given(early)}, and {_given(late)}: the same token was given twice"
         return Explanation("fencing token given twice", sentence, (early, late))
@@ -73,11 +75,11 @@ def _compare_tokens(early: Operation, late: Operation, release: Operation | None
     return None
 
 
-def _releases(violation: Violation) -> list[Operation]:
+def _releases(violation: Violation) -> list[HistoryOperation]:
     return [one for one in violation.core if one.f == "release" and one.result is not False]
 
 
-def _acquires_of(violation: Violation, release: Operation) -> list[Operation]:
+def _acquires_of(violation: Violation, release: HistoryOperation) -> list[HistoryOperation]:
     """Return the acquires of the lock that this operation may have released."""
     owner = canonical(release.value)
     return [
@@ -90,7 +92,7 @@ def _acquires_of(violation: Violation, release: Operation) -> list[Operation]:
     ]
 
 
-def _released_holds(violation: Violation) -> dict[Operation, Operation]:
+def _released_holds(violation: Violation) -> dict[HistoryOperation, HistoryOperation]:
     """Return acquires that certainly took effect, each with its release: no other acquire can belong to it."""
     holds = {}
     for release in [] if violation.assumes_owners else _releases(violation):
@@ -100,7 +102,7 @@ def _released_holds(violation: Violation) -> dict[Operation, Operation]:
     return holds
 
 
-def _given(one: Operation) -> str:
+def _given(one: HistoryOperation) -> str:
     return f"{who(one)} was given the lock with the token {show(one.result)}{via(one)} by {returned(one)}"
 
 
@@ -129,11 +131,11 @@ def _wrong_refusal(violation: Violation) -> Explanation | None:
     return Explanation("acquire refused wrongly", sentence, tuple(crashed[:1]))
 
 
-def _asked_and_answered(one: Operation) -> str:
+def _asked_and_answered(one: HistoryOperation) -> str:
     return f"asked at {called(one)} and answered at {returned(one)}"
 
 
-def _crashed_acquires(violation: Violation, refusal: Operation) -> list[Operation]:
+def _crashed_acquires(violation: Violation, refusal: HistoryOperation) -> list[HistoryOperation]:
     """Return acquires without an answer that may have taken effect before the refusal."""
     return [
         one
@@ -162,7 +164,7 @@ def _wrong_release(violation: Violation) -> Explanation | None:
     return Explanation("released without holding", said + _last_change(violation))
 
 
-def _owner(one: Operation) -> str:
+def _owner(one: HistoryOperation) -> str:
     """Name the owner for whom the process asked, if it isn't the process itself."""
     return "" if one.value is None or one.value == who(one) else f" for {show(one.value)}"
 

@@ -13,7 +13,7 @@ from rashomon.harness.checkers.linearizable.explain.sentences import any_model
 from rashomon.harness.checkers.linearizable.explain.sentences.missing_value import has_newer_value, lost_or_stale
 from rashomon.harness.checkers.linearizable.explain.sentences.unwritten_value import explain_unwritten_element
 from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation, did_during
-from rashomon.harness.history.operations import Operation, end_of, precedes
+from rashomon.harness.history.operations import HistoryOperation, end_of, precedes
 from rashomon.harness.history.values import canonical, show
 
 _MAX_LISTED = 4
@@ -38,12 +38,12 @@ def explain(violation: Violation) -> Explanation:
     )
 
 
-class _Entry(NamedTuple):
+class _LogPosition(NamedTuple):
     """The place of a value in the log, as its append returned it, or as `read` shows it."""
 
-    append: Operation
+    append: HistoryOperation
     place: int
-    read: Operation | None
+    read: HistoryOperation | None
 
     def __str__(self) -> str:
         return f"{what(self.append)} {self.where}"
@@ -55,21 +55,21 @@ class _Entry(NamedTuple):
         return f"is at place {self.place} in what {who(self.read)} read{via(self.read)} by {returned(self.read)}"
 
 
-def _entries(violation: Violation, reads: Sequence[Operation]) -> Iterator[_Entry]:
+def _entries(violation: Violation, reads: Sequence[HistoryOperation]) -> Iterator[_LogPosition]:
     """Yield the appends whose places are known. If a value was appended twice, reads don't show which append is where."""
     times = Counter(canonical(one.value) for one in violation.history if one.f == "append")
     for one in violation.shown:
         if one.f != "append":
             continue
         if one.type == "ok" and one.result is not None:
-            yield _Entry(one, one.result, None)
+            yield _LogPosition(one, one.result, None)
         for read in reads:
             values = [canonical(value) for value in read.result] if times[canonical(one.value)] == 1 else []
             if canonical(one.value) in values:
-                yield _Entry(one, values.index(canonical(one.value)), read)
+                yield _LogPosition(one, values.index(canonical(one.value)), read)
 
 
-def _read_twice(violation: Violation, reads: Sequence[Operation]) -> Explanation | None:
+def _read_twice(violation: Violation, reads: Sequence[HistoryOperation]) -> Explanation | None:
     """A value that was read at more places than it was appended."""
     appended = Counter(canonical(one.value) for one in violation.history if one.f == "append")
     for read in reads:
@@ -84,7 +84,7 @@ def _read_twice(violation: Violation, reads: Sequence[Operation]) -> Explanation
     return None
 
 
-def _two_places(entries: Sequence[_Entry], reads: Sequence[Operation]) -> Explanation | None:
+def _two_places(entries: Sequence[_LogPosition], reads: Sequence[HistoryOperation]) -> Explanation | None:
     """One value with two places, or two values with one place."""
     told = [one for one in entries if one.read is None]
     for one, other in product(told, entries):
@@ -100,7 +100,7 @@ def _two_places(entries: Sequence[_Entry], reads: Sequence[Operation]) -> Explan
     return None
 
 
-def _reads_differ(reads: Sequence[Operation]) -> Explanation | None:
+def _reads_differ(reads: Sequence[HistoryOperation]) -> Explanation | None:
     """Two reads with different values at one place."""
     for late, early in permutations(reads, 2):
         pairs = zip(early.result, late.result, strict=False)
@@ -114,7 +114,7 @@ def _reads_differ(reads: Sequence[Operation]) -> Explanation | None:
     return None
 
 
-def _missing_entry(violation: Violation, reads: Sequence[Operation]) -> Explanation | None:
+def _missing_entry(violation: Violation, reads: Sequence[HistoryOperation]) -> Explanation | None:
     """A read without a value that had been appended, or read, before it began."""
     for read in reads:
         for one in violation.core:
@@ -133,25 +133,27 @@ def _missing_entry(violation: Violation, reads: Sequence[Operation]) -> Explanat
     return None
 
 
-def _lost_or_stale(violation: Violation, early: Operation, late: Operation, values: Sequence[object]) -> Anomaly:
+def _lost_or_stale(
+    violation: Violation, early: HistoryOperation, late: HistoryOperation, values: Sequence[object]
+) -> Anomaly:
     """Choose the name for values that were not in the log, or not all of them, when `late` read it or was given its place.
 
     `early` shows that they had been there.
     """
     wanted = Counter(map(canonical, values))
 
-    def finds(one: Operation) -> bool | None:
+    def finds(one: HistoryOperation) -> bool | None:
         return wanted <= Counter(map(canonical, one.result)) if one.f == "read" and one.type == "ok" else None
 
     found_newer = late.f == "append" or has_newer_value(violation.history, early, late, "append")
     return lost_or_stale(violation.history, early, late, finds, "lost entry", found_newer, violation.final_reads)
 
 
-def _holds(read: Operation, value: object) -> bool:
+def _holds(read: HistoryOperation, value: object) -> bool:
     return canonical(value) in map(canonical, read.result)
 
 
-def _out_of_order(entries: Sequence[_Entry]) -> Explanation | None:
+def _out_of_order(entries: Sequence[_LogPosition]) -> Explanation | None:
     """An append with a place before that of an append that had returned before it began."""
     for late, early in permutations(entries, 2):
         if precedes(early.append, late.append) and early.place > late.place:
@@ -160,7 +162,7 @@ def _out_of_order(entries: Sequence[_Entry]) -> Explanation | None:
     return None
 
 
-def _no_such_place(violation: Violation, entries: Sequence[_Entry]) -> Explanation | None:
+def _no_such_place(violation: Violation, entries: Sequence[_LogPosition]) -> Explanation | None:
     """A place that is greater than the number of appends that can have come before it."""
     for entry in entries:
         one = entry.append
@@ -188,7 +190,7 @@ def _no_such_place(violation: Violation, entries: Sequence[_Entry]) -> Explanati
     return None
 
 
-def _no_room(violation: Violation, entries: Sequence[_Entry]) -> Explanation | None:
+def _no_room(violation: Violation, entries: Sequence[_LogPosition]) -> Explanation | None:
     """A place, or a read, that leaves no room for all appends that had been acknowledged before."""
     rooms = [(entry.append, entry.place, str(entry)) for entry in entries]
     reads = [one for one in violation.core if one.f == "read" and one.type == "ok"]

@@ -14,7 +14,7 @@ from rashomon.harness.checkers.linearizable.explain.sentences.unwritten_value im
 )
 from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation
 from rashomon.harness.checkers.linearizable.explain.values import values_read
-from rashomon.harness.history.operations import Operation, precedes
+from rashomon.harness.history.operations import HistoryOperation, precedes
 from rashomon.harness.history.values import canonical, show
 
 
@@ -35,19 +35,19 @@ def explain(violation: Violation) -> Explanation:
     return explanation or any_model.explain(violation)
 
 
-def _seen(one: Operation, message: object) -> str:
+def _seen(one: HistoryOperation, message: object) -> str:
     verb = "marked" if one.f == "mark" else "was shown"
     return f"{who(one)} {verb} {show(message)}{via(one)} by {returned(one)}"
 
 
-def _sent_before(violation: Violation, late: Operation) -> list[Operation]:
+def _sent_before(violation: Violation, late: HistoryOperation) -> list[HistoryOperation]:
     """Return the sends that had returned before `late` was called, of messages that other lists of the core show."""
     listed = {canonical(message) for one in violation.others if one.f == "list" for message in values_read(one)}
     sends = [one for one in violation.history if one.f == "send" and one.type == "ok" and precedes(one, late)]
     return [one for one in sends if canonical(one.value) in listed]
 
 
-def _missing(violation: Violation, late: Operation, others: Sequence[Operation]) -> Explanation | None:
+def _missing(violation: Violation, late: HistoryOperation, others: Sequence[HistoryOperation]) -> Explanation | None:
     """A message that `late` did not find, though one of `others` had sent it or seen it before."""
     for one in others:
         messages = [one.value] if one.f == "send" or one.result is True else values_read(one) if one.f == "list" else []
@@ -61,7 +61,7 @@ def _missing(violation: Violation, late: Operation, others: Sequence[Operation])
     return None
 
 
-def _skipped(violation: Violation, late: Operation) -> Explanation | None:
+def _skipped(violation: Violation, late: HistoryOperation) -> Explanation | None:
     """A list that has a message, but lacks an earlier one."""
     for one in violation.others:
         if late.f != "list" or one.f != "send" or _finds(late, one.value) is not False:
@@ -83,17 +83,17 @@ def _skipped(violation: Violation, late: Operation) -> Explanation | None:
     return None
 
 
-def _lost_or_stale(violation: Violation, early: Operation, late: Operation, message: object) -> Anomaly:
+def _lost_or_stale(violation: Violation, early: HistoryOperation, late: HistoryOperation, message: object) -> Anomaly:
     """Choose the name for a message that `late` did not find. `early` shows that it was there."""
     found_newer = late.f == "list" and has_newer_value(violation.history, early, late, "send")
 
-    def finds(one: Operation) -> bool | None:
+    def finds(one: HistoryOperation) -> bool | None:
         return _finds(one, message)
 
     return lost_or_stale(violation.history, early, late, finds, "lost mail", found_newer, violation.final_reads)
 
 
-def _finds(one: Operation, message: object) -> bool | None:
+def _finds(one: HistoryOperation, message: object) -> bool | None:
     """Whether the operation found the message; None if its result doesn't tell."""
     if one.type != "ok":
         return None
@@ -102,7 +102,7 @@ def _finds(one: Operation, message: object) -> bool | None:
     return one.result if one.f == "mark" and canonical(one.value) == canonical(message) else None
 
 
-def _two_orders(violation: Violation, late: Operation) -> Explanation | None:
+def _two_orders(violation: Violation, late: HistoryOperation) -> Explanation | None:
     """Two lists that differ at one place."""
     messages = values_read(late)
     for one in violation.others:

@@ -18,15 +18,15 @@ from collections.abc import Callable, Sequence
 from rashomon.harness.checkers.anomalies import Anomaly
 from rashomon.harness.checkers.linearizable.explain.gone import FEWEST_FINAL_READS
 from rashomon.harness.checkers.linearizable.explain.values import values_read
-from rashomon.harness.history.operations import NEVER, Operation, end_of, precedes
+from rashomon.harness.history.operations import NEVER, HistoryOperation, end_of, precedes
 from rashomon.harness.history.values import canonical
 
 
 def lost_or_stale(
-    history: Sequence[Operation],
-    early: Operation,
-    late: Operation,
-    finds: Callable[[Operation], bool | None],
+    history: Sequence[HistoryOperation],
+    early: HistoryOperation,
+    late: HistoryOperation,
+    finds: Callable[[HistoryOperation], bool | None],
     lost: Anomaly,
     found_newer: bool,
     final_reads: int | None,
@@ -45,7 +45,7 @@ def lost_or_stale(
     return lost if (found_newer and final_reads is None) or are_enough(misses, final_reads) else "stale read"
 
 
-def are_enough(misses: Sequence[Operation], final_reads: float | None) -> bool:
+def are_enough(misses: Sequence[HistoryOperation], final_reads: float | None) -> bool:
     """Whether operations that missed a value show that it is lost, if nobody found it later.
 
     At least two final reads do. Without final reads any two do of which one was called after the other had returned.
@@ -55,7 +55,9 @@ def are_enough(misses: Sequence[Operation], final_reads: float | None) -> bool:
     return max((one.began for one in misses), default=0) > min(map(end_of, misses), default=NEVER)
 
 
-def has_newer_value(history: Sequence[Operation], early: Operation, read: Operation, write: str) -> bool:
+def has_newer_value(
+    history: Sequence[HistoryOperation], early: HistoryOperation, read: HistoryOperation, write: str
+) -> bool:
     """Whether a read of the whole container returned a value that was written only after `early` had returned.
 
     `write` is the function that writes values.

@@ -16,7 +16,7 @@ from rashomon.harness.checkers.linearizable.explain.sentences.violation import (
     did_during,
 )
 from rashomon.harness.checkers.models.queue import Queue
-from rashomon.harness.history.operations import Operation, end_of, precedes
+from rashomon.harness.history.operations import HistoryOperation, end_of, precedes
 from rashomon.harness.history.values import canonical, show
 
 
@@ -36,7 +36,7 @@ def explain(violation: Violation) -> Explanation:
     )
 
 
-def _from_nowhere(violation: Violation, takes: Sequence[Operation], put: str) -> Explanation | None:
+def _from_nowhere(violation: Violation, takes: Sequence[HistoryOperation], put: str) -> Explanation | None:
     for one in takes:
         explanation = explain_unwritten_value(violation, one, one.result, put, did_by(one))
         if explanation is not None:
@@ -44,7 +44,7 @@ def _from_nowhere(violation: Violation, takes: Sequence[Operation], put: str) ->
     return None
 
 
-def _taken_twice(violation: Violation, takes: Sequence[Operation], put: str) -> Explanation | None:
+def _taken_twice(violation: Violation, takes: Sequence[HistoryOperation], put: str) -> Explanation | None:
     """A value that was taken out more often than it had been put in."""
     for name, times in Counter(canonical(one.result) for one in takes).items():
         takers = sorted((one for one in takes if canonical(one.result) == name), key=lambda one: one.began)
@@ -58,7 +58,7 @@ def _taken_twice(violation: Violation, takes: Sequence[Operation], put: str) -> 
     return None
 
 
-def _found_empty(violation: Violation, empties: Sequence[Operation], put: str) -> Explanation | None:
+def _found_empty(violation: Violation, empties: Sequence[HistoryOperation], put: str) -> Explanation | None:
     """An operation that found nothing although something was inside."""
     puts = [one for one in violation.shown if one.f == put]
     for empty in empties:
@@ -78,31 +78,31 @@ def _found_empty(violation: Violation, empties: Sequence[Operation], put: str) -
     return None
 
 
-def _takers(violation: Violation, put: Operation) -> list[Operation]:
+def _takers(violation: Violation, put: HistoryOperation) -> list[HistoryOperation]:
     """Return the operations that took out the value that `put` put in, or an equal one."""
     name = canonical(put.value)
     takes = [one for one in violation.history if one.f in ("dequeue", "pop") and one.type == "ok"]
     return [one for one in takes if one.result is not None and canonical(one.result) == name]
 
 
-def _count_crashed_takes(violation: Violation, until: Operation) -> int:
+def _count_crashed_takes(violation: Violation, until: HistoryOperation) -> int:
     """Return how many operations of unknown outcome may have taken out a value before `until` returned."""
     crashed = [one for one in violation.history if one.f in ("dequeue", "pop") and one.type == "info"]
     return sum(one.began < end_of(until) for one in crashed)
 
 
-def _too_few_crashed(violation: Violation, lost: Sequence[Operation], until: Operation) -> str:
+def _too_few_crashed(violation: Violation, lost: Sequence[HistoryOperation], until: HistoryOperation) -> str:
     if len(lost) < 2 or not _count_crashed_takes(violation, until):
         return ""
     return f"; operations of unknown outcome can't have taken all {len(lost)} such values"
 
 
-def _nobody_took(violation: Violation, put: Operation) -> str:
+def _nobody_took(violation: Violation, put: HistoryOperation) -> str:
     unsure = any(one.f in ("dequeue", "pop") and one.type == "info" for one in violation.history)
     return f"nobody {'is known to have taken' if unsure else 'took'} {show(put.value)} out"
 
 
-def _wrong_turn(violation: Violation, takes: Sequence[Operation], put: str) -> Explanation | None:
+def _wrong_turn(violation: Violation, takes: Sequence[HistoryOperation], put: str) -> Explanation | None:
     """A value that was taken out though another one was before it in the queue, or above it in the stack."""
     puts, sources = [one for one in violation.core if one.f == put], _puts(violation.known, put)
     for take in takes:
@@ -130,7 +130,7 @@ def _wrong_turn(violation: Violation, takes: Sequence[Operation], put: str) -> E
     return None
 
 
-def _puts(history: Sequence[Operation], put: str) -> defaultdict[Hashable, list[Operation]]:
+def _puts(history: Sequence[HistoryOperation], put: str) -> defaultdict[Hashable, list[HistoryOperation]]:
     """Return the operations that put something in, by value."""
     puts = defaultdict(list)
     for one in history:
@@ -139,7 +139,7 @@ def _puts(history: Sequence[Operation], put: str) -> defaultdict[Hashable, list[
     return puts
 
 
-def _lost_or(violation: Violation, missed: Sequence[Operation], put: str, otherwise: Anomaly) -> Anomaly:
+def _lost_or(violation: Violation, missed: Sequence[HistoryOperation], put: str, otherwise: Anomaly) -> Anomaly:
     """Choose the name for values that an operation missed, and that nobody is known to have taken out.
 
     One of them is lost if another operation missed it too, and if not all can have gone to operations of unknown outcome. If
@@ -150,7 +150,7 @@ def _lost_or(violation: Violation, missed: Sequence[Operation], put: str, otherw
     final_reads = None if violation.final_reads is None else max([violation.final_reads, *taken])
     puts = _puts(violation.history, put)
 
-    def misses(one: Operation) -> bool:
+    def misses(one: HistoryOperation) -> bool:
         if one.result is None:
             return precedes(missed[0], one)
         sources = puts[canonical(one.result)]
@@ -161,7 +161,9 @@ def _lost_or(violation: Violation, missed: Sequence[Operation], put: str, otherw
     return "lost element" if is_lost else otherwise
 
 
-def _should_come_first(first: Operation, take: Operation, puts: Sequence[Operation], put: str) -> bool:
+def _should_come_first(
+    first: HistoryOperation, take: HistoryOperation, puts: Sequence[HistoryOperation], put: str
+) -> bool:
     """Whether the value of `first` should have been taken out before the one that `take` took, which `puts` had put in."""
     if canonical(first.value) == canonical(take.result):
         return False

@@ -30,7 +30,7 @@ from rashomon.harness.checkers.linearizable.fast.register_clusters import (
     written_value,
 )
 from rashomon.harness.checkers.models.register import Register
-from rashomon.harness.history.operations import NEVER, Operation, end_of, precedes
+from rashomon.harness.history.operations import NEVER, HistoryOperation, end_of, precedes
 from rashomon.harness.history.values import canonical, show
 
 _NONE = object()  # null is a value
@@ -38,8 +38,8 @@ _NONE = object()  # null is a value
 
 def explain(
     violation: Violation,
-    original: Callable[[Operation], Operation] = lambda one: one,
-    read_of: Callable[[Operation], Operation | None] = lambda one: None,
+    original: Callable[[HistoryOperation], HistoryOperation] = lambda one: one,
+    read_of: Callable[[HistoryOperation], HistoryOperation | None] = lambda one: None,
 ) -> Explanation:
     """Explain which results of a register contradict each other. The first explanation that fits is returned.
 
@@ -76,8 +76,8 @@ class _Explainer:
     def __init__(
         self,
         violation: Violation,
-        original: Callable[[Operation], Operation],
-        read_of: Callable[[Operation], Operation | None],
+        original: Callable[[HistoryOperation], HistoryOperation],
+        read_of: Callable[[HistoryOperation], HistoryOperation | None],
     ) -> None:
         self.original = original
         self.read_of = read_of
@@ -88,7 +88,7 @@ class _Explainer:
         self.history = violation.history
         self.final_reads = violation.final_reads
         self.failed = violation.failed
-        self.writer_of: dict[Hashable, Operation] = {}
+        self.writer_of: dict[Hashable, HistoryOperation] = {}
         for operation in self.proof:
             if is_writer(operation):
                 self.writer_of.setdefault(written_value(operation), operation)
@@ -98,7 +98,7 @@ class _Explainer:
             if observed_values(one) and not is_failed_cas(one) and self._shown_by(one) is not None
         ]
         """Also cas of unknown outcome, if what they wrote was seen."""
-        self.writers_of: dict[Hashable, list[Operation]] = {}
+        self.writers_of: dict[Hashable, list[HistoryOperation]] = {}
         """Of the whole history."""
         for operation in self.history:
             if is_writer(operation):
@@ -112,16 +112,18 @@ class _Explainer:
                 (value,) = observed_values(operation)
                 self.first_seen[value] = min(self.first_seen.get(value, NEVER), end_of(operation))
 
-    def _what(self, operation: Operation) -> str:
+    def _what(self, operation: HistoryOperation) -> str:
         return what(self.original(operation))
 
-    def _did(self, operation: Operation) -> str:
+    def _did(self, operation: HistoryOperation) -> str:
         one = self.original(operation)
         if one.f == "append" and operation.f == "cas" and operation.value[0]:
             return f"{who(one)} appended {show(one.value)} behind {show(operation.value[0])}{via(one)}"
         return did(one)
 
-    def _shown_by(self, operation: Operation, path: tuple[Operation, ...] = ()) -> Operation | None:
+    def _shown_by(
+        self, operation: HistoryOperation, path: tuple[HistoryOperation, ...] = ()
+    ) -> HistoryOperation | None:
         """The operation whose return first shows that this one happened: itself, or one that saw what it wrote."""
         known = [operation] if operation.type == "ok" else []
         if operation.f == "cas" and operation not in path:
@@ -135,7 +137,7 @@ class _Explainer:
                     known += [] if shown_by is None else [shown_by]
         return min(known, key=lambda o: o.ended or 0, default=None)
 
-    def _did_by(self, operation: Operation) -> str:
+    def _did_by(self, operation: HistoryOperation) -> str:
         """`p7 read 17 (n3) by 1.000 s`; of a cas of unknown outcome, with the operation that shows that it was carried out."""
         shown_by = self._shown_by(operation)
         if shown_by is None:
@@ -165,7 +167,7 @@ class _Explainer:
             return self._explain_unwritten(observer, value)
         return None
 
-    def _explain_unwritten(self, observer: Operation, value: Hashable) -> Explanation:
+    def _explain_unwritten(self, observer: HistoryOperation, value: Hashable) -> Explanation:
         """Nobody wrote the value, but a cas that was refused may have been carried out all the same."""
         attempts = [
             one
@@ -206,7 +208,7 @@ class _Explainer:
                 return Explanation("value from the future", sentence + self._default_value_hint(observer), (first,))
         return None
 
-    def _default_value_hint(self, observer: Operation) -> str:
+    def _default_value_hint(self, observer: HistoryOperation) -> str:
         """Suggest `--initial` if a typical default such as 0 or "" was seen before any write had been acknowledged."""
         value = _seen_json(observer)
         if value or self.initial_json is not None:
@@ -216,7 +218,7 @@ class _Explainer:
         return f" (if new keys hold it: `rashomon check --initial {shlex.quote(show(value))}`)"
 
     def _appended_too_early(
-        self, append: Operation, shown_by: Operation, writer: Operation, reader: Operation
+        self, append: HistoryOperation, shown_by: HistoryOperation, writer: HistoryOperation, reader: HistoryOperation
     ) -> Explanation:
         """A read shows an append behind a value whose write was called only after the append had returned."""
         late = f"{self._what(writer)} began only at {called(writer)}"
@@ -231,7 +233,7 @@ class _Explainer:
             there = f"{self._did(shown_by)} by {returned(shown_by)}"
         return Explanation("order reversed", f"{read}, {behind}, but {there}, and {late}", (writer, reader))
 
-    def stale_read_of_repeated_value(self, core: Sequence[Operation]) -> Explanation | None:
+    def stale_read_of_repeated_value(self, core: Sequence[HistoryOperation]) -> Explanation | None:
         """The later of two operations saw an old value, which was written several times."""
         if len(core) != 2:
             return None
@@ -274,7 +276,7 @@ class _Explainer:
 
     def two_cas_from_one_value(self) -> Explanation | None:
         """Two cas replaced the same value, which was there only once."""
-        first_from: dict[Hashable, Operation] = {}
+        first_from: dict[Hashable, HistoryOperation] = {}
         for operation in self.proof:
             if operation.f != "cas" or is_failed_cas(operation):
                 continue
@@ -298,7 +300,7 @@ class _Explainer:
                 ring.append(writer)
         return None
 
-    def _explain_circle(self, ring: Sequence[Operation]) -> Explanation:
+    def _explain_circle(self, ring: Sequence[HistoryOperation]) -> Explanation:
         # Cas of unknown outcome were carried out too, since the next one replaced their value.
         parts = [
             f"{self._did(one)} by {returned(one)}" if one.type == "ok" else self._did(one)
@@ -310,11 +312,11 @@ class _Explainer:
         sentence = f"{', and '.join(parts)}{proof}: each needs {needed} to have come first"
         return Explanation("cas in a circle", sentence, tuple(ring) if known is None else (*ring, known))
 
-    def _for_appends(self, of_cas: Anomaly, of_append: Anomaly, operation: Operation) -> Anomaly:
+    def _for_appends(self, of_cas: Anomaly, of_append: Anomaly, operation: HistoryOperation) -> Anomaly:
         """Choose the name of the anomaly: an append that a read showed is explained as a cas."""
         return of_append if self.original(operation).f == "append" else of_cas
 
-    def _cas_succeeded(self, operation: Operation) -> str:
+    def _cas_succeeded(self, operation: HistoryOperation) -> str:
         """`p1's cas 3 -> 4 (n1) succeeded at 1.000 s`, or how it is known to have succeeded."""
         if operation.type == "ok":
             return f"{self._what(operation)} succeeded at {returned(operation)}"
@@ -322,7 +324,7 @@ class _Explainer:
         proof = "" if shown_by is None else f", for {self._did(shown_by)} by {returned(shown_by)}"
         return f"{self._what(operation)} succeeded{proof}"
 
-    def _writers_in_history(self, value: Hashable) -> list[Operation]:
+    def _writers_in_history(self, value: Hashable) -> list[HistoryOperation]:
         return self.writers_of.get(value, [])
 
     def stale_value_or_reversed_order(self) -> Explanation | None:
@@ -347,7 +349,7 @@ class _Explainer:
                     return self._explain_reversed_order(late, new, before_late[-1], opposite)
         return None
 
-    def _observers_of(self, value: Hashable) -> list[Operation]:
+    def _observers_of(self, value: Hashable) -> list[HistoryOperation]:
         return [o for o in self.observers if observed_values(o)[0] == value]
 
     def _cas_chain(self, value: Hashable) -> list[Hashable]:
@@ -360,18 +362,20 @@ class _Explainer:
             chain.append(replaced)
         return chain
 
-    def _is_older_than(self, value: Hashable, writer: Operation) -> bool:
+    def _is_older_than(self, value: Hashable, writer: HistoryOperation) -> bool:
         """Whether the writes alone show that the value was there before that of `writer`."""
         older = self.writer_of.get(value)
         if (value == self.initial and older is None) or (older is not None and precedes(older, writer)):
             return True
         return value in self._cas_chain(written_value(writer))[1:]
 
-    def _was_seen_before(self, value: Hashable, writer: Operation) -> bool:
+    def _was_seen_before(self, value: Hashable, writer: HistoryOperation) -> bool:
         """Whether a read that had returned before `writer` was called saw the value."""
         return any(precedes(observer, writer) for observer in self._observers_of(value) if not is_writer(observer))
 
-    def _find_opposite_order(self, chain: Sequence[Hashable], writer: Operation) -> tuple[Operation, Operation] | None:
+    def _find_opposite_order(
+        self, chain: Sequence[Hashable], writer: HistoryOperation
+    ) -> tuple[HistoryOperation, HistoryOperation] | None:
         """Find two operations that show that a value of the chain was there before that of `writer`."""
         for value in chain:
             older = self.writer_of.get(value)
@@ -382,7 +386,12 @@ class _Explainer:
         return None
 
     def _explain_stale_value(
-        self, late: Operation, old: Hashable, older: Hashable, writer: Operation, shown_by: Operation
+        self,
+        late: HistoryOperation,
+        old: Hashable,
+        older: Hashable,
+        writer: HistoryOperation,
+        shown_by: HistoryOperation,
     ) -> Explanation:
         """`late` saw `old` after the value of `writer` had taken its place.
 
@@ -413,7 +422,7 @@ class _Explainer:
         anomaly, why = self._name_stale_value(late, old, writer)
         return Explanation(anomaly, sentence + why)
 
-    def _began_and_saw(self, late: Operation) -> str:
+    def _began_and_saw(self, late: HistoryOperation) -> str:
         """`p2 began to read at 3.000 s and got 17 (n1)`."""
         one = self.original(late)
         if one.f in ("read", "get"):
@@ -426,15 +435,15 @@ class _Explainer:
         begun = f"{who(one)} began its cas {change(one)} at {called(one)}{via(one)}, and it was carried out"
         return begun if shown_by in (late, None) else f"{begun}, for {self._did(shown_by)}"
 
-    def _replaced(self, older_writer: Operation, writer: Operation) -> bool:
+    def _replaced(self, older_writer: HistoryOperation, writer: HistoryOperation) -> bool:
         return writer.f == "cas" and observed_values(writer)[0] == written_value(older_writer)
 
-    def _first_observer(self, value: Hashable, late: Operation) -> Operation | None:
+    def _first_observer(self, value: Hashable, late: HistoryOperation) -> HistoryOperation | None:
         """The first operation of the whole history that saw the value and had returned before `late` was called."""
         observers = [o for o in self.history if precedes(o, late) and _sees(o, value)]
         return min(observers, key=lambda operation: operation.ended or 0, default=None)
 
-    def _name_stale_value(self, late: Operation, old: Hashable, writer: Operation) -> tuple[Anomaly, str]:
+    def _name_stale_value(self, late: HistoryOperation, old: Hashable, writer: HistoryOperation) -> tuple[Anomaly, str]:
         """Choose between the names of a stale value, and say why:
 
         lost write    from then on only old values were seen, also by the final reads if there are any, whether anybody had
@@ -465,21 +474,21 @@ class _Explainer:
             return "lost write", f"; {show(_written_json(writer))} was never seen again"
         return "lost write", f"; {show(_seen_json(newer[-1]))}, which was newer still, was never seen again"
 
-    def _order_of_values(self, writer: Operation) -> Callable[[Hashable], bool | None]:
+    def _order_of_values(self, writer: HistoryOperation) -> Callable[[Hashable], bool | None]:
         """Return a function that compares values with that of `writer`, which was written only once.
 
         It returns True for this value and for those that certainly came after it; False for those that were there before, and
         for those that cas put in the place of these; None if it isn't known.
         """
         known: dict[Hashable, bool | None] = {written_value(writer): True}
-        before: Operation | None = writer
+        before: HistoryOperation | None = writer
         while before is not None and before.f == "cas" and observed_values(before)[0] not in known:
             (value,) = observed_values(before)
             known[value] = False
             before = self._only_writer(value)
 
         def came_after(value: Hashable) -> bool | None:
-            chain: list[tuple[Hashable, Operation]] = []
+            chain: list[tuple[Hashable, HistoryOperation]] = []
             while value not in known:
                 writers, only = self._writers_in_history(value), self._only_writer(value)
                 if all(precedes(one, writer) for one in writers):
@@ -500,13 +509,17 @@ class _Explainer:
 
         return came_after
 
-    def _only_writer(self, value: Hashable) -> Operation | None:
+    def _only_writer(self, value: Hashable) -> HistoryOperation | None:
         """Return the operation that wrote the value, if it is known: the value was written once, and wasn't there at first."""
         writers = self._writers_in_history(value)
         return writers[0] if len(writers) == 1 and value != self.initial else None
 
     def _explain_reversed_order(
-        self, late: Operation, new: Hashable, early: Operation, opposite: tuple[Operation, Operation]
+        self,
+        late: HistoryOperation,
+        new: Hashable,
+        early: HistoryOperation,
+        opposite: tuple[HistoryOperation, HistoryOperation],
     ) -> Explanation:
         """`early` and `late` saw two values in one order, and the operations of `opposite` in the other order."""
         first, second = opposite
@@ -528,33 +541,33 @@ class _Explainer:
         return Explanation("no order", f"no order explains what these saw: {'; '.join(parts)}{more}")
 
 
-def _sees(operation: Operation, value: Hashable) -> bool:
+def _sees(operation: HistoryOperation, value: Hashable) -> bool:
     return not is_failed_cas(operation) and value in observed_values(operation)
 
 
-def _is_observer(operation: Operation) -> bool:
+def _is_observer(operation: HistoryOperation) -> bool:
     """Whether the operation certainly saw a value. Of a cas of unknown outcome that isn't known."""
     return operation.type == "ok" and not is_failed_cas(operation) and bool(observed_values(operation))
 
 
-def _seen_json(operation: Operation) -> Any:
+def _seen_json(operation: HistoryOperation) -> Any:
     """The value that the operation saw, as JSON."""
     return operation.result if operation.f == "read" else operation.value[0]
 
 
-def _written_json(operation: Operation) -> Any:
+def _written_json(operation: HistoryOperation) -> Any:
     """The value that the operation wrote, as JSON."""
     return operation.value if operation.f == "write" else operation.value[1]
 
 
-def _json_in(operation: Operation, value: Hashable) -> Any:
+def _json_in(operation: HistoryOperation, value: Hashable) -> Any:
     """The value, which the operation wrote or saw, as JSON."""
     if is_writer(operation) and canonical(_written_json(operation)) == value:
         return _written_json(operation)
     return _seen_json(operation)
 
 
-def _seen_by(operation: Operation) -> str:
+def _seen_by(operation: HistoryOperation) -> str:
     """How the operation saw a value: `was read by p2 (n1)`."""
     if operation.f == "append":
         return f"{who(operation)} appended behind it{via(operation)}"

@@ -14,7 +14,7 @@ from rashomon.harness.checkers.linearizable.explain.sentences.missing_value impo
 from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation
 from rashomon.harness.checkers.linearizable.fast.revisions import claim, written
 from rashomon.harness.checkers.models.revisions import Revisions, is_change, revision_of
-from rashomon.harness.history.operations import Operation, end_of, precedes
+from rashomon.harness.history.operations import HistoryOperation, end_of, precedes
 from rashomon.harness.history.values import canonical, show
 
 
@@ -118,7 +118,7 @@ def _disagreement(violation: Violation) -> Explanation | None:
     return None
 
 
-def _agree(first: Operation, second: Operation, key: str, others: int) -> bool:
+def _agree(first: HistoryOperation, second: HistoryOperation, key: str, others: int) -> bool:
     """Whether both can be right about the key. `others` operations may show that it wasn't changed in between."""
     (value, modified), (later_value, later_modified) = _seen(first, key), _seen(second, key)
     if second.f == "put" or later_modified > revision_of(first):
@@ -128,7 +128,7 @@ def _agree(first: Operation, second: Operation, key: str, others: int) -> bool:
     return 0 < others < revision_of(second) - is_change(second) - revision_of(first)
 
 
-def _name(violation: Violation, key: str, first: Operation, second: Operation) -> Anomaly:
+def _name(violation: Violation, key: str, first: HistoryOperation, second: HistoryOperation) -> Anomaly:
     history, final_reads = violation.history, violation.final_reads
     if second.f == "txn" and second.result[0]:
         return "cas on a stale value"
@@ -165,22 +165,22 @@ def _no_order(violation: Violation) -> Explanation:
     return Explanation("no order", f"no order explains what the store answered: {listed}")
 
 
-def _may_put(one: Operation, key: str) -> bool:
+def _may_put(one: HistoryOperation, key: str) -> bool:
     return one.f in ("put", "txn") and one.key == key and (one.type == "info" or is_change(one))
 
 
-def _keys(one: Operation) -> Sequence[str]:
+def _keys(one: HistoryOperation) -> Sequence[str]:
     return [one.key, *one.result[0]] if one.f == "range" else [one.key]
 
 
-def _is_about(one: Operation, key: str) -> bool:
+def _is_about(one: HistoryOperation, key: str) -> bool:
     """Whether an answer says something of the key."""
     if one.f == "range":
         return one.key <= key and (one.value is None or key < one.value)
     return one.key == key
 
 
-def _seen(one: Operation, key: str) -> tuple[Hashable, int]:
+def _seen(one: HistoryOperation, key: str) -> tuple[Hashable, int]:
     """Return the value, in its canonical form, and the revision of the key's last change. A change shows its own revision."""
     if one.f == "range":
         value, modified = one.result[0].get(key, (None, 0))
@@ -188,7 +188,7 @@ def _seen(one: Operation, key: str) -> tuple[Hashable, int]:
     return (canonical(one.value), revision_of(one)) if one.f == "put" else claim(one)
 
 
-def _values_read(one: Operation) -> list[tuple[str, object, int]]:
+def _values_read(one: HistoryOperation) -> list[tuple[str, object, int]]:
     if one.f == "range":
         return [(key, value, modified) for key, (value, modified) in one.result[0].items()]
     if one.f == "get" or (one.f == "txn" and not one.result[0]):
@@ -197,7 +197,7 @@ def _values_read(one: Operation) -> list[tuple[str, object, int]]:
     return []
 
 
-def _saw(one: Operation, key: str | None = None) -> str:
+def _saw(one: HistoryOperation, key: str | None = None) -> str:
     """Say what the operation did, and at which revision; of a range, what it showed of the key."""
     f, value, result = one.f, one.value, one.result
     at = f"{via(one)} at revision {revision_of(one)}"

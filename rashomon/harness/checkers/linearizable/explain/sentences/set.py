@@ -21,7 +21,7 @@ from rashomon.harness.checkers.linearizable.explain.sentences.violation import (
     did_during,
 )
 from rashomon.harness.checkers.linearizable.explain.values import project
-from rashomon.harness.history.operations import NEVER, Operation, end_of, precedes
+from rashomon.harness.history.operations import NEVER, HistoryOperation, end_of, precedes
 from rashomon.harness.history.values import canonical, show
 
 _MAX_TRIED = 20
@@ -41,7 +41,7 @@ def explain(violation: Violation) -> Explanation:
     )
 
 
-def _from_nowhere(violation: Violation, latest_first: Sequence[Operation]) -> Explanation | None:
+def _from_nowhere(violation: Violation, latest_first: Sequence[HistoryOperation]) -> Explanation | None:
     """An element that was found though nobody had added it."""
     for one in latest_first:
         if one.f == "read":
@@ -56,7 +56,7 @@ def _from_nowhere(violation: Violation, latest_first: Sequence[Operation]) -> Ex
     return None
 
 
-def _found(one: Operation, element: object) -> bool | None:
+def _found(one: HistoryOperation, element: object) -> bool | None:
     """Whether the operation found the element in the set; None if its result doesn't tell."""
     if one.f == "read":
         return element in map(canonical, one.result)
@@ -65,14 +65,14 @@ def _found(one: Operation, element: object) -> bool | None:
     return not one.result if one.f == "add" else bool(one.result)
 
 
-def _is_there_after(one: Operation, element: object) -> bool | None:
+def _is_there_after(one: HistoryOperation, element: object) -> bool | None:
     """Whether the element is in the set right after the operation; None if the operation is about another element."""
     if one.f in ("read", "contains"):
         return _found(one, element)
     return one.f == "add" if canonical(one.value) == element else None
 
 
-def _two_that_differ(violation: Violation, latest_first: Sequence[Operation]) -> Explanation | None:
+def _two_that_differ(violation: Violation, latest_first: Sequence[HistoryOperation]) -> Explanation | None:
     """An element that was there after one operation and missing in a later one, or the other way round."""
     for late in latest_first:
         for early in latest_first:
@@ -84,7 +84,7 @@ def _two_that_differ(violation: Violation, latest_first: Sequence[Operation]) ->
     return None
 
 
-def _differences(early: Operation, late: Operation) -> list[object]:
+def _differences(early: HistoryOperation, late: HistoryOperation) -> list[object]:
     elements = _elements([one for one in (early, late) if one.f != "read"] or [early, late])
     differing = (
         element for element in elements if {_is_there_after(early, element), _found(late, element)} == {True, False}
@@ -92,7 +92,7 @@ def _differences(early: Operation, late: Operation) -> list[object]:
     return list(islice(differing, _MAX_TRIED))
 
 
-def _elements(operations: Iterable[Operation]) -> Iterator[object]:
+def _elements(operations: Iterable[HistoryOperation]) -> Iterator[object]:
     seen: set[object] = set()
     for one in operations:
         for value in one.result if one.f == "read" else [one.value]:
@@ -101,7 +101,7 @@ def _elements(operations: Iterable[Operation]) -> Iterator[object]:
                 yield element
 
 
-def _is_contradiction_about(violation: Violation, operations: Sequence[Operation], element: object) -> bool:
+def _is_contradiction_about(violation: Violation, operations: Sequence[HistoryOperation], element: object) -> bool:
     """Whether these operations contradict each other about this element, whatever the others did."""
     history = project(violation.known, violation.model, {element})
     indexes = {one.index for one in operations}
@@ -109,7 +109,7 @@ def _is_contradiction_about(violation: Violation, operations: Sequence[Operation
     return is_contradiction(certain, history, violation.model, violation.budget) is True
 
 
-def _explain_two(violation: Violation, early: Operation, late: Operation, element: object) -> Explanation:
+def _explain_two(violation: Violation, early: HistoryOperation, late: HistoryOperation, element: object) -> Explanation:
     value = _value([early, late], element)
     if not _found(late, element):
         was_added = early.f == "add" and early.result is not False
@@ -124,7 +124,7 @@ def _explain_two(violation: Violation, early: Operation, late: Operation, elemen
     return Explanation("phantom element", f"{found}, but {gone}, and nobody can have added it since")
 
 
-def _one_element(violation: Violation, latest_first: Sequence[Operation]) -> Explanation | None:
+def _one_element(violation: Violation, latest_first: Sequence[HistoryOperation]) -> Explanation | None:
     """More than two operations that contradict each other about one element."""
     for element in _elements(latest_first):
         if not _is_contradiction_about(violation, latest_first, element):
@@ -142,7 +142,7 @@ def _one_element(violation: Violation, latest_first: Sequence[Operation]) -> Exp
     return None
 
 
-def _skipped(violation: Violation, latest_first: Sequence[Operation]) -> Explanation | None:
+def _skipped(violation: Violation, latest_first: Sequence[HistoryOperation]) -> Explanation | None:
     """A read that found an element, but not one that had been added before it."""
     if any(one.f == "remove" for one in violation.known):
         return None
@@ -165,7 +165,7 @@ def _skipped(violation: Violation, latest_first: Sequence[Operation]) -> Explana
     return None
 
 
-def _two_reads(violation: Violation, latest_first: Sequence[Operation]) -> Explanation | None:
+def _two_reads(violation: Violation, latest_first: Sequence[HistoryOperation]) -> Explanation | None:
     """Two reads, each of which found an element that the other one did not find."""
     reads = [one for one in latest_first if one.f == "read"]
     if len(reads) != 2:
@@ -182,13 +182,13 @@ def _two_reads(violation: Violation, latest_first: Sequence[Operation]) -> Expla
     return Explanation("order reversed", sentence)
 
 
-def _value(operations: Iterable[Operation], element: object) -> object:
+def _value(operations: Iterable[HistoryOperation], element: object) -> object:
     """Return the element as JSON."""
     values = (value for one in operations for value in (one.result if one.f == "read" else [one.value]))
     return next(value for value in values if canonical(value) == element)
 
 
-def _stale_or_lost(violation: Violation, late: Operation, element: object) -> Anomaly:
+def _stale_or_lost(violation: Violation, late: HistoryOperation, element: object) -> Anomaly:
     """Choose the name for an element that `late` did not find. What was found after the element had been added again tells
     nothing."""
     concerned = [one for one in violation.history if one.f == "read" or canonical(one.value) == element]
@@ -197,7 +197,7 @@ def _stale_or_lost(violation: Violation, late: Operation, element: object) -> An
     there = [one for one in concerned if one.type == "ok" and one is not late and _is_there_after(one, element)]
     early = min(there, key=end_of, default=late)
 
-    def finds(one: Operation) -> bool | None:
+    def finds(one: HistoryOperation) -> bool | None:
         if one.f == "remove" and one.result is not False:
             return True
         return _found(one, element) if one.type == "ok" else None
@@ -207,7 +207,7 @@ def _stale_or_lost(violation: Violation, late: Operation, element: object) -> An
     return lost_or_stale(until, early, late, finds, "lost element", found_newer, violation.final_reads)
 
 
-def _finding(one: Operation, value: object) -> str:
+def _finding(one: HistoryOperation, value: object) -> str:
     if one.f == "add":
         return f"{who(one)}'s add of {show(value)} found it there already{via(one)}"
     if one.f == "remove":
@@ -215,7 +215,7 @@ def _finding(one: Operation, value: object) -> str:
     return f"{who(one)} found {show(value)} in the set{via(one)}"
 
 
-def _missing(one: Operation, value: object) -> str:
+def _missing(one: HistoryOperation, value: object) -> str:
     if one.f == "add":
         return f"{who(one)}'s add of {show(value)} found it missing{via(one)}"
     if one.f == "remove":

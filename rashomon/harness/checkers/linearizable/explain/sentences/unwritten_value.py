@@ -9,7 +9,7 @@ from itertools import islice
 from rashomon.harness.checkers.describe import called, doubt_failures, returned, via, what, who
 from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation
 from rashomon.harness.checkers.linearizable.explain.values import values_read
-from rashomon.harness.history.operations import Operation, precedes
+from rashomon.harness.history.operations import HistoryOperation, precedes
 from rashomon.harness.history.values import canonical, show
 
 _MAX_TRIED = 50
@@ -24,7 +24,7 @@ _PAST = {
 
 
 def explain_unwritten_value(
-    violation: Violation, observer: Operation, value: object, write: str, seen: str
+    violation: Violation, observer: HistoryOperation, value: object, write: str, seen: str
 ) -> Explanation | None:
     """Explain a value that `observer` saw before anybody wrote it. Returns None if somebody may have written it in time.
 
@@ -60,7 +60,7 @@ def explain_unwritten_value(
 
 
 def explain_other_type(
-    observer: Operation, value: object, writes: Iterable[tuple[Operation, object]], sentence: str
+    observer: HistoryOperation, value: object, writes: Iterable[tuple[HistoryOperation, object]], sentence: str
 ) -> Explanation | None:
     """Extend the sentence about an unwritten value if it was written with another type, such as `58` for `"58"`.
 
@@ -83,7 +83,9 @@ def _as_text(value: object) -> str:
     return "".join((value if isinstance(value, str) else json.dumps(value)).lower().split())
 
 
-def explain_unwritten_element(violation: Violation, reads: Sequence[Operation], write: str) -> Explanation | None:
+def explain_unwritten_element(
+    violation: Violation, reads: Sequence[HistoryOperation], write: str
+) -> Explanation | None:
     """Explain a value that a read of the whole container returned before anybody wrote it. Returns None if there is none.
 
     Prefers a value that somebody wrote later, or tried to write.
@@ -92,7 +94,7 @@ def explain_unwritten_element(violation: Violation, reads: Sequence[Operation], 
     return next((one for one in explanations if one.also_named), explanations[0] if explanations else None)
 
 
-def _unwritten_elements(violation: Violation, reads: Sequence[Operation], write: str) -> Iterator[Explanation]:
+def _unwritten_elements(violation: Violation, reads: Sequence[HistoryOperation], write: str) -> Iterator[Explanation]:
     for read in reads:
         verb = "was shown" if read.f == "list" else "read"
         in_time = [one for one in violation.history if one.f == write and not precedes(read, one)]

@@ -9,20 +9,20 @@ from rashomon.harness.checkers.anomalies import Anomaly
 from rashomon.harness.checkers.describe import did, returned, span
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.models.model import Model, State
-from rashomon.harness.history.operations import Operation
+from rashomon.harness.history.operations import HistoryOperation
 
 
 @dataclass
 class Violation:
     """A few operations of one key that contradict each other, and all else that is known of the key."""
 
-    core: list[Operation]
+    core: list[HistoryOperation]
     """The operations that contradict each other, whatever else happened. In order of invocation."""
-    shown: list[Operation]
+    shown: list[HistoryOperation]
     """The core, and the operations that wrote the values that it saw."""
-    history: Sequence[Operation]
+    history: Sequence[HistoryOperation]
     """All operations of the key, also later ones."""
-    failed: Sequence[Operation]
+    failed: Sequence[HistoryOperation]
     """The operations of the key that were answered with a failure: they must never take effect."""
     model: Model
     budget: Budget
@@ -38,12 +38,12 @@ class Violation:
         """The operation of the core that returned last. Until then, the history could be explained."""
 
     @property
-    def others(self) -> list[Operation]:
+    def others(self) -> list[HistoryOperation]:
         """The core without its last operation."""
         return [one for one in self.core if one is not self.last]
 
     @property
-    def known(self) -> list[Operation]:
+    def known(self) -> list[HistoryOperation]:
         """All operations that had begun when the last one returned. Later ones can't explain anything."""
         return [one for one in self.history if one.began < (self.last.ended or 0)]
 
@@ -54,15 +54,15 @@ class Explanation:
 
     anomaly: Anomaly
     sentence: str
-    also_named: tuple[Operation, ...] = field(default=())
+    also_named: tuple[HistoryOperation, ...] = field(default=())
     """Operations outside of the core that the sentence names, and that are shown too."""
 
 
-def did_by(one: Operation) -> str:
+def did_by(one: HistoryOperation) -> str:
     """`p2 added 5 (n1) by 2.000 s`."""
     return f"{did(one)} by {returned(one)}"
 
 
-def did_during(one: Operation) -> str:
+def did_during(one: HistoryOperation) -> str:
     """`p2 added 5 (n1) (1.000 s to 2.000 s)`."""
     return f"{did(one)} ({span(one)})"

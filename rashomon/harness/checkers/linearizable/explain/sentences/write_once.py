@@ -7,7 +7,7 @@ from rashomon.harness.checkers.linearizable.explain.sentences import any_model
 from rashomon.harness.checkers.linearizable.explain.sentences.missing_value import lost_or_stale
 from rashomon.harness.checkers.linearizable.explain.sentences.unwritten_value import explain_unwritten_value
 from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation, did_by
-from rashomon.harness.history.operations import Operation, end_of, precedes
+from rashomon.harness.history.operations import HistoryOperation, end_of, precedes
 from rashomon.harness.history.values import canonical, show
 
 
@@ -95,14 +95,14 @@ def _forgotten(violation: Violation) -> Explanation | None:
     return None
 
 
-def _finds(one: Operation) -> bool | None:
+def _finds(one: HistoryOperation) -> bool | None:
     """Whether the operation found that something had been written; None if its result doesn't tell."""
     if one.type != "ok":
         return None
     return one.result is not None if one.f == "read" else None if one.result is None else not one.result
 
 
-def _shown_by(first: Operation) -> str:
+def _shown_by(first: HistoryOperation) -> str:
     if first.f == "read":
         return f"{who(first)} had read {show(first.result)}{via(first)} by {returned(first)}"
     if first.result is False:
