@@ -1,0 +1,147 @@
+"""Finds special cases, long files, shared class names and import cycles in the source. `tests/test_structure.py` limits them.
+
+python -m tests.support.structure      prints every special case with its line
+"""
+
+from __future__ import annotations
+
+import ast
+from collections import defaultdict
+from collections.abc import Iterator
+from functools import cache
+from typing import NamedTuple
+
+from rashomon.harness.checkers.models import MODELS
+from rashomon.harness.fault_catalogue import FAULTS
+from rashomon.node.protocols import PROTOCOLS
+from tests.support import ROOT
+
+MAX_LINES = 500
+CLUSTER_KINDS = {"simulated", "local", "docker"}
+SYSTEM_CLASSES = {"DescribedSystem", "ShippedReplicas"}
+SYSTEM_FACTORIES = {"harness/systems/by_name.py", "harness/clusters/kinds.py"}
+MODEL_CLASSES = {path.partition(":")[2] for path in MODELS.paths.values()}
+# "causal" also names a checker, a consistency level and a workload.
+PROTOCOL_NAMES = set(PROTOCOLS.paths) - {"causal"}
+# Fault names are looked for in the packages that treat all faults alike. Elsewhere, "kill" or "reset" may be another word.
+FAULT_USERS = tuple(
+    f"harness/{name}" for name in ("campaign", "checkers", "engine", "explore", "fault_catalogue", "runs", "spec")
+)
+
+
+class SpecialCase(NamedTuple):
+    """A line of generic code that asks which model, system, cluster, protocol or fault it is dealing with."""
+
+    kind: str
+    path: str
+    line: int
+
+
+@cache
+def sources() -> dict[str, str]:
+    """The text of each source file, by its path below `rashomon/`."""
+    package = ROOT / "rashomon"
+    return {path.relative_to(package).as_posix(): path.read_text("utf-8") for path in sorted(package.rglob("*.py"))}
+
+
+@cache
+def syntax_tree(path: str) -> ast.Module:
+    return ast.parse(sources()[path])
+
+
+def special_cases() -> list[SpecialCase]:
+    found = set()
+    for path in sources():
+        if path.startswith(("harness/", "faults/")):
+            found |= {SpecialCase(kind, path, node.lineno) for kind, node in _special_nodes(path)}
+    return sorted(found)
+
+
+def _special_nodes(path: str) -> Iterator[tuple[str, ast.expr]]:
+    nodes = list(ast.walk(syntax_tree(path)))
+    is_generic_checker = path.startswith("harness/checkers/") and not path.startswith("harness/checkers/models/")
+    models = _imported_models(nodes) if is_generic_checker else set()
+    for node in nodes:
+        if isinstance(node, ast.Name) and node.id in models:
+            yield "model", node
+        if path not in SYSTEM_FACTORIES and _asks_for_system(node):
+            yield "system", node
+        for name in _compared_or_listed(node):
+            if name.value in CLUSTER_KINDS and isinstance(node, ast.Compare):
+                yield "cluster", name
+            elif name.value in PROTOCOL_NAMES:
+                yield "protocol", name
+            elif name.value in FAULTS.paths and path.startswith(FAULT_USERS) and not _is_registry(node):
+                yield "fault", name
+            elif name.value in MODELS.paths and isinstance(node, ast.Compare) and "model" in ast.unparse(node.left):
+                yield "model", name
+
+
+def _imported_models(nodes: list[ast.AST]) -> set[str]:
+    imports = [
+        node for node in nodes if isinstance(node, ast.ImportFrom) and ".checkers.models." in (node.module or "")
+    ]
+    return {alias.asname or alias.name for node in imports for alias in node.names if alias.name in MODEL_CLASSES}
+
+
+def _asks_for_system(node: ast.AST) -> bool:
+    if isinstance(node, ast.Attribute):
+        return node.attr == "is_described"
+    if not (isinstance(node, ast.Call) and isinstance(node.func, ast.Name)):
+        return False
+    names = {child.id for child in ast.walk(node) if isinstance(child, ast.Name)}
+    return node.func.id == "is_described" or (
+        node.func.id in ("isinstance", "issubclass") and bool(names & SYSTEM_CLASSES)
+    )
+
+
+def _compared_or_listed(node: ast.AST) -> list[ast.Constant]:
+    """The string constants that a comparison or `case` tests for, or that a collection has as elements or keys."""
+    if isinstance(node, ast.Compare):
+        operands = [item for operand in (node.left, *node.comparators) for item in getattr(operand, "elts", [operand])]
+    elif isinstance(node, ast.MatchValue):
+        operands = [node.value]
+    else:
+        operands = node.keys if isinstance(node, ast.Dict) else getattr(node, "elts", [])
+    return [operand for operand in operands if isinstance(operand, ast.Constant) and isinstance(operand.value, str)]
+
+
+def _is_registry(node: ast.AST) -> bool:
+    return isinstance(node, ast.Dict) and all(
+        getattr(value, "value", None) in FAULTS.paths.values() for value in node.values
+    )
+
+
+def long_files() -> list[str]:
+    return [path for path, text in sources().items() if text.count("\n") > MAX_LINES]
+
+
+def shared_class_names() -> dict[str, list[str]]:
+    """The files of each top-level class name that is defined more than once."""
+    paths_by_name = defaultdict(list)
+    for path in sources():
+        for node in syntax_tree(path).body:
+            if isinstance(node, ast.ClassDef):
+                paths_by_name[node.name].append(path)
+    return {name: paths for name, paths in sorted(paths_by_name.items()) if len(paths) > 1}
+
+
+def import_graph() -> dict[str, set[str]]:
+    """The modules that each module imports, including imports inside functions and those for type checking."""
+    paths = {
+        f"rashomon/{path}".removesuffix(".py").removesuffix("/__init__").replace("/", "."): path for path in sources()
+    }
+    graph: dict[str, set[str]] = {module: set() for module in paths}
+    for module, path in paths.items():
+        for node in ast.walk(syntax_tree(path)):
+            if isinstance(node, ast.ImportFrom) and node.module in paths:
+                names = (f"{node.module}.{alias.name}" for alias in node.names)
+                graph[module] |= {name if name in paths else node.module for name in names}
+            elif isinstance(node, ast.Import):
+                graph[module] |= {alias.name for alias in node.names if alias.name in paths}
+    return graph
+
+
+if __name__ == "__main__":
+    for case in special_cases():
+        print(f"{case.kind:9}{case.path}:{case.line}: {sources()[case.path].splitlines()[case.line - 1].strip()}")
