@@ -8,6 +8,7 @@ import subprocess
 import sys
 import tomllib
 from pathlib import Path
+from typing import TypeGuard
 
 import pytest
 
@@ -31,14 +32,23 @@ def package_of(module: str) -> str:
     return ".".join(parts[: 3 if parts[1] == "harness" else 2])
 
 
+def declares_invariants(node: ast.AST) -> TypeGuard[ast.Assign]:
+    return isinstance(node, ast.Assign) and ast.unparse(node.targets[0]) == "invariants_class"
+
+
 def named_classes() -> list[tuple[str, str]]:
-    """Every module, and each module that one of its strings names together with a class."""
+    """Every module, and each module that one of its strings names together with a class.
+
+    A protocol's `invariants_class` is exempt: only the harness imports that path, so the protocol doesn't depend on it.
+    """
     found = []
     for top in ("node", "faults", "harness"):
         for path in sorted((ROOT / top).rglob("*.py")):
             module = ".".join(("rashomon", *path.relative_to(ROOT).with_suffix("").parts))
-            for node in ast.walk(ast.parse(path.read_text("utf-8"))):
-                if isinstance(node, ast.Constant) and isinstance(node.value, str):
+            nodes = list(ast.walk(ast.parse(path.read_text("utf-8"))))
+            exempt = {node.value for node in nodes if declares_invariants(node)}
+            for node in nodes:
+                if isinstance(node, ast.Constant) and isinstance(node.value, str) and node not in exempt:
                     match = NAME.fullmatch(node.value)
                     if match:
                         found.append((module, match[1]))
@@ -52,6 +62,13 @@ def test_registries_name_only_classes_of_their_own_or_a_lower_layer() -> None:
     for module, target in names:
         here, there = package_of(module), package_of(target)
         assert here == there or heights[there] < heights[here], f"{module} names {target}"
+
+
+def test_protocols_can_be_imported_without_the_harness() -> None:
+    program = "import sys; from rashomon.node.protocols import PROTOCOLS; list(PROTOCOLS.values()); print(*sys.modules)"
+    ran = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True)
+    assert "rashomon.node.protocols.raft" in ran.stdout.split()
+    assert "rashomon.harness" not in ran.stdout.split()
 
 
 OF_RUNS = """

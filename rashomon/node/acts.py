@@ -1,4 +1,4 @@
-"""The file in which a real replica writes what it does, so that the harness can judge the lemmas of its protocol after the run.
+"""The log of a real replica's actions, from which the harness checks the invariants of its protocol after the run.
 
 What a replica has written to its journal, sends and answers is in this file before any of it leaves. The file isn't synced: a
 kill loses nothing that was written. One line for each turn of the replica, and one for each request that reaches it::

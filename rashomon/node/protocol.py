@@ -255,6 +255,8 @@ class Protocol(ABC):
     recognizes_repetitions   False: it would execute a repeated request again. Then clients never repeat one that may have been
                              executed
     Options                  the class of its options, with which `self.options` is made
+    invariants_class         the subclass of `rashomon.Invariants` that checks what replicas write, send and reply, or its path
+                             as `package.module:Class`, which only the harness imports; None: only generic invariants apply
     changes_members          whether replicas can join and leave: see `on_change`
     known_parts              the parts that a campaign may give its replicas (`Io.parts`); None: any
     machines                 the state machines that it can replicate, by name, each with the functions that it offers, as in
@@ -273,6 +275,7 @@ class Protocol(ABC):
     progresses_with: ClassVar[Literal["majority", "all"]] = "majority"
     recognizes_repetitions: ClassVar[bool] = True
     Options: ClassVar[type[ProtocolOptions]] = ProtocolOptions
+    invariants_class: ClassVar[type | str | None] = None
     changes_members: ClassVar[bool] = False
     known_parts: ClassVar[tuple[str, ...] | None] = (SERVER, SPARE)
     machines: ClassVar[Mapping[str, frozenset[str]] | None] = None

@@ -1,4 +1,4 @@
-"""The lemmas of two-phase commit over groups: each with the entry or message that breaks it."""
+"""The invariants of two-phase commit over groups: each with the entry or message that breaks it."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from rashomon.harness.invariants.partitioned import (
     ONCE,
     ONE_DECISION,
     ONE_GROUP,
-    PartitionedLemmas,
+    PartitionedInvariants,
 )
 from rashomon.node.machines.transactions import Transactions
 from rashomon.node.protocols.partitioned.options import PartitionedOptions
@@ -30,22 +30,22 @@ REQUEST = {"client": "c", "sequence": 1}
 
 
 class Entries:
-    """Entries of the groups' logs, as lemmas are told of them."""
+    """Entries of the groups' logs, as invariants are told of them."""
 
     def __init__(self) -> None:
         self.violated: list[str] = []
-        self.lemmas = PartitionedLemmas(
+        self.invariants = PartitionedInvariants(
             ("n1", "n2", "n3"),
             Transactions,
             PartitionedOptions(),
             lambda invariant, sentence, *replicas: self.violated.append(invariant),
             lambda replica, state: None,
         )
-        self.lemmas.protocol = Partitioned
-        self.lemmas.on_start("n1", [{"type": "started", "number": 1, "groups": GROUPS}])
+        self.invariants.protocol = Partitioned
+        self.invariants.on_start("n1", [{"type": "started", "number": 1, "groups": GROUPS}])
 
     def add(self, group: str, f: str, result: Any, **value: Any) -> Entries:
-        self.lemmas.on_entry(group, f, value, result, is_new=True)
+        self.invariants.on_entry(group, f, value, result, is_new=True)
         return self
 
     def begin(self) -> Entries:
@@ -68,11 +68,11 @@ class Entries:
 
     def tell(self, commit: bool) -> Entries:
         message: Mapping[str, Any] = {"type": "finish", "value": {"transaction": NAME, "commit": commit}}
-        self.lemmas.on_message("n2", "n3", "finish", dict(message))
+        self.invariants.on_message("n2", "n3", "finish", dict(message))
         return self
 
 
-def test_a_transaction_over_two_groups_keeps_all_lemmas() -> None:
+def test_a_transaction_over_two_groups_keeps_all_invariants() -> None:
     entries = Entries().begin().lock().decide().tell(True).finish().run("group 2", [["r", TWO, 1]])
     entries.add("group 2", "give", ["given", {}], number=1, shares=[share_of(TWO)])
     entries.add("group 1", "take", ["taken"], number=1, shares=[share_of(TWO)]).run("group 1", [["r", TWO, 1]], "e")
@@ -94,5 +94,5 @@ def test_a_transaction_over_two_groups_keeps_all_lemmas() -> None:
         (Entries().begin().lock().decide().run("group 1", [["w", ONE, 1]], "c"), ONCE),
     ],
 )
-def test_what_breaks_a_lemma(entries: Entries, violated: str) -> None:
+def test_what_breaks_a_invariant(entries: Entries, violated: str) -> None:
     assert entries.violated == [violated]

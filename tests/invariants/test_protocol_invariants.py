@@ -1,4 +1,4 @@
-"""The lemmas of each protocol's proof: a small mistake that breaks each, and the sentence that says so."""
+"""The invariants of each protocol's proof: a small mistake that breaks each, and the sentence that says so."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from rashomon.harness.invariants.checker import InvariantMonitor
+from rashomon.harness.invariants.monitor import InvariantMonitor
 from rashomon.harness.invariants.observations import InvariantChecker
 from rashomon.harness.invariants.replicated_log import ANSWERS
 from rashomon.harness.simulator.run import simulate
@@ -82,7 +82,7 @@ def accept(cluster: Cluster, replicas: str, slot: int, decree: Any, ballot: tupl
     return cluster.append(replicas, type="accepted", ballot=ballot, slot=slot, decree=decree, applied=0)
 
 
-def test_a_log_that_a_majority_accepts_keeps_all_lemmas_of_multi_paxos() -> None:
+def test_a_log_that_a_majority_accepts_keeps_all_invariants_of_multi_paxos() -> None:
     cluster = accept(multi_paxos(), "n1", 1, A)
     cluster.send("n1", "n2", "accept", ballot=(1, 1), entries=[[1, A]], commit=0)
     accept(cluster, "n2", 1, A).send("n2", "n1", "accepted", ballot=(1, 1), slots=[1])
@@ -198,7 +198,7 @@ def elect(cluster: Cluster, leader: str, term: int, voters: str) -> Cluster:
     return cluster.send(leader, "n1", "append", term=term, prev=1, prev_term=1, entries=[], commit=0, round=1)
 
 
-def test_a_log_that_a_majority_has_keeps_all_lemmas_of_raft() -> None:
+def test_a_log_that_a_majority_has_keeps_all_invariants_of_raft() -> None:
     cluster = raft().append("n1 n2", type="entries", first=2, entries=[[1, ["c", 1, write(1)]]])
     cluster.send("n2", "n1", "appended", term=1, match=2, round=1).answer("n1", cluster.ask("n1", 1, f="write"))
     cluster.answer("n1", cluster.ask("n1", 2), result=1, position=2)
@@ -273,7 +273,7 @@ def test_no_read_is_answered_after_another_replica_was_elected_whatever_clocks_s
     cluster = elect(raft("leased-primary"), "n2", 2, "n2 n3")
     assert name in cluster.answer("n1", cluster.ask("n1", 1), position=1).violated
     cluster = elect(raft("leased-primary"), "n2", 2, "n2 n3")
-    cluster.judge.lemmas.on_clock("n1", False, 1.5)  # beyond `max_drift`: a lease promises nothing
+    cluster.judge.clock_changed("n1", False, 1.5)  # beyond `max_drift`: a lease promises nothing
     assert not cluster.answer("n1", cluster.ask("n1", 1), position=1).violated
 
 
@@ -352,7 +352,7 @@ def test_a_lease_is_held_by_one_whatever_two_clocks_say() -> None:
         """n2 has answered n1, the primary, when both clocks showed 5; now the clock of `replica` shows more."""
         cluster = raft("leased-primary")
         clocks = dict.fromkeys(("n1", "n2", "n3"), 5.0)
-        cluster.judge.lemmas.clock = clocks.__getitem__
+        cluster.judge.invariants.clock = clocks.__getitem__
         alive = {"type": "alive", "term": 1, "round": 1}
         cluster.judge.judge(0, "n2", [("send", "n1", json.dumps(alive), "alive")], 5.0)
         cluster.judge.receive("n1", "n2", alive, 5.0)
@@ -376,7 +376,7 @@ def test_a_lease_is_held_by_one_whatever_two_clocks_say() -> None:
 # ---- the other protocols
 
 
-def test_lemmas_of_paxos() -> None:
+def test_invariants_of_paxos() -> None:
     one, two = ["c", 1, write(1)], ["d", 1, write(2)]
     cluster = Cluster("paxos").append("n1 n2", type="promise", key="x", n=(1, 1))
     cluster.append("n1 n2", type="accepted", key="x", n=(1, 1), v=one)
@@ -401,7 +401,7 @@ def test_a_promise_of_paxos_that_a_torn_sync_wrote_is_on_disk() -> None:
     assert not cluster.send("n3", "n1", "prepare-ok", key="x", n=(5, 1), n_a=(0, 0), v_a=None).violated
 
 
-def test_lemmas_of_quorum() -> None:
+def test_invariants_of_quorum() -> None:
     def stored(replicas: str) -> Cluster:
         cluster = Cluster("quorum").append("n1", type="numbered", client="c", write=[1, "x", (1, 1), ["x", 1], None])
         return cluster.append(replicas, type="copy", key="x", copy=[(1, 1), ["x", 1]])
@@ -418,7 +418,7 @@ def test_lemmas_of_quorum() -> None:
     assert "a copy never becomes older" in stored("n2").compact("n2", other).violated
 
 
-def test_lemmas_of_two_phase_commit() -> None:
+def test_invariants_of_two_phase_commit() -> None:
     def prepared(replicas: str) -> Cluster:
         return Cluster("two-phase-commit").append(replicas, type="prepared", number=1, request=["c", 1, write(1)])
 
@@ -482,7 +482,7 @@ def test_a_member_that_has_just_taken_over_had_what_the_old_primary_shows() -> N
     assert not cluster.answer("n1", asked, result=1).violated
 
 
-def test_lemmas_of_causal_broadcast() -> None:
+def test_invariants_of_causal_broadcast() -> None:
     def update(
         cluster: Cluster, replica: str, writer: str, number: int, version: int, client: Any, **causes: int
     ) -> None:

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from rashomon.harness import invariants as lemmas
+from rashomon.harness import invariants
 from rashomon.harness.checkers import models
 from rashomon.harness.explore.selftest.cases import cases
 from rashomon.harness.explore.simulate_and_check import FindingKind, explore_run
@@ -26,7 +26,7 @@ JUDGED = ("rashomon.node.protocols", "rashomon.node.machines", "rashomon.node.bu
 
 
 def judging_modules() -> Iterator[ModuleType]:
-    for package in (lemmas, models):
+    for package in (invariants, models):
         yield package
         for module in pkgutil.iter_modules(package.__path__, f"{package.__name__}."):
             yield importlib.import_module(module.name)

@@ -12,7 +12,7 @@ from pydantic import ValidationError
 from rashomon.harness.campaign.checks import check_options
 from rashomon.harness.campaign.load import load_campaign, shipped_campaigns
 from rashomon.harness.checkers import CHECKERS
-from rashomon.harness.invariants import cached as lemmas
+from rashomon.harness.invariants import cached as cached_invariants
 from rashomon.harness.simulator.run import SimulationResult, simulate
 from rashomon.harness.spec import RunSpec
 from rashomon.node.machines.transactions import Transactions
@@ -117,22 +117,22 @@ def test_a_new_server_that_forgets_what_caches_hold_leaves_an_old_copy(monkeypat
 
 
 @pytest.mark.parametrize(
-    ("name", "bug", "lemma"),
+    ("name", "bug", "invariant"),
     [
-        ("locks in one order", "lock-order-ignored", lemmas.NO_DEADLOCK),
-        ("a callback without an answer", "commits-before-invalidated", lemmas.ONE_WRITER),
-        ("the server is replaced", "serves-during-poll", lemmas.ALL_ASKED),
-        ("the server is replaced", "forgets-silent-caches", lemmas.LEASES),
-        ("the owner dies", "committed-before-copied", lemmas.STORED),
+        ("locks in one order", "lock-order-ignored", cached_invariants.NO_DEADLOCK),
+        ("a callback without an answer", "commits-before-invalidated", cached_invariants.ONE_WRITER),
+        ("the server is replaced", "serves-during-poll", cached_invariants.ALL_ASKED),
+        ("the server is replaced", "forgets-silent-caches", cached_invariants.LEASES),
+        ("the owner dies", "committed-before-copied", cached_invariants.STORED),
     ],
 )
-def test_each_lemma_notices_its_mistake(name: str, bug: str, lemma: str) -> None:
-    assert lemma in [violation.invariant for violation in play(name, bug)[1].invariant_violations]
+def test_each_invariant_notices_its_mistake(name: str, bug: str, invariant: str) -> None:
+    assert invariant in [violation.invariant for violation in play(name, bug)[1].invariant_violations]
 
 
-def test_the_lemmas_notice_a_version_that_is_committed_twice() -> None:
+def test_the_invariants_notice_a_version_that_is_committed_twice() -> None:
     violations = play("five states", "versions-by-clock", cache="write-through")[1].invariant_violations
-    assert lemmas.VERSIONS in [violation.invariant for violation in violations]
+    assert cached_invariants.VERSIONS in [violation.invariant for violation in violations]
 
 
 # ---- messages

@@ -316,7 +316,7 @@ def stress(seed: int, replicas: int = 9, protocol: type[Protocol] = Partitioned,
     if net.invariants.violations:
         raise ProtocolViolation(net.invariants.violations[0].sentence)
     if net.judge.unreadable:
-        raise ProtocolViolation("the lemmas can't read what replicas write")
+        raise ProtocolViolation("the invariants can't read what replicas write")
     result = clients.check()
     if result.verdict != "valid":
         raise ProtocolViolation(f"{result.verdict}: {result.summary}")

@@ -51,7 +51,7 @@ def followers(net: FakeNetwork) -> list[str]:
     return [name for name in members(net) if name != leader(net)]
 
 
-def keeps_all_lemmas(net: FakeNetwork) -> bool:
+def keeps_all_invariants(net: FakeNetwork) -> bool:
     assert not net.invariants.violations, net.invariants.violations[0].sentence
     assert not net.judge.unreadable
     return True
@@ -69,7 +69,7 @@ def test_a_spare_replica_joins_and_then_counts() -> None:
     assert members(net) == ["n1", "n2", "n3", "n4", "n5"]
     net.kill(*followers(net)[:2])
     assert net.call(first, "c", 2, "write", "x", 2).type == "ok", "three of five are a majority"
-    assert keeps_all_lemmas(net)
+    assert keeps_all_invariants(net)
 
 
 def test_a_newcomer_gets_a_snapshot_and_everybody_remembers_the_members() -> None:
@@ -83,7 +83,7 @@ def test_a_newcomer_gets_a_snapshot_and_everybody_remembers_the_members() -> Non
     net.kill(*net.replicas)
     net.restart(*net.replicas)
     assert net["n4"].status()["members"] == ["n1", "n2", "n3", "n4"]
-    assert net.run_until(lambda: bool(net.leaders()), 5.0) and keeps_all_lemmas(net)
+    assert net.run_until(lambda: bool(net.leaders()), 5.0) and keeps_all_invariants(net)
 
 
 def test_a_replica_counts_only_when_it_has_caught_up() -> None:
@@ -111,7 +111,7 @@ def test_a_newcomer_votes_though_its_log_does_not_know_yet_that_it_has_joined() 
     net.restart("n1")
     assert net["n2"].status()["members"] == ["n1"]
     assert net.run_until(lambda: net.leaders() == ["n1"] and net["n2"].status()["members"] == ["n1", "n2"], 5.0)
-    assert keeps_all_lemmas(net)
+    assert keeps_all_invariants(net)
 
 
 def cut_at_members(net: FakeNetwork, message: Message) -> None:
@@ -138,7 +138,7 @@ def test_a_leader_that_leaves_goes_on_until_that_is_committed_and_then_stops() -
     term = net[first].term
     net.run(10.0)
     assert net[first].term == term and net[first].status()["role"] == "follower", "it knows that it has left"
-    assert keeps_all_lemmas(net)
+    assert keeps_all_invariants(net)
 
 
 def disturbed(protocol: type[Protocol]) -> tuple[FakeNetwork, int]:
@@ -165,12 +165,12 @@ def test_a_leader_that_has_left_cannot_join_while_it_still_leads() -> None:
     assert net.run_until(lambda: bool(followers(net)) and first not in net.leaders(), 5.0)
     net.run(1.0)
     assert change(net, "join", first).type == "ok"
-    assert keeps_all_lemmas(net)
+    assert keeps_all_invariants(net)
 
 
 def test_a_replica_that_does_not_know_that_it_has_left_disturbs_nobody() -> None:
     net, terms = disturbed(Raft)
-    assert terms == 0 and net.sent["prevote"] > 10 and keeps_all_lemmas(net)
+    assert terms == 0 and net.sent["prevote"] > 10 and keeps_all_invariants(net)
 
 
 def test_a_replica_that_returns_gets_what_it_missed() -> None:
@@ -205,7 +205,7 @@ def test_a_replica_without_its_disk_waits_until_it_has_joined_again() -> None:
     assert change(net, "leave", lost).type == change(net, "join", lost).type == "ok"
     net.kill(leader(net))
     assert net.run_until(lambda: bool(net.leaders()), 5.0), "now it counts"
-    assert net.call(leader(net), "c", 2, "read", "x").result == "decided" and keeps_all_lemmas(net)
+    assert net.call(leader(net), "c", 2, "read", "x").result == "decided" and keeps_all_invariants(net)
     net.kill(lost)
     net.restart(lost)
     assert net[lost].disk != 0 and lost in net[lost].status()["members"], "its disk keeps its number"
@@ -249,7 +249,7 @@ def test_a_change_that_cannot_be_is_refused_in_a_sentence() -> None:
     assert change(net, "leave", second).error == f"only {first} would answer of {others}, and that is no majority"
     assert change(net, "leave", third).type == change(net, "leave", second).type == "ok"
     assert change(net, "leave", first).error == "nobody would be left"
-    assert keeps_all_lemmas(net)
+    assert keeps_all_invariants(net)
 
 
 def test_one_change_at_a_time() -> None:

@@ -1,4 +1,4 @@
-"""The lemmas of caches with callbacks (Franklin, Carey and Livny, "Transactional client-server cache consistency", 1997).
+"""The invariants of caches with callbacks (Franklin, Carey and Livny, "Transactional client-server cache consistency", 1997).
 
 one writer      the server lets a cache write an item only if no other holds it, and read it only if no other may write it
 all asked       a server gives nothing away before each cache has told what it holds, or has lost it
@@ -8,7 +8,7 @@ leases          a cache loses its items only when its leases are over by its own
 no deadlock     with `lock_order`, transactions never wait for each other in a circle
 
 What a server tells the cache of its own replica is no message, so this cache is judged only by what it stores. The servers are
-judged by the lemmas of Multi-Paxos besides.
+judged by the invariants of Multi-Paxos besides.
 """
 
 from __future__ import annotations
@@ -19,9 +19,9 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from rashomon.harness.invariants.groups import following, records_of
-from rashomon.harness.invariants.invariants import AddState, Lemmas, Violated
-from rashomon.harness.invariants.multi_paxos import MultiPaxosLemmas
-from rashomon.harness.invariants.replicated_log import LogLemmas, words
+from rashomon.harness.invariants.invariants import AddState, Invariants, Violated
+from rashomon.harness.invariants.multi_paxos import MultiPaxosInvariants
+from rashomon.harness.invariants.replicated_log import LogInvariants, words
 from rashomon.node.codec import encode
 from rashomon.node.machine import Machine
 from rashomon.node.protocol import Message, Outcome, Record, Request
@@ -46,16 +46,16 @@ class Term:
     """By cache and key: `read` or `write`."""
 
 
-class CachedLemmas(Lemmas):
-    messages = MultiPaxosLemmas.messages | {"holds", "grant", "committed", "released", "deadlock", "renew", "lease"}
-    broadcasts = MultiPaxosLemmas.broadcasts
+class CachedInvariants(Invariants):
+    messages = MultiPaxosInvariants.messages | {"holds", "grant", "committed", "released", "deadlock", "renew", "lease"}
+    broadcasts = MultiPaxosInvariants.broadcasts
 
     def __init__(
         self, replicas: Sequence[str], machine: type[Machine], options: Any, violated: Violated, agreed: AddState
     ) -> None:
         super().__init__(replicas, machine, options, violated, agreed)
         self.groups: Mapping[str, Sequence[str]] = {}
-        self.paxos: LogLemmas | None = None
+        self.paxos: LogInvariants | None = None
         self.has_started: set[str] = set()
         self.terms: defaultdict[int, Term] = defaultdict(Term)
         self.evictions: Counter[str] = Counter()
@@ -84,8 +84,8 @@ class CachedLemmas(Lemmas):
         if self.paxos is None:
             self.groups = groups
             store = self.protocol.store_class  # type: ignore[union-attr]
-            lemmas = following(MultiPaxosLemmas, self.on_entry)
-            self.paxos = lemmas(groups[SERVERS], store, self.options.for_paxos(), self.violated, self.agreed)
+            invariants = following(MultiPaxosInvariants, self.on_entry)
+            self.paxos = invariants(groups[SERVERS], store, self.options.for_paxos(), self.violated, self.agreed)
         self.has_started.add(replica)
         if replica in groups[SERVERS]:
             self.paxos.on_start(replica, records_of(SERVERS, records))

@@ -1,4 +1,4 @@
-"""The lemmas of causal broadcast (Ahamad and others, "Causal memory", 1995; Birman, Schiper and Stephenson, 1991).
+"""The invariants of causal broadcast (Ahamad and others, "Causal memory", 1995; Birman, Schiper and Stephenson, 1991).
 
 all causes      a new update depends on all that its replica has: its client may have seen it
 causes first    an update is installed as the next one of its writer, and after all that it depends on
@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from rashomon.harness.invariants.ballots import NO_BALLOT, Ballot, as_ballot
-from rashomon.harness.invariants.invariants import AddState, Lemmas, Violated
+from rashomon.harness.invariants.invariants import AddState, Invariants, Violated
 from rashomon.harness.invariants.replicated_log import words
 from rashomon.node.machine import Machine
 from rashomon.node.protocol import Outcome, Record, Request
@@ -21,7 +21,7 @@ HIGHEST = "a read returns the highest version that its replica has"
 NEWER = "a write has a higher version than all that its replica has"
 
 
-class CausalLemmas(Lemmas):
+class CausalInvariants(Invariants):
     def __init__(
         self, replicas: Sequence[str], machine: type[Machine], options: Any, violated: Violated, agreed: AddState
     ) -> None:

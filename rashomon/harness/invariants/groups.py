@@ -1,21 +1,21 @@
-"""For the lemmas of protocols that have groups inside (`rashomon.node.protocols.group`)."""
+"""For the invariants of protocols that have groups inside (`rashomon.node.protocols.group`)."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from typing import Any
 
-from rashomon.harness.invariants.replicated_log import LogLemmas
+from rashomon.harness.invariants.replicated_log import LogInvariants
 from rashomon.node.protocol import Record
 
 Entry = Callable[[str, dict[str, Any], Any, bool], None]
 """Called with command, its value, its result, and whether it changed the state."""
 
 
-def following(lemmas: type[LogLemmas], on_entry: Entry) -> type[LogLemmas]:
-    """Return lemmas of a log that report each decided command, when it is executed for the first time."""
+def following(invariants: type[LogInvariants], on_entry: Entry) -> type[LogInvariants]:
+    """Return invariants of a log that report each decided command, when it is executed for the first time."""
 
-    class Following(lemmas):  # type: ignore[misc, valid-type]
+    class Following(invariants):  # type: ignore[misc, valid-type]
         def execute(self, place: int, client: str, sequence: int, operation: Any) -> None:
             if self.clients.has_executed(client, sequence):
                 return

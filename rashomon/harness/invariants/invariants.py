@@ -1,7 +1,7 @@
-"""THE CONTRACT of a protocol's lemmas: what its proof needs, judged from outside.
+"""THE CONTRACT of a protocol's invariants: what its proof needs, judged from outside.
 
-A proof that a protocol is correct goes by lemmas, such as "a replica never votes for two candidates in one term". Each of them
-can be checked in a run. `Lemmas` is told what replicas do, in the order in which they do it:
+A correctness proof rests on invariants, such as "a replica never votes for two candidates in one term". Each of them
+can be checked in a run. `Invariants` is told what replicas do, in the order in which they do it:
 
     on_record, on_compact    a record is on the replica's disk
     on_message               a message leaves the replica; every record before it is on disk
@@ -36,8 +36,8 @@ AddState = Callable[[str, Agreed], None]
 """Called with a state that replicas must have."""
 
 
-class Lemmas:
-    """The lemmas of one protocol. This base class has none."""
+class Invariants:
+    """The invariants of one protocol. This base class has none."""
 
     messages: ClassVar[frozenset[str]] = frozenset()
     """The types of messages that are judged; others are left out, to save time."""
@@ -64,7 +64,7 @@ class Lemmas:
         self.model: ModelJudge | None = None
         """The model of the service; None if it has none."""
         self.clock: Clock | None = None
-        """The replicas' clocks, as the simulation knows them. None on real replicas: there no lemma about time is judged."""
+        """The replicas' clocks, as the simulation knows them. None on real replicas, where time is not checked."""
         self.answers_alone: Callable[[str, Any, float], bool] = lambda replica, query, at: False
         """Whether a replica would answer a query when its clock shows `at`, if nobody reached it until then."""
         self.acted_at = 0.0

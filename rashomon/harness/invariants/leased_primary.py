@@ -1,4 +1,4 @@
-"""The lemmas of leased primary: those of Raft, and that a lease is held by one, whatever two clocks say.
+"""The invariants of leased primary: those of Raft, and that a lease is held by one, whatever two clocks say.
 
     lease      a primary answers a read by itself only within `lease_seconds` of its own clock after a majority has answered it
     binding    a replica that has answered a primary helps to elect no other for longer than that, by its own clock: by the most
@@ -16,16 +16,16 @@ from collections.abc import Sequence
 from typing import Any
 
 from rashomon.harness.invariants.invariants import AddState, Violated
-from rashomon.harness.invariants.raft import CONFIRMED, ROUNDING_SECONDS, RaftLemmas
+from rashomon.harness.invariants.raft import CONFIRMED, ROUNDING_SECONDS, RaftInvariants
 from rashomon.node.machine import Machine
 from rashomon.node.protocol import Message, Request
 
 BOUND = "a replica that granted a lease helps to elect no other primary before the lease has ended"
 
 
-class LeasedPrimaryLemmas(RaftLemmas):
-    messages = RaftLemmas.messages | {"prevote", "prevoted", "refused", "alive"}
-    broadcasts = RaftLemmas.broadcasts | {"prevote"}
+class LeasedPrimaryInvariants(RaftInvariants):
+    messages = RaftInvariants.messages | {"prevote", "prevoted", "refused", "alive"}
+    broadcasts = RaftInvariants.broadcasts | {"prevote"}
 
     def __init__(
         self, replicas: Sequence[str], machine: type[Machine], options: Any, violated: Violated, agreed: AddState

@@ -1,4 +1,4 @@
-"""The lemmas of Multi-Paxos (Lamport, "Paxos Made Simple", 2001), for each slot of the log.
+"""The invariants of Multi-Paxos (Lamport, "Paxos Made Simple", 2001), for each slot of the log.
 
     P1    an acceptor takes part in no ballot lower than its promise, not even after a restart
     P2    a decree is proposed under a ballot only if no other can have been chosen, or ever will be, under a lower one:
@@ -18,7 +18,7 @@ from typing import Any
 
 from rashomon.harness.invariants.ballots import NO_BALLOT, Ballot, Vote, Votes, as_ballot, ballot_of_rival
 from rashomon.harness.invariants.invariants import AddState, Violated
-from rashomon.harness.invariants.replicated_log import LogLemmas, words
+from rashomon.harness.invariants.replicated_log import LogInvariants, words
 from rashomon.node.machine import Machine
 from rashomon.node.observations import Agreed
 from rashomon.node.protocol import Message, Record
@@ -47,7 +47,7 @@ class Acceptor:
     """All slots up to this one are in its snapshot."""
 
 
-class MultiPaxosLemmas(LogLemmas):
+class MultiPaxosInvariants(LogInvariants):
     messages = frozenset({"prepare", "promise", "accept", "accepted", "commit", "decrees", "snapshot"})
     catches_up = True
     broadcasts = frozenset({"prepare", "accept", "commit"})

@@ -1,4 +1,4 @@
-"""The lemmas of a group whose primary is named by others (Lamport, Malkhi and Zhou, "Vertical Paxos", 2009).
+"""The invariants of a group whose primary is named by others (Lamport, Malkhi and Zhou, "Vertical Paxos", 2009).
 
 all members      an entry is decided when all members of a view have it on disk
 nothing lost     a replica that begins a view has every decided entry
@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from rashomon.harness.invariants.invariants import AddState, Violated
-from rashomon.harness.invariants.replicated_log import LogLemmas
+from rashomon.harness.invariants.replicated_log import LogInvariants
 from rashomon.node.machine import Machine
 from rashomon.node.protocol import Record
 
@@ -28,7 +28,7 @@ class JournaledLog:
         """By index, also those that a snapshot has replaced."""
 
 
-class NamedPrimaryLemmas(LogLemmas):
+class NamedPrimaryInvariants(LogInvariants):
     messages = frozenset()
 
     def __init__(

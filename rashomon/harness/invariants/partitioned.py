@@ -1,4 +1,4 @@
-"""The lemmas of two-phase commit over replicated groups (Gray and Lamport, "Consensus on transaction commit", 2006).
+"""The invariants of two-phase commit over replicated groups (Gray and Lamport, "Consensus on transaction commit", 2006).
 
 one decision     a transaction has one decision, in the log of its home group, before anybody is told
 all yes          it is committed only if every group that takes part has said yes
@@ -6,7 +6,7 @@ locks            a group that has said yes keeps the locks until the decision is
 one group        a key belongs to one group at a time, and moves only while no transaction in doubt has a lock on it
 once             a request takes effect once, and its client is told what the logs say
 
-They are judged from the entries that each group's log has decided. Each group is judged by the lemmas of its own protocol
+They are judged from the entries that each group's log has decided. Each group is judged by the invariants of its own protocol
 besides.
 """
 
@@ -16,12 +16,13 @@ import zlib
 from collections.abc import Container, Mapping, Sequence
 from typing import Any
 
+from rashomon.harness.invariants.declaration import invariants_of
 from rashomon.harness.invariants.groups import following, records_of
-from rashomon.harness.invariants.invariants import AddState, Lemmas, Violated
-from rashomon.harness.invariants.multi_paxos import MultiPaxosLemmas
-from rashomon.harness.invariants.named_primary import NamedPrimaryLemmas
-from rashomon.harness.invariants.raft import RaftLemmas
-from rashomon.harness.invariants.replicated_log import ANSWERS, LogLemmas, words
+from rashomon.harness.invariants.invariants import AddState, Invariants, Violated
+from rashomon.harness.invariants.multi_paxos import MultiPaxosInvariants
+from rashomon.harness.invariants.named_primary import NamedPrimaryInvariants
+from rashomon.harness.invariants.raft import RaftInvariants
+from rashomon.harness.invariants.replicated_log import ANSWERS, LogInvariants, words
 from rashomon.node.codec import copy
 from rashomon.node.machine import Machine
 from rashomon.node.observations import Agreed
@@ -39,23 +40,17 @@ MAP, COORDINATOR = "map", "coordinator"
 SHARES = 60
 """A key belongs to one of so many shares, by its checksum; groups have shares."""
 
-_LEMMAS: Mapping[str, type[LogLemmas]] = {
-    "raft": RaftLemmas,
-    "multi-paxos": MultiPaxosLemmas,
-    "primary-backup": NamedPrimaryLemmas,
-}
 
-
-class PartitionedLemmas(Lemmas):
-    messages = RaftLemmas.messages | MultiPaxosLemmas.messages | {"finish"}
-    broadcasts = RaftLemmas.broadcasts | MultiPaxosLemmas.broadcasts
+class PartitionedInvariants(Invariants):
+    messages = RaftInvariants.messages | MultiPaxosInvariants.messages | {"finish"}
+    broadcasts = RaftInvariants.broadcasts | MultiPaxosInvariants.broadcasts
 
     def __init__(
         self, replicas: Sequence[str], machine: type[Machine], options: Any, violated: Violated, agreed: AddState
     ) -> None:
         super().__init__(replicas, machine, options, violated, agreed)
-        self.groups: dict[str, LogLemmas] = {}
-        """By group: the lemmas of its protocol."""
+        self.groups: dict[str, LogInvariants] = {}
+        """By group: the invariants of its protocol."""
         self.has_started: set[str] = set()
         """The replicas that have told which groups there are, since they were started."""
         self.owners: list[str | None] = []
@@ -80,10 +75,12 @@ class PartitionedLemmas(Lemmas):
         else:
             self.owners = [data[share * len(data) // SHARES] for share in range(SHARES)]
         for name, members in groups.items():
-            self.groups[name] = self._lemmas_of_group(name, members, groups)
+            self.groups[name] = self._invariants_of_group(name, members, groups)
             self.locks[name] = {}
 
-    def _lemmas_of_group(self, group: str, members: Sequence[str], groups: Mapping[str, Sequence[str]]) -> LogLemmas:
+    def _invariants_of_group(
+        self, group: str, members: Sequence[str], groups: Mapping[str, Sequence[str]]
+    ) -> LogInvariants:
         def violated(invariant: str, sentence: str, *replicas: str) -> None:
             self.violated(invariant, f"{group}: {sentence}", *replicas)
 
@@ -93,14 +90,18 @@ class PartitionedLemmas(Lemmas):
         def on_entry(f: str, value: dict[str, Any], result: Any, is_new: bool) -> None:
             if group != MAP:
                 self.on_entry(group, f, value, result, is_new)
-            elif f == "name" and is_new and isinstance(lemmas := self.groups[value["group"]], NamedPrimaryLemmas):
-                lemmas.add_view(result[1])
+            elif (
+                f == "name" and is_new and isinstance(invariants := self.groups[value["group"]], NamedPrimaryInvariants)
+            ):
+                invariants.add_view(result[1])
 
-        lemmas = following(_LEMMAS[self.options.protocol_of(group)], on_entry)
+        declared = invariants_of(self.options.protocol_class_of(group))
+        assert issubclass(declared, LogInvariants)
+        invariants = following(declared, on_entry)
         # What the replicas execute, also if it is wrong: it is judged by what it lets transactions do.
         assert self.protocol is not None
         machine = self.protocol.state_class(group, self.machine, self.owners, groups)  # type: ignore[attr-defined]
-        return lemmas(members, machine, self.options.for_group(group), violated, agreed)
+        return invariants(members, machine, self.options.for_group(group), violated, agreed)
 
     def on_start(self, replica: str, records: Sequence[Record]) -> None:
         self.has_started.discard(replica)
@@ -128,9 +129,9 @@ class PartitionedLemmas(Lemmas):
 
     def on_message(self, replica: str, peer: str, kind: str, message: Message) -> None:
         if "group" in message:
-            lemmas = self.groups[message["group"]]
-            if kind in lemmas.messages:
-                lemmas.on_message(replica, peer, kind, message)
+            invariants = self.groups[message["group"]]
+            if kind in invariants.messages:
+                invariants.on_message(replica, peer, kind, message)
         elif kind == "finish":
             transaction, commit = message["value"]["transaction"], message["value"]["commit"]
             if self.decisions.get(transaction) != commit:

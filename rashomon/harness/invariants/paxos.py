@@ -1,4 +1,4 @@
-"""The lemmas of single-decree Paxos, for each key. `rashomon.harness.invariants.ballots` has the one that matters most."""
+"""The invariants of single-decree Paxos, for each key. `rashomon.harness.invariants.ballots` has the one that matters most."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from rashomon.harness.invariants.ballots import NO_BALLOT, Ballot, Vote, Votes, as_ballot, ballot_of_rival
-from rashomon.harness.invariants.invariants import AddState, Lemmas, Violated
+from rashomon.harness.invariants.invariants import AddState, Invariants, Violated
 from rashomon.harness.invariants.replicated_log import words
 from rashomon.node.machine import Machine
 from rashomon.node.protocol import Message, Record
@@ -16,7 +16,7 @@ SAFE = "a value is proposed only if no other can be chosen under a lower number"
 ON_DISK = "what an acceptor tells is what it has on disk"
 
 
-class PaxosLemmas(Lemmas):
+class PaxosInvariants(Invariants):
     messages = frozenset({"prepare-ok", "accept", "accept-ok", "decide"})
     broadcasts = frozenset({"accept", "decide"})
 

@@ -1,4 +1,4 @@
-"""The lemmas of primary-backup and log shipping that hold whatever the failure detector believes.
+"""The invariants of primary-backup and log shipping that hold whatever the failure detector believes.
 
 every member's disk    a primary acknowledges a request when it is on the disks of all members of its view
 """
@@ -8,14 +8,14 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from rashomon.harness.invariants.invariants import AddState, Lemmas, Violated
+from rashomon.harness.invariants.invariants import AddState, Invariants, Violated
 from rashomon.harness.invariants.replicated_log import SNAPSHOT
 from rashomon.node.machine import Machine
 from rashomon.node.protocol import Outcome, Record, Request
 from rashomon.node.protocols.primary_backup import ON_ALL_DISKS
 
 
-class PrimaryBackupLemmas(Lemmas):
+class PrimaryBackupInvariants(Invariants):
     def __init__(
         self, replicas: Sequence[str], machine: type[Machine], options: Any, violated: Violated, agreed: AddState
     ) -> None:

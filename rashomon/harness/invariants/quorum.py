@@ -1,4 +1,4 @@
-"""The lemmas of quorum registers (Attiya, Bar-Noy and Dolev, "Sharing memory robustly in message-passing systems", 1995).
+"""The invariants of quorum registers (Attiya, Bar-Noy and Dolev, "Sharing memory robustly in message-passing systems", 1995).
 
     copies     a copy on disk never becomes older, and a version of a key has one value
     storage    what an operation returns or has written is on the disks of W replicas when it is answered
@@ -14,7 +14,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from rashomon.harness.invariants.ballots import NO_BALLOT, Ballot, as_ballot
-from rashomon.harness.invariants.invariants import AddState, Lemmas, Violated
+from rashomon.harness.invariants.invariants import AddState, Invariants, Violated
 from rashomon.harness.invariants.replicated_log import words
 from rashomon.node.machine import Machine
 from rashomon.node.protocol import Outcome, Record, Request
@@ -24,7 +24,7 @@ STORED = "what is answered is on the disks of a write quorum"
 NEWEST = "an operation meets everything that was finished before it came"
 
 
-class QuorumLemmas(Lemmas):
+class QuorumInvariants(Invariants):
     def __init__(
         self, replicas: Sequence[str], machine: type[Machine], options: Any, violated: Violated, agreed: AddState
     ) -> None:

@@ -1,4 +1,4 @@
-"""The lemmas of Raft (Ongaro and Ousterhout, "In search of an understandable consensus algorithm", 2014, figure 3).
+"""The invariants of Raft (Ongaro and Ousterhout, "In search of an understandable consensus algorithm", 2014, figure 3).
 
 votes           a replica votes once in a term, also over a restart, and only for a log at least as up to date as its own
 election        a term has one leader, which has the votes of a majority on their disks
@@ -25,7 +25,7 @@ from typing import Any
 
 from rashomon.harness.invariants.invariants import AddState, Violated
 from rashomon.harness.invariants.journal_log import Disks, Entry, JournalLog
-from rashomon.harness.invariants.replicated_log import SNAPSHOT, LogLemmas, words
+from rashomon.harness.invariants.replicated_log import SNAPSHOT, LogInvariants, words
 from rashomon.node.machine import Machine
 from rashomon.node.observations import Agreed
 from rashomon.node.protocol import Message, Outcome, Record, Request
@@ -69,7 +69,7 @@ class JournalState:
         self.disk, self.owner = number, name_with_disk(self.replica, number)
 
 
-class RaftLemmas(LogLemmas):
+class RaftInvariants(LogInvariants):
     messages = frozenset({"prevoted", "vote", "voted", "append", "appended", "snapshot"})
     answers = frozenset({"alive", "appended", "refused"})
     catches_up = True

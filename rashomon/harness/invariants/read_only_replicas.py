@@ -1,4 +1,4 @@
-"""The lemmas of read-only replicas: one replica, the origin, executes all changes, and the copies install them in its order.
+"""The invariants of read-only replicas: the origin executes all changes, and the copies install them in its order.
 
 one update      the updates that replicas install under one number are equal
 never back      a copy that replaces its journal keeps all updates
@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Container, Sequence
 from typing import Any
 
-from rashomon.harness.invariants.invariants import AddState, Lemmas, Violated
+from rashomon.harness.invariants.invariants import AddState, Invariants, Violated
 from rashomon.harness.invariants.replicated_log import ANSWERS, words
 from rashomon.node.machine import Machine
 from rashomon.node.observations import Agreed
@@ -18,7 +18,7 @@ from rashomon.node.protocol import Outcome, Record, Request
 from rashomon.node.protocols.read_only_replicas import NEVER_BACK, ONCE, ONE_UPDATE
 
 
-class ReadOnlyReplicasLemmas(Lemmas):
+class ReadOnlyReplicasInvariants(Invariants):
     def __init__(
         self, replicas: Sequence[str], machine: type[Machine], options: Any, violated: Violated, agreed: AddState
     ) -> None:

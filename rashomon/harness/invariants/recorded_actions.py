@@ -1,4 +1,4 @@
-"""Judges the lemmas of a protocol after a run on real replicas, from the files in which they wrote what they did."""
+"""Judges the invariants of a protocol after a run on real replicas, from the files in which they wrote what they did."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
-from rashomon.harness.invariants.checker import InvariantMonitor
+from rashomon.harness.invariants.monitor import InvariantMonitor
 from rashomon.harness.invariants.observations import InvariantChecker
 from rashomon.harness.invariants.service import model_of
 from rashomon.harness.spec import RunSpec
@@ -30,7 +30,7 @@ def judge_acts(spec: RunSpec, files: Mapping[str, Path], until_ns: int) -> Invar
     model = model_of(spec.workload.name)
     judge = InvariantMonitor(protocol, machine, options, spec.replica_names, invariants, model, spec.first_members)
     starts = itertools.count(1)
-    offsets: dict[str, int] = {}  # every start of a replica counts its tokens from 1; the lemmas need unique ones
+    offsets: dict[str, int] = {}  # every start of a replica counts its tokens from 1; the invariants need unique ones
     for time_ns, replica, line in heapq.merge(*(_lines(replica, path) for replica, path in files.items())):
         if time_ns > until_ns or "end" in line:
             break
@@ -42,7 +42,7 @@ def judge_acts(spec: RunSpec, files: Mapping[str, Path], until_ns: int) -> Invar
             offsets[replica] = next(starts) << 40
             judge.start(time_ns, replica, line["start"])
         elif "clock" in line:
-            judge.lemmas.on_clock(replica, *line["clock"])
+            judge.clock_changed(replica, *line["clock"])
         elif "wiped" in line or "newcomer" in line:
             judge.wiped(time_ns, replica, "newcomer" in line)
     return invariants
@@ -66,7 +66,7 @@ def _lines(replica: str, path: Path) -> Iterator[tuple[int, str, _ActionLine]]:
 
 
 def _act(offset: int, what: str, peer: str, content: Any, more: Any) -> tuple[str, str, Any, Any]:
-    """The act as `rashomon.harness.invariants.checker` describes it, with values instead of texts."""
+    """The act as `rashomon.harness.invariants.monitor` describes it, with values instead of texts."""
     if what == "reply":
         (type, result), position = more
         return what, peer, _request(offset, *content), (Outcome(type, result), position)

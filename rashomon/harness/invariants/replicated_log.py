@@ -6,7 +6,7 @@ from collections import deque
 from collections.abc import Container, Iterable, Sequence
 from typing import Any
 
-from rashomon.harness.invariants.invariants import AddState, Lemmas, Violated
+from rashomon.harness.invariants.invariants import AddState, Invariants, Violated
 from rashomon.harness.invariants.service import LastRequests, first_difference
 from rashomon.node.codec import copy
 from rashomon.node.describe import describe_value
@@ -24,7 +24,7 @@ LOG = "the log, executed in order,"
 _TRIED_OPERATIONS = 30  # of the last ones, to compare a machine that was restored from a snapshot with the original
 
 
-class LogLemmas(Lemmas):
+class LogInvariants(Invariants):
     """Executes the decided requests itself, in order and each once, and compares answers and states with that.
 
     Subclasses call `execute` for each decided request, and `finish_place` after the last one of a place in the log.

@@ -1,4 +1,4 @@
-"""The lemmas of two-phase commit (Gray, "Notes on data base operating systems", 1978).
+"""The invariants of two-phase commit (Gray, "Notes on data base operating systems", 1978).
 
 one operation    a transaction's number names one operation, everywhere
 all prepared     a transaction is committed only when every replica has it on disk
@@ -11,7 +11,7 @@ from collections.abc import Iterable, Sequence
 from typing import Any
 
 from rashomon.harness.invariants.invariants import AddState, Violated
-from rashomon.harness.invariants.replicated_log import LogLemmas, words
+from rashomon.harness.invariants.replicated_log import LogInvariants, words
 from rashomon.node.machine import Machine
 from rashomon.node.observations import Agreed
 from rashomon.node.protocol import Message, Record
@@ -21,7 +21,7 @@ ONCE = "a request is executed once"
 IN_DOUBT = "a replica that has voted goes on only with the decision"
 
 
-class TwoPhaseCommitLemmas(LogLemmas):
+class TwoPhaseCommitInvariants(LogInvariants):
     messages = frozenset({"vote", "decide"})
     place = "transaction"
 

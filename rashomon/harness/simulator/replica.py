@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rashomon.faults.cluster import CLIENT, Link, ReplicaState
 from rashomon.faults.randomness import random_share_for, rng_for
-from rashomon.harness.invariants.checker import RECOVERED, Act
+from rashomon.harness.invariants.monitor import RECOVERED, Act
 from rashomon.harness.simulator.clock import VirtualClock
 from rashomon.harness.simulator.disk import SyncFailed, VirtualDisk
 from rashomon.harness.simulator.event_loop import MILLISECOND, SECOND
@@ -165,12 +165,12 @@ class SimulatedReplica:
         self.answers: list[tuple[Request, bytes]] = []
         """Answers of this turn, as JSON text."""
         self.acts: list[Act] = []
-        """What the replica has done in this turn, as far as its lemmas judge it."""
+        """What the replica has done in this turn, as far as its invariants judge it."""
         self._compactions = 0
         """How many times the journal was replaced, at the last sync."""
         self.judges_records = world.judge.judges_records
         self.judged_messages = world.judge.messages
-        self._judged_answers = world.judge.lemmas.answers
+        self._judged_answers = world.judge.received_messages
         self.timers: dict[str, tuple[float, int, str]] = {}
         """By name: when the timer expires by the replica's clock, its number, which no earlier timer has, and its name."""
         self._timer_number = 0
@@ -212,7 +212,7 @@ class SimulatedReplica:
         self._started_at = self.clock.now()
         self._earlier_lives_seconds = elapsed_seconds - self._started_at
         self._turn_began = elapsed_seconds
-        self.world.judge.lemmas.on_clock(self.id, False, self.clock.rate)
+        self.world.judge.clock_changed(self.id, False, self.clock.rate)
         self.add_step("start", incarnation=self.incarnation)
         self.log(f"starts (life {self.incarnation})")
         if self.judges_records:
@@ -312,7 +312,7 @@ class SimulatedReplica:
     def set_clock(self, offset_seconds: float, rate: float) -> None:
         offset, drift = self._natural_skew()
         self.clock.set(offset + offset_seconds, drift * rate)
-        self.world.judge.lemmas.on_clock(self.id, bool(offset_seconds), drift * rate)
+        self.world.judge.clock_changed(self.id, bool(offset_seconds), drift * rate)
         self.add_step("clock", offset_seconds=offset_seconds, rate=rate)
         for timer in self.timers.values():
             self._schedule_timer(*timer)
@@ -337,7 +337,7 @@ class SimulatedReplica:
     def receive_message(self, sender: str, sent_at: float, text: bytes) -> None:
         """Take a message of a peer. `sent_at` is what `elapsed_seconds` of this replica was when the message was sent.
 
-        Only types of messages that lemmas judge when they arrive have it.
+        Only types of messages that invariants judge when they arrive have it.
         """
         if self.protocol is None or len(self._mailbox) >= MAILBOX_LIMIT:
             return

@@ -264,7 +264,7 @@ class _Simulation:
     def _wait_for_laggards(self) -> None:
         """Check that every replica catches up, now that everything is healed and no client asks for anything."""
         seconds = self.spec.simulation.liveness_seconds
-        if not (seconds and self.world.judge.lemmas.catches_up):
+        if not (seconds and self.world.judge.catches_up):
             return
 
         members = self.cluster.members()

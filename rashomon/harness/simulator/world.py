@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable
 from rashomon.faults.cluster import Mode
 from rashomon.faults.partitions import Partition
 from rashomon.faults.randomness import random_share_for
-from rashomon.harness.invariants.checker import Act, InvariantMonitor
+from rashomon.harness.invariants.monitor import Act, InvariantMonitor
 from rashomon.harness.invariants.observations import InvariantChecker, InvariantViolation
 from rashomon.harness.invariants.service import model_of
 from rashomon.harness.simulator.event_loop import MAX_EVENTS, MILLISECOND, SECOND, EventLoop
@@ -80,8 +80,10 @@ class World:
         self.judge = InvariantMonitor(
             self.protocol, self._machine, self._options, names, self.invariants, model, spec.first_members
         )
-        self.judge.lemmas.clock = lambda name: self.replicas[name].elapsed_seconds()
-        self.judge.lemmas.answers_alone = lambda name, query, at: self.replicas[name].answers_alone(query, at)
+        self.judge.use_clocks(
+            lambda name: self.replicas[name].elapsed_seconds(),
+            lambda name, query, at: self.replicas[name].answers_alone(query, at),
+        )
         overrides = spec.scenario.messages if spec.scenario else {}
         self.network = VirtualNetwork(self.loop, spec.seed, spec.simulation, names, overrides, trace)
         self.replicas: dict[str, SimulatedReplica] = {}

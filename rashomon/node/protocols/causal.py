@@ -118,6 +118,7 @@ class Causal(RecordCountingProtocol):
     machines = {"kv": frozenset({"read", BLIND})}
     machines_reason = "whatever depends on what is there already would need agreement"
     Options = CausalOptions
+    invariants_class = "rashomon.harness.invariants.causal:CausalInvariants"
     background_messages = frozenset({"heartbeat"})
     message_templates = {"state": "the state after {vector}"}
 

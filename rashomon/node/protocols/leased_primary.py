@@ -106,6 +106,7 @@ class LeasedPrimary(Raft):
     roles = ("primary", "candidate", "backup")
     leader_role = "primary"
     Options = LeasedPrimaryOptions
+    invariants_class = "rashomon.harness.invariants.leased_primary:LeasedPrimaryInvariants"
 
     options: LeasedPrimaryOptions
 

@@ -178,6 +178,7 @@ class MultiPaxos(Protocol):
     leader_role = "leader"
     changes_members = True
     Options = MultiPaxosOptions
+    invariants_class = "rashomon.harness.invariants.multi_paxos:MultiPaxosInvariants"
     background_messages = frozenset({"heartbeat"})
     message_templates = {
         "prepare": "prepare ballot {ballot:pair}",

@@ -146,6 +146,7 @@ class Paxos(RecordCountingProtocol):
         "messages; available while a majority is up and connected"
     )
     Options = PaxosOptions
+    invariants_class = "rashomon.harness.invariants.paxos:PaxosInvariants"
     machines = {"write-once": frozenset({"read", "write"})}
     machines_reason = "each key is one decision, once and for ever"
     message_templates = {

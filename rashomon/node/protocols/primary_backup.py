@@ -247,6 +247,7 @@ class PrimaryBackup(RecordCountingProtocol):
     progresses_with = "all"  # after a crash of all, the members of the last view are waited for
     changes_members = True
     Options = PrimaryBackupOptions
+    invariants_class = "rashomon.harness.invariants.primary_backup:PrimaryBackupInvariants"
     background_messages = frozenset({"heartbeat"})
     message_templates = {
         "update": "update {first} and on: {entries:updates}",

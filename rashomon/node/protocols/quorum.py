@@ -138,6 +138,7 @@ class Quorum(RecordCountingProtocol):
         "messages; reads available while a quorum is up and connected, a write while the replica that numbers it is, too"
     )
     Options = QuorumOptions
+    invariants_class = "rashomon.harness.invariants.quorum:QuorumInvariants"
     machines = {"kv": frozenset({"read", BLIND})}
     machines_reason = "whatever depends on what is there already would need agreement"
     message_templates = {

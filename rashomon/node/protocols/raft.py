@@ -196,6 +196,7 @@ class Raft(ChangesMembers):
     roles = ("leader", "candidate", "follower")
     leader_role = "leader"
     Options = RaftOptions
+    invariants_class = "rashomon.harness.invariants.raft:RaftInvariants"
     background_messages = frozenset({"heartbeat", "alive"})
     message_templates = {
         "prevote": "prevote: could I win term {stands}? my log ends with entry {last_index} of term {last_term}",

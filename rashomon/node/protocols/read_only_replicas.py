@@ -172,6 +172,7 @@ class ReadOnlyReplicas(RecordCountingProtocol):
     """The origin."""
     progresses_with = "all"
     Options = ReadOnlyReplicasOptions
+    invariants_class = "rashomon.harness.invariants.read_only_replicas:ReadOnlyReplicasInvariants"
     known_parts = (SERVER, SPARE, BALANCER)
     background_messages = frozenset({"heartbeat", "probe", "probed"})
     message_templates = {

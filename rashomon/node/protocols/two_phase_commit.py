@@ -127,6 +127,7 @@ class TwoPhaseCommit(RecordCountingProtocol):
     leader_role = "leader"
     progresses_with = "all"
     Options = TwoPhaseCommitOptions
+    invariants_class = "rashomon.harness.invariants.two_phase_commit:TwoPhaseCommitInvariants"
     message_templates = {
         "prepare": "prepare transaction {number}: {request:request}",
         "vote": "vote: transaction {number} may commit",

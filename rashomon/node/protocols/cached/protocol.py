@@ -116,6 +116,7 @@ class Cached(GroupHost):
     leader_role = "primary"
     recognizes_repetitions = False
     Options = CachedOptions
+    invariants_class = "rashomon.harness.invariants.cached:CachedInvariants"
     known_parts = (SERVER, CACHE)
     machines = {"transactions": frozenset({"transaction"})}
     machines_reason = "it has to know which keys an operation reads and writes"

@@ -71,6 +71,7 @@ class NamedPrimary(Protocol):
     roles = ("primary", "backup")
     leader_role = "primary"
     Options = NamedPrimaryOptions
+    invariants_class = "rashomon.harness.invariants.named_primary:NamedPrimaryInvariants"
     background_messages = frozenset({"hello"})
     message_templates = {
         "state": "view {view}: begin with the state after entry {index}, and then {commands}",

@@ -59,6 +59,10 @@ class PartitionedOptions(ProtocolOptions):
         """The name of the protocol that a group runs."""
         return "raft" if self.groups == "primary-backup" and group in (MAP, COORDINATOR) else self.groups
 
+    def protocol_class_of(self, group: str) -> type[Protocol]:
+        """The protocol that a group runs."""
+        return GROUP_PROTOCOLS[self.protocol_of(group)]
+
     def for_group(self, group: str) -> ProtocolOptions:
         """The options of a group's protocol."""
         name = self.protocol_of(group)

@@ -131,6 +131,7 @@ class Partitioned(GroupHost):
     roles = ("leader", "follower")
     leader_role = "leader"
     Options = PartitionedOptions
+    invariants_class = "rashomon.harness.invariants.partitioned:PartitionedInvariants"
     known_parts = None
     machines = {"transactions": frozenset({"transaction"})}
     machines_reason = "it has to know which keys an operation reads and writes"
@@ -184,7 +185,7 @@ class Partitioned(GroupHost):
         return bool(options.coordinator == "single")
 
     def _make_group(self, name: str) -> Group:
-        protocol, options = GROUP_PROTOCOLS[self.options.protocol_of(name)], self.options.for_group(name)
+        protocol, options = self.options.protocol_class_of(name), self.options.for_group(name)
         state = self.state_class(name, type(self.machine), self.owners, self.cluster)
         group = Group(self, name, self.cluster[name], protocol, state(), options)
         if isinstance(group.protocol, NamedPrimary):

@@ -1,4 +1,4 @@
-"""Tells the lemmas of a protocol what its replicas do, and collects the violations with those of the other invariants."""
+"""Tells the invariants of a protocol what its replicas do, and collects the violations with those of the other invariants."""
 
 from __future__ import annotations
 
@@ -7,11 +7,11 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
 from rashomon.harness.checkers.models.model import Model
-from rashomon.harness.invariants import lemmas_of
+from rashomon.harness.invariants.declaration import invariants_of
 from rashomon.harness.invariants.executions import Executions
-from rashomon.harness.invariants.invariants import Lemmas
+from rashomon.harness.invariants.invariants import Clock, Invariants
 from rashomon.harness.invariants.observations import InvariantChecker
-from rashomon.harness.invariants.replicated_log import LogLemmas
+from rashomon.harness.invariants.replicated_log import LogInvariants
 from rashomon.harness.invariants.service import ModelJudge
 from rashomon.node.codec import copy, decode
 from rashomon.node.describe import describe_value
@@ -33,7 +33,7 @@ REFUSED = "a request that was refused is never executed"
 RECOVERED = "after a restart the state is what it was"
 
 OF_ANOTHER_FORM = (KeyError, TypeError, ValueError, IndexError, AttributeError)
-"""Raised for a message or a record that a protocol has changed, so that its lemmas can't read it."""
+"""Raised for a message or a record that a protocol has changed, so that its invariants can't read it."""
 
 
 class InvariantMonitor:
@@ -45,7 +45,7 @@ class InvariantMonitor:
         machine: type[Machine],
         options: Any,
         replicas: Sequence[str],
-        invariants: InvariantChecker,
+        checker: InvariantChecker,
         model: Model | None = None,
         first_members: Sequence[str] | None = None,
     ) -> None:
@@ -53,20 +53,24 @@ class InvariantMonitor:
 
         `first_members` are the replicas that count when the cluster begins; None: all of them.
         """
-        self.invariants = invariants
-        self.lemmas = lemmas_of(protocol)(replicas, machine, options, self._add_violation, self._add_state)
-        self.lemmas.protocol = protocol
-        self.lemmas.model = None if model is None else ModelJudge(model)
+        self.checker = checker
+        self.invariants = invariants_of(protocol)(replicas, machine, options, self._add_violation, self._add_state)
+        self.invariants.protocol = protocol
+        self.invariants.model = None if model is None else ModelJudge(model)
         if first_members is not None:
-            self.lemmas.first_members = tuple(first_members)
+            self.invariants.first_members = tuple(first_members)
         if model is None:
-            invariants.remark = f"{machine.name} has no model, so replicas were only compared with each other"
-        self.judges_records = type(self.lemmas) is not Lemmas
-        """Whether the protocol has lemmas of its own, so that records and messages must be judged."""
-        self.messages = self.lemmas.messages
+            checker.remark = f"{machine.name} has no model, so replicas were only compared with each other"
+        self.judges_records = type(self.invariants) is not Invariants
+        """Whether the protocol has invariants of its own, so that records and messages must be judged."""
+        self.messages = self.invariants.messages
+        self.received_messages = self.invariants.answers
+        self.catches_up = self.invariants.catches_up
         self.executions: Executions | None = None
-        """Watches what the copies of the state machine execute, unless the lemmas know it from the log."""
-        if not isinstance(self.lemmas, LogLemmas) and protocol.consistency.startswith(("linearizable", "causal")):
+        """Watches what the copies of the state machine execute, unless the invariants know it from the log."""
+        if not isinstance(self.invariants, LogInvariants) and protocol.consistency.startswith(
+            ("linearizable", "causal")
+        ):
             self.executions = Executions(machine, self._add_violation)
         self.unreadable = 0
         """How many records and messages had another form than those of the protocol."""
@@ -83,56 +87,65 @@ class InvariantMonitor:
         """By replica that is down: its last status and what it knew of its clients, if all was on its disk, and applied."""
         self._time_ns = 0
 
+    def use_clocks(self, clock: Clock, answers_alone: Callable[[str, Any, float], bool]) -> None:
+        """Give the invariants access to the replicas' clocks, which only a simulation knows."""
+        self.invariants.clock = clock
+        self.invariants.answers_alone = answers_alone
+
+    def clock_changed(self, replica: str, jumps: bool, rate: float) -> None:
+        """The replica's clock jumps, or runs at this rate from now on."""
+        self.invariants.on_clock(replica, jumps, rate)
+
     def start(self, time_ns: int, replica: str, records: Sequence[Record]) -> None:
         """A replica starts with these records."""
         self._time_ns = time_ns
         try:
-            self.lemmas.on_start(replica, records)
+            self.invariants.on_start(replica, records)
         except OF_ANOTHER_FORM:
             self.unreadable += 1
 
     def judge(self, time_ns: int, replica: str, acts: Iterable[Act], acted_at: float = 0.0) -> None:
         """Judge what the replica did in a turn, in order. The turn must be durable, and its output not sent yet.
 
-        `acted_at` is what `Lemmas.clock` returned when the turn began.
+        `acted_at` is what `Invariants.clock` returned when the turn began.
         """
-        if self.invariants.void_reason is not None:
+        if self.checker.void_reason is not None:
             return
         self._time_ns = time_ns
-        lemmas, last = self.lemmas, None
-        lemmas.acted_at = acted_at
+        invariants, last = self.invariants, None
+        invariants.acted_at = acted_at
         for what, peer, content, more in acts:
             try:
                 if what == "send":
                     if more not in self.messages:
                         continue
-                    if more in lemmas.broadcasts:
+                    if more in invariants.broadcasts:
                         if content == last:
                             continue
                         last = content
-                    lemmas.on_message(replica, peer, more, _value(content))
+                    invariants.on_message(replica, peer, more, _value(content))
                 elif what == "append":
-                    lemmas.on_record(replica, _value(content))
+                    invariants.on_record(replica, _value(content))
                 elif what == "reply":
                     if content.client == ADMINISTRATOR:  # it asks for no operation
                         continue
                     self._compare_answers(replica, content, more[0])
-                    lemmas.on_answer(replica, content, *more)
+                    invariants.on_answer(replica, content, *more)
                 else:
-                    lemmas.on_compact(replica, [_value(text) for text in content])
+                    invariants.on_compact(replica, [_value(text) for text in content])
             except OF_ANOTHER_FORM:
                 self.unreadable += 1
 
     def receive(self, replica: str, sender: str, message: Message, sent_at: float) -> None:
         """The replica handles a message that was sent when its own clock showed `sent_at`."""
         try:
-            self.lemmas.on_received(replica, sender, message, sent_at)
+            self.invariants.on_received(replica, sender, message, sent_at)
         except OF_ANOTHER_FORM:
             self.unreadable += 1
 
     def request(self, replica: str, request: Request) -> None:
         """A request of a client has reached the replica."""
-        self.lemmas.on_request(replica, request)
+        self.invariants.on_request(replica, request)
         if self.executions is not None:
             self.executions.on_request(request)
 
@@ -164,9 +177,9 @@ class InvariantMonitor:
 
     def end_run(self, time_ns: int) -> None:
         """Check that no refused request was executed after all."""
-        if self.invariants.void_reason is not None:
+        if self.checker.void_reason is not None:
             return
-        self._time_ns, executed = time_ns, self.lemmas.executed()
+        self._time_ns, executed = time_ns, self.invariants.executed()
         for request, (replica, reason) in self._refused.items():
             if request in executed and request not in self._undecided and not self._open[request]:
                 sentence = f"{replica} refused request {request[1]} of {request[0]} ({reason}), and it was executed"
@@ -178,9 +191,9 @@ class InvariantMonitor:
     def wiped(self, time_ns: int, replica: str, is_newcomer: bool) -> None:
         """The replica, which is down, has lost its disk. Does it count as a new one when it returns?"""
         self.stopped(replica, None)
-        self.invariants.wiped(time_ns, replica, is_newcomer)
+        self.checker.wiped(time_ns, replica, is_newcomer)
         if is_newcomer:
-            self.lemmas.on_newcomer(replica)
+            self.invariants.on_newcomer(replica)
 
     def stopped(self, replica: str, status: Status | None, clients: Callable[[], Any] = lambda: None) -> None:
         """The replica was killed.
@@ -202,7 +215,7 @@ class InvariantMonitor:
         as then. The log itself may be shorter: a protocol may fetch from others what it hasn't written down.
         """
         before, clients_before = self._stopped.pop(replica, (None, None))
-        if before is None or self.invariants.void_reason is not None:
+        if before is None or self.checker.void_reason is not None:
             return
         if not before["log_index"] == status["log_index"] == status["commit_index"]:
             return
@@ -219,10 +232,10 @@ class InvariantMonitor:
             self._add_violation(RECOVERED, sentence + describe_value(clients_now), replica)
 
     def _add_violation(self, invariant: str, sentence: str, *replicas: str) -> None:
-        self.invariants.add_violation(invariant, sentence, self._time_ns, *replicas)
+        self.checker.add_violation(invariant, sentence, self._time_ns, *replicas)
 
     def _add_state(self, replica: str, state: Agreed) -> None:
-        self.invariants.observe(self._time_ns, replica, [state])
+        self.checker.observe(self._time_ns, replica, [state])
 
 
 def _value(text: Any) -> Any:
