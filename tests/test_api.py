@@ -7,6 +7,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 import rashomon
 from tests.support import ROOT
 from tests.support.manual import code_blocks
@@ -29,6 +31,7 @@ def test_the_manual_names_all_of_them() -> None:
     assert [name for name in rashomon.__all__ if f"`{name}`" not in text] == []
 
 
+@pytest.mark.slow
 def test_the_examples_of_the_manual_run_together(tmp_path: Path) -> None:
     (tmp_path / "tickets.py").write_text("\n".join(code_blocks("api.md", "python")[1:]), "utf-8")
     campaign = code_blocks("api.md", "yaml")[1]

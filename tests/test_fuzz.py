@@ -129,6 +129,7 @@ def test_damaged_histories() -> None:
 # Campaigns
 
 
+@pytest.mark.slow
 def test_damaged_campaigns() -> None:
     texts = [path.read_bytes() for path in sorted(SHIPPED.glob("*.yaml"))]
 
@@ -199,6 +200,7 @@ def damage_file(rng: random.Random, path: Path) -> None:
         )()
 
 
+@pytest.mark.slow
 def test_damaged_folders_of_runs(run_folder: Path) -> None:
     folder = Path("results/sample/run")
 
@@ -221,6 +223,7 @@ def test_damaged_folders_of_runs(run_folder: Path) -> None:
     fuzz("folder", try_one)
 
 
+@pytest.mark.slow
 def test_damaged_simulated_runs() -> None:
     """Their folders are repeated, as far as `replay` accepts them."""
     spec = load_campaign(SHIPPED / "explore.yaml")[0]

@@ -123,6 +123,7 @@ def rashomon(arguments: str, folder: Path) -> str:
     return " ".join(done.stdout.split())
 
 
+@pytest.mark.slow
 @each_page([ROOT / name for name in WITH_OUTPUT])
 def test_commands_print_what_the_page_shows(page: Path, tmp_path: Path) -> None:
     """`...` in the page stands for any output. A table of operations above a command is the file that it checks."""
@@ -141,6 +142,7 @@ def test_commands_print_what_the_page_shows(page: Path, tmp_path: Path) -> None:
     assert shown
 
 
+@pytest.mark.slow
 def test_a_protocol_in_forty_lines_is_broken_and_mended(tmp_path: Path) -> None:
     code, campaign = code_blocks("api.md", "python")[0], code_blocks("api.md", "yaml")[0]
     assert len([line for line in code.splitlines() if line.strip()]) < 45

@@ -41,6 +41,7 @@ assert result.ok_operations > 10 and not result.undecided, result
 """
 
 
+@pytest.mark.slow
 def test_simulated_runs_need_nothing_that_only_unix_has() -> None:
     subprocess.run([sys.executable, "-c", PROGRAM], cwd=ROOT, check=True, timeout=60)
 

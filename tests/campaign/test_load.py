@@ -28,6 +28,7 @@ def load(tmp_path: Path, text: str, overrides: Overrides | None = None) -> list[
     return load_campaign(file, overrides)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", SHIPPED, ids=lambda path: path.stem)
 def test_cases_of_shipped_campaigns_can_be_saved_and_loaded(path: Path, tmp_path: Path) -> None:
     specs = load_campaign(path)
@@ -327,6 +328,7 @@ def test_a_mistake_is_one_sentence_with_its_line(tmp_path: Path, text: str, line
     assert raised.value.exit_code == 3
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "text",
     [

@@ -43,6 +43,7 @@ def names_given() -> Iterator[tuple[str, str]]:
                     yield from ((source.name, given) for given in strings(argument))
 
 
+@pytest.mark.slow
 def test_no_violation_is_given_another_name() -> None:
     given = list(names_given())
     assert len(given) > 40

@@ -271,12 +271,13 @@ def assert_minimal(checker: str, operations: Sequence[Op], proof: list[dict[str,
         assert orphans or truth(rest), f"seed {seed}, {checker}: {shown} without {one}"
 
 
+@pytest.mark.slow
 def test_they_agree_with_brute_force_and_every_finding_is_a_small_proof() -> None:
     broken = compare_with_brute_force(range(700))
     assert broken["causal"] > 100 and broken["convergent"] > broken["causal"]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_they_agree_with_brute_force_at_length() -> None:
     compare_with_brute_force(range(10_000, 16_000))
 
@@ -284,6 +285,7 @@ def test_they_agree_with_brute_force_at_length() -> None:
 # ---- what it costs
 
 
+@pytest.mark.slow
 def test_long_histories_are_judged_in_one_pass() -> None:
     """Ten thousand operations of one register without a fault, and a stale read at the end."""
     rng = random.Random(1)

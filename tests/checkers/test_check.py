@@ -227,6 +227,7 @@ def test_a_missing_key_of_porcupine_holds_the_empty_string(tmp_path: Path) -> No
     assert check(log, "kv", initial="x").verdict == "violation"
 
 
+@pytest.mark.slow
 def test_a_model_of_ones_own(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     history = operations(("bid", 3, True), ("bid", 2, False), ("bid", 5, True))
     assert check(history, "tests.support.models:Auction").verdict == "valid"
@@ -303,6 +304,7 @@ def test_a_check_is_called_off_while_it_reads(tmp_path: Path) -> None:
     assert "called off while" in result.sentence
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("model", "said"),
     [

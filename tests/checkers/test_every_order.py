@@ -126,6 +126,7 @@ def _history(rows: list[Row]) -> list[JsonOperation]:
     return [{**one, "type": "info" if one["return"] is None else "ok"} for one in history]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("model", FUNCTIONS)
 def test_verdicts_and_findings_are_right(model: str) -> None:
     rng = random.Random(f"{model} {SEED}")

@@ -564,11 +564,11 @@ def test_a_part_of_a_linearizable_history_is_linearizable(name: str) -> None:
     report(f"{name}, parts", wanted, wanted)
 
 
-SLOW = ("counter, amounts", "kv, few values", "queue, few values", "stack, few values", "mailbox")
+LONG = ("counter, amounts", "kv, few values", "queue, few values", "stack, few values", "mailbox")
 
 
 @pytest.mark.parametrize(
-    "name", [pytest.param(name, marks=pytest.mark.slow) if name in SLOW else name for name in MAKERS]
+    "name", [pytest.param(name, marks=pytest.mark.long) if name in LONG else name for name in MAKERS]
 )
 def test_findings_are_small(name: str) -> None:
     """On random corrupted histories: at most 4 operations at the median, and 8 at most. `RASHOMON_SOUNDNESS` asks for 200."""
@@ -696,6 +696,7 @@ def test_of_two_that_found_nothing_the_right_one_is_told() -> None:
         assert not (finding.anomaly == "lost element" and "(7.000 s" in finding.sentence)
 
 
+@pytest.mark.slow
 def test_results_that_came_later_make_a_finding_smaller() -> None:
     """An open pop may have taken out what is in the way. Its result, which comes after the violation, shows that it didn't."""
     pushes = [

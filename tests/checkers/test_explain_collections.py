@@ -465,6 +465,7 @@ def may_be_found(one: HistoryOperation, value: Any) -> bool:
     return one.f in ("dequeue", "pop") and one.result == value
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("model", ["set", "log", "queue", "stack"])
 def test_what_is_called_lost_is_not_found_later(model: str) -> None:
     seed, wanted, lost = 72, history_count(300), 0

@@ -224,6 +224,7 @@ def test_every_key_that_fails_has_a_finding_and_there_are_not_too_many() -> None
     assert len(few.findings) == 8
 
 
+@pytest.mark.slow
 def test_a_finding_shows_the_first_violation_with_few_operations() -> None:
     seed = 30
     chance = random.Random(seed)

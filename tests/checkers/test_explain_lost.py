@@ -209,6 +209,7 @@ def any_history(chance: random.Random) -> list[HistoryOperation]:
     return set_positions_by_time(made)
 
 
+@pytest.mark.slow
 def test_no_lost_write_was_seen_later_nor_anything_that_came_after_it() -> None:
     seed, wanted, lost = 81, history_count(2000), 0
     chance = random.Random(seed)
@@ -232,6 +233,7 @@ def test_no_lost_write_was_seen_later_nor_anything_that_came_after_it() -> None:
     assert lost > wanted / 100
 
 
+@pytest.mark.slow
 def test_no_lost_write_of_a_run_was_seen_by_a_final_read_nor_anything_that_came_after_it() -> None:
     seed, wanted, lost = 83, history_count(1000), 0
     chance = random.Random(seed)

@@ -69,6 +69,7 @@ def final_state(order: Sequence[HistoryOperation], step: Callable[[Any, HistoryO
     return state
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "plan", "step", "empty"),
     [

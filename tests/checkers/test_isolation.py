@@ -49,6 +49,7 @@ CASES = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", CASES)
 def test_the_strongest_level_is_named_and_what_forbids_the_next_one(name: str) -> None:
     text, level, anomaly = CASES[name]

@@ -101,6 +101,7 @@ def test_a_proof_that_could_not_be_verified_is_not_minimal(monkeypatch: pytest.M
     assert not only_finding(events("x= +y1 | y= +x1"), "serializable").minimal
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 def test_a_proof_from_a_long_history_is_a_violation_on_its_own(seed: int) -> None:
     finding = only_finding(register_history("snapshot", 1500, 10, seed=seed), "strict-serializable")

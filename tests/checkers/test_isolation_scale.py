@@ -35,6 +35,7 @@ def completions(history: History) -> History:
     ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("model", ["isolation", "strict-serializable", "serializable", "snapshot-isolation"])
 def test_blind_writes_of_a_serial_database_are_valid(serial: History, model: str) -> None:
     result = check(serial, model)
@@ -42,10 +43,12 @@ def test_blind_writes_of_a_serial_database_are_valid(serial: History, model: str
     assert result.statistics.get("strongest", ["strict-serializable"]) == ["strict-serializable"]
 
 
+@pytest.mark.slow
 def test_the_order_of_rows_stands_in_for_missing_times(serial: History) -> None:
     assert check(completions(serial)).statistics["strongest"] == ["strong-session-serializable"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("age", [200, 5000])
 def test_one_stale_read_breaks_only_the_models_with_real_time(serial: History, age: int) -> None:
     history = with_stale_read(serial, age)
@@ -54,18 +57,20 @@ def test_one_stale_read_breaks_only_the_models_with_real_time(serial: History, a
     assert (finding.anomaly, finding.minimal) == ("stale read", True)
 
 
+@pytest.mark.slow
 def test_one_write_skew_leaves_snapshot_isolation(serial: History) -> None:
     statistics = check(with_write_skew(serial)).statistics
     assert (statistics["strongest"], statistics["broken"]) == (["strong-snapshot-isolation"], ["serializable"])
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_causal_consistency_of_asynchronous_replicas_is_decided() -> None:
     statistics = check(register_history("replicated", 17_000, 10, clients=4)).statistics
     assert statistics["strongest"] == ["strong-session-causal", "strong-read-committed"]
     assert statistics["undecided"] == []
 
 
+@pytest.mark.slow
 def test_too_many_unordered_writes_stop_the_check_before_the_memory_is_used(serial: History) -> None:
     by_process = sorted(completions(serial), key=lambda event: event["process"])
     judge = LevelChecker(read_list(by_process), Budget(Limits(memory_mb=100)))
@@ -94,6 +99,7 @@ def test_a_share_of_the_time_limit_ends_only_the_enclosed_work() -> None:
     budget.check()
 
 
+@pytest.mark.slow
 def test_pruning_by_time_changes_no_verdict(monkeypatch: pytest.MonkeyPatch) -> None:
     """Histories that are too long for brute force are compared with the search among all pairs of writes."""
     seed = 1

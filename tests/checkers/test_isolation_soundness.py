@@ -144,6 +144,7 @@ def check_proof(case: Case, judge: LevelChecker, model: IsolationModel) -> None:
             assert canonical([f, key, value]) in told, f"{[f, key, value]} is not in the history"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "registers"),
     [

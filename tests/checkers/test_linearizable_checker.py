@@ -7,6 +7,8 @@ import random
 from collections.abc import Sequence
 from typing import Any
 
+import pytest
+
 from rashomon.harness.checkers.checker import CheckOptions, Limits, run_checker
 from rashomon.harness.checkers.linearizable import Linearizable
 from rashomon.harness.checkers.models.model import Model, State
@@ -112,6 +114,7 @@ def test_without_a_model_the_verdict_is_unknown() -> None:
     assert "no model" in result.sentence
 
 
+@pytest.mark.slow
 def test_the_time_limit_ends_a_search_and_says_where() -> None:
     result = check(hard_history(), Limits(time_seconds=0.3))
     assert result.verdict == "unknown"
@@ -123,6 +126,7 @@ def test_the_time_limit_ends_a_search_and_says_where() -> None:
     assert result.statistics["configurations"] > 0
 
 
+@pytest.mark.slow
 def test_operations_of_unknown_outcome_are_named_where_a_search_ends() -> None:
     history = hard_history()
     for one in history:
@@ -133,6 +137,7 @@ def test_operations_of_unknown_outcome_are_named_where_a_search_ends() -> None:
     assert "rotate keys sooner" in sentence
 
 
+@pytest.mark.slow
 def test_the_memory_limit_ends_a_search() -> None:
     result = check(hard_history(), Limits(time_seconds=60, memory_mb=16))
     assert result.verdict == "unknown"

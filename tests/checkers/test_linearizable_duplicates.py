@@ -107,12 +107,13 @@ def compare_with_brute_force(name: str, seed: int, wanted: int) -> None:
     report(f"{name}, equal values", wanted, verdicts[True, True] + verdicts[True, None])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", MODELS)
 def test_equal_values_are_matched_exactly_if_an_order_explains_them(name: str) -> None:
     compare_with_brute_force(name, 70, 400)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("name", MODELS)
 def test_many_equal_values_are_matched_exactly_if_an_order_explains_them(name: str) -> None:
     compare_with_brute_force(name, 71, history_count(2000))
@@ -156,7 +157,7 @@ def test_as_many_values_can_be_gone_as_operations_of_unknown_outcome(
         assert verdict(history, MODELS[name]) is (takers >= gone)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("name", MODELS)
 def test_what_operations_of_unknown_outcome_took_is_guessed_at_length(
     name: str, monkeypatch: pytest.MonkeyPatch
@@ -165,6 +166,7 @@ def test_what_operations_of_unknown_outcome_took_is_guessed_at_length(
     compare_with_brute_force(name, 73, history_count(2000))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", MODELS)
 def test_longer_histories_agree_with_the_search(name: str) -> None:
     seed = 75
@@ -192,12 +194,13 @@ def never_refuted(name: str, seed: int, wanted: int) -> None:
     report(f"{name}, explained by construction", wanted, explained)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", MODELS)
 def test_valid_histories_are_never_refuted(name: str) -> None:
     never_refuted(name, 78, 15)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("undecided_if_crashed", [False, True])
 @pytest.mark.parametrize("name", MODELS)
 def test_valid_histories_are_never_refuted_at_length(

@@ -295,6 +295,7 @@ def compare_with_brute_force(case: str, seed: int, wanted: int) -> None:
     report(case, wanted, outcomes[True, True] + outcomes[True, False])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("case", CASES)
 def test_small_histories_agree_with_brute_force(case: str) -> None:
     compare_with_brute_force(case, 40, 400)
@@ -306,6 +307,7 @@ def test_many_small_histories_agree_with_brute_force(case: str) -> None:
     compare_with_brute_force(case, 41, history_count(300))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("case", CASES)
 def test_findings_prove_what_they_say(case: str) -> None:
     model, make, _ = CASES[case]

@@ -97,7 +97,7 @@ def test_merged_states_change_no_verdict(monkeypatch: pytest.MonkeyPatch) -> Non
     compare(random.randrange(10**6), 250, monkeypatch)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(10))
 def test_merged_states_change_no_verdict_of_many(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     compare(seed, history_count(200), monkeypatch)

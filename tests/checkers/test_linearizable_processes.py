@@ -67,7 +67,7 @@ def test_the_result_is_the_same_with_several_processes(monkeypatch: pytest.Monke
         assert alone.sentence == together.sentence, f"seed {seed}"
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_hard_key_leaves_time_for_the_others(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(scheduler, "_FIRST_SEARCHES_SECONDS", 0.0)
     hard = hard_history()
@@ -191,6 +191,7 @@ def test_a_model_that_can_not_be_sent_is_used_in_this_process() -> None:
     assert check(bids(2, 1), Unpicklable()).verdict == "violation"
 
 
+@pytest.mark.slow
 def test_findings_of_a_slow_model_that_can_not_be_sent_are_told_in_time() -> None:
     class Slow(models.Auction):
         steps = 0
@@ -206,6 +207,7 @@ def test_findings_of_a_slow_model_that_can_not_be_sent_are_told_in_time() -> Non
     assert Slow.steps < 100  # of 0.02 s each: the limit, what findings may take more, and a few steps
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("model", [models.Auction(), "register"])
 def test_a_linearization_is_given_on_request(model: Model | str) -> None:
     history = [{**one, "call": 0} for one in bids(5, 3)]
@@ -229,6 +231,7 @@ def test_a_linearization_is_given_on_request(model: Model | str) -> None:
     assert check(history, model, linearization=True).linearization is None
 
 
+@pytest.mark.slow
 def test_progress_is_told_and_may_call_off() -> None:
     told: list[CheckProgress] = []
 

@@ -164,12 +164,13 @@ def compare_with_brute_force(name: str, seed: int, wanted: int) -> None:
     report(f"{name}, few values", wanted, explained[True])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", CASES)
 def test_searches_agree_with_brute_force(name: str) -> None:
     compare_with_brute_force(name, 90, 400)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("name", CASES)
 def test_searches_agree_with_brute_force_at_length(name: str) -> None:
     compare_with_brute_force(name, random.randrange(10**6), history_count(400))
@@ -199,6 +200,7 @@ def set_with_crashed_adds(rng: random.Random) -> list[HistoryOperation]:
     return set_positions_by_time(made)
 
 
+@pytest.mark.slow
 def test_the_search_for_sets_finds_an_order_exactly_if_there_is_one() -> None:
     seed = 91
     rng, explained = random.Random(seed), Counter[bool]()
@@ -213,6 +215,7 @@ def test_the_search_for_sets_finds_an_order_exactly_if_there_is_one() -> None:
     assert min(explained[True], explained[False]) > explained.total() / 5, explained
 
 
+@pytest.mark.slow
 def test_one_read_shows_many_adds_of_unknown_outcome() -> None:
     adds = [operation(number, "add", number, None, number) for number in range(200)]
     seen = [number for number in range(200) if number % 5]

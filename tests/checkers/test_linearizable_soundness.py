@@ -60,6 +60,7 @@ def compare_with_brute_force(seed: int, wanted: int) -> Counter[tuple[str, bool,
     return outcomes
 
 
+@pytest.mark.slow
 def test_small_histories_agree_with_brute_force() -> None:
     outcomes = compare_with_brute_force(seed=20, wanted=1500)
     # The histories must be worth something: both verdicts, of both kinds of values, decided by the fast algorithm.
@@ -71,7 +72,7 @@ def test_small_histories_agree_with_brute_force() -> None:
     assert undecided < unique / 100, outcomes
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(100, 110))
 def test_many_small_histories_agree_with_brute_force(seed: int) -> None:
     compare_with_brute_force(seed, history_count(300))

@@ -45,6 +45,7 @@ def _no_history_stays_in_memory(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("rashomon.harness.history.events._MAX_KEPT", 0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("wrong_reads", [0, 200])
 def test_the_verdict_on_all_parts_is_that_on_the_whole(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, wrong_reads: int
@@ -71,6 +72,7 @@ def test_the_verdict_on_all_parts_is_that_on_the_whole(
     assert {str(finding) for finding in parts[0]["findings"]} == {str(finding) for finding in whole[0]["findings"]}
 
 
+@pytest.mark.long
 def test_judging_takes_half_a_kilobyte_for_each_operation(tmp_path: Path) -> None:
     path, operations = tmp_path / "history.jsonl", 20_000
     write_history(path, operations)

@@ -42,6 +42,7 @@ STALE = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("model", ["auto", "isolation"])
 @pytest.mark.parametrize("name", LOST)
 def test_a_lost_write_is_a_violation_and_the_strongest_level_is_still_named(name, model):
@@ -51,6 +52,7 @@ def test_a_lost_write_is_a_violation_and_the_strongest_level_is_still_named(name
     assert "lost write" not in [finding.anomaly for finding in result.allowed]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", LOST)
 def test_the_proof_of_a_lost_write_is_a_lost_write_on_its_own(name):
     (finding,) = check(one_after_the_other(LOST[name])).findings
@@ -170,6 +172,7 @@ def by_definition(history):
     return skips, misses_own
 
 
+@pytest.mark.slow
 def test_the_search_agrees_with_the_definition_on_random_histories():
     seen = set()
     for seed in range(history_count(300)):

@@ -159,6 +159,7 @@ def test_a_model_says_what_its_reference_does(name: str) -> None:
             state, (held,) = after, answer
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", MODELS)
 def test_what_is_pure_never_changes_a_state(name: str) -> None:
     model: Model = MODELS[name]()
@@ -192,6 +193,7 @@ def compare_with_brute_force(name: str, seed: int, wanted: int) -> Counter[bool]
     return outcomes
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", MODELS)
 def test_small_histories_of_every_model_agree_with_brute_force(name: str) -> None:
     outcomes = compare_with_brute_force(name, seed=1, wanted=400)

@@ -44,6 +44,7 @@ def test_a_stale_value_is_a_violation(name: str) -> None:
     report(f"stale values, {name}", wanted, wanted - violations)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["register", "kv"])
 def test_what_the_last_operations_prove_is_a_violation(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(last_operations, "_FIRST_WIDTH", 1)

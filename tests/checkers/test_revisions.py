@@ -177,6 +177,7 @@ def check_findings(history: Sequence[HistoryOperation], gaps: bool, where: str) 
         assert not has_order(history, gaps, others), f"{finding.sentence}, {where}"
 
 
+@pytest.mark.slow
 def test_small_histories_agree_with_brute_force() -> None:
     outcomes = compare_with_brute_force(seed=1, wanted=800)
     for gaps in (True, False):
@@ -185,7 +186,7 @@ def test_small_histories_agree_with_brute_force() -> None:
             assert outcomes[gaps, truth, None] < outcomes[gaps, truth, truth] / 10, outcomes
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(100, 110))
 def test_many_small_histories_agree_with_brute_force(seed: int) -> None:
     compare_with_brute_force(seed, history_count(300))

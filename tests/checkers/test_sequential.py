@@ -78,6 +78,7 @@ def as_unknown(row: JsonOperation) -> JsonOperation:
     return row if row["type"] == "fail" else {**row, "type": "info", "result": None}
 
 
+@pytest.mark.slow
 def test_verdicts_and_findings_agree_with_brute_force() -> None:
     print(f"RASHOMON_SEED={SEED}")
     rng, seen = random.Random(SEED), Counter[str]()
@@ -95,6 +96,7 @@ def test_verdicts_and_findings_agree_with_brute_force() -> None:
     assert min(seen["valid"], seen["violation"]) > seen.total() / 4
 
 
+@pytest.mark.slow
 def test_what_is_sequential_is_causal_and_what_is_linearizable_is_sequential() -> None:
     print(f"RASHOMON_SEED={SEED}")
     rng, seen = random.Random(SEED), Counter[tuple[str, ...]]()

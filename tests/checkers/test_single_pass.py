@@ -57,6 +57,7 @@ def one_by_one(name: str, *done: tuple[int, str, Any, Any]) -> CheckResult:
     return told(name, *steps)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("model", JUDGES)
 @pytest.mark.parametrize("length", [4, 8])
 def test_what_can_be_explained_is_never_accused(model: str, length: int) -> None:

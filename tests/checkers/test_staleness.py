@@ -185,6 +185,7 @@ def truth(rng: random.Random) -> tuple[list[Op], list[tuple[float, float]]]:
     return operations, stale
 
 
+@pytest.mark.slow
 def test_no_more_is_certain_than_is_true_and_no_less_is_possible() -> None:
     informative = 0
     for seed in range(1_500):

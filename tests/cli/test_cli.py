@@ -125,6 +125,7 @@ def test_a_shipped_campaign_is_found_by_its_name(tmp_path: Path, monkeypatch: py
         assert rashomon("explore", old).output == "rashomon: `explore-flaws` is now `explore-bugs`\n"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("what", ["campaigns", "systems", "bugs", "machines", "faults", "workloads", "checkers"])
 def test_lists(what: str) -> None:
     expected = {
@@ -344,6 +345,7 @@ def test_a_mistake_in_run_yaml_is_one_sentence_and_exit_code_3(tmp_path: Path, c
     assert len(result.output.splitlines()) == 1
 
 
+@pytest.mark.slow
 def test_seeds_are_tried_until_one_has_a_violation(tmp_path: Path) -> None:
     campaign = tmp_path / "trial.yaml"
     campaign.write_text("""

@@ -75,6 +75,7 @@ def test_few_open_files_and_forbidden_networks(monkeypatch: pytest.MonkeyPatch) 
     assert "Operation not permitted" in done.output and "see open files" in done.output
 
 
+@pytest.mark.slow
 def test_this_machine_can_be_examined(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.undo()
     names = [one.name for one in doctor.examine("local", tmp_path / "results")]

@@ -152,6 +152,7 @@ def in_terminal(answers: str) -> tuple[int, str]:
         return process.wait(60), output.decode()
 
 
+@pytest.mark.slow
 def test_questions_have_answers_that_are_right_for_most() -> None:
     code, output = in_terminal("\n./server\n\n\n\nGET /values/{key}\n\n")
     assert code == 0, output
@@ -161,6 +162,7 @@ def test_questions_have_answers_that_are_right_for_most() -> None:
     assert requests == {"read": "GET /values/{key}", "write": "PUT /kv/{key}"}
 
 
+@pytest.mark.slow
 def test_an_end_of_the_answers_leaves_nothing_behind(folder: Path) -> None:
     code, output = in_terminal("y\ndb1:80\n\x04")
     assert code == EXIT_INTERRUPTED, output

@@ -58,6 +58,7 @@ def test_certificates_of_a_context_are_used(colima: str, tmp_path: Path) -> None
     assert engine_address().variables == variables
 
 
+@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore:unclosed <socket:ResourceWarning")
 @pytest.mark.parametrize("chosen_by", ["DOCKER_CONTEXT", "config.json"])
 def test_doctor_names_the_context_whose_engine_does_not_answer(

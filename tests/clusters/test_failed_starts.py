@@ -96,6 +96,7 @@ for _ in range({times}):
     subprocess.run([sys.executable, "-c", code], cwd=folder, env=environment, check=True, timeout=60)
 
 
+@pytest.mark.slow
 def test_a_start_that_succeeds_or_fails_replaces_what_another_command_left_in_its_folder(here: Path) -> None:
     fail_elsewhere(here)
     fail_elsewhere(here / "other")

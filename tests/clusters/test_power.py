@@ -19,6 +19,7 @@ def replica(tmp_path: Path) -> Replica:
     return Replica(tmp_path)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("program", "files", "lost"),
     [

@@ -97,6 +97,7 @@ def replica(tmp_path: Path) -> Replica:
     return Replica(tmp_path)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", PROGRAMS)
 def test_exactly_the_durable_writes_survive(replica: Replica, name: str) -> None:
     program, content = PROGRAMS[name]

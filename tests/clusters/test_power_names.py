@@ -57,6 +57,7 @@ def replica(tmp_path: Path) -> Replica:
     return Replica(tmp_path, PREPARE)
 
 
+@pytest.mark.slow
 @CONTENTS
 @pytest.mark.parametrize("naming", NAMINGS)
 def test_a_file_is_followed_to_its_new_name(replica: Replica, naming: str, program: str, durable: bytes) -> None:
@@ -64,6 +65,7 @@ def test_a_file_is_followed_to_its_new_name(replica: Replica, naming: str, progr
     assert replica.files()["d/a"] == durable
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("program", [SYNCED_THEN_OVERWRITTEN, NEVER_SYNCED], ids=["synced", "unsynced"])
 @pytest.mark.parametrize("naming", HIDDEN_NAMINGS)
 def test_a_file_of_unknown_origin_is_kept_and_named(replica: Replica, naming: str, program: str) -> None:

@@ -49,6 +49,7 @@ def wire() -> Iterator[WireNetwork]:
         yield created
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("condition", "outcome", "least_seconds"),
     [
@@ -107,6 +108,7 @@ with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sender:
 """
 
 
+@pytest.mark.slow
 def test_the_packets_of_the_members_are_counted_by_link_and_pings_are_not(wire: WireNetwork) -> None:
     enter: list[str] = wire.enter  # type: ignore[attr-defined]
     for condition, what in ((Condition(Mode.DROP), "lost"), (Condition(Mode.LATENCY, latency_ms=1), "delayed")):

@@ -213,6 +213,7 @@ def test_the_wait_ends_when_all_replicas_report_the_same_state(tmp_path):
     assert run.seconds < 5
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("workload", TRANSACTION_WORKLOADS)
 def test_transactions_that_appear_late_are_stale_reads_which_are_listed_as_allowed(tmp_path, workload):
     run = Run(spec_for(tmp_path, LoadsItsDataLate, workload))
@@ -222,6 +223,7 @@ def test_transactions_that_appear_late_are_stale_reads_which_are_listed_as_allow
     assert REPEATING in harness_events(run.events, run.begin)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("workload", TRANSACTION_WORKLOADS)
 def test_transactions_that_stay_missing_are_lost_though_they_are_serializable(tmp_path, workload):
     checks = "checks: {options: {isolation: {level: serializable}}}"
@@ -259,6 +261,7 @@ def test_a_stored_run_that_lost_a_write_is_a_violation_whatever_level_is_named(t
     assert "found it on no replica" in result.findings[0].sentence
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("workload", "checker"), [("list-append", "isolation"), ("causal", "convergent")])
 @pytest.mark.parametrize(("error", "is_lost"), [("IndexError (mistake in client.py:9)", False), ("TimeoutError", True)])
 def test_a_write_is_not_lost_if_the_client_fails_to_read_another_replica(tmp_path, workload, checker, error, is_lost):
@@ -356,6 +359,7 @@ def test_earlier_keys_are_read_too(tmp_path):
     assert Run(spec).results["isolation"].findings[0].anomaly == "lost write"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("workload", TRANSACTION_WORKLOADS)
 def test_lagging_replicas_stay_valid(tmp_path, workload):
     options = "{spread: pull, ttl_seconds: 3}"
@@ -372,6 +376,7 @@ def test_a_run_that_was_stored_by_an_earlier_version_reads_each_key_once(tmp_pat
     assert run.results["isolation"].verdict == "unknown", "the writes may be lost or late"
 
 
+@pytest.mark.slow
 def test_a_lost_write_can_be_shrunk(tmp_path):
     spec = spec_for(tmp_path, ForgetsOnRestart, "list-append")
     shrunk = shrink(spec, FindingKind("isolation", "lost write"), max_attempts=100)

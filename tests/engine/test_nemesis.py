@@ -293,6 +293,7 @@ def test_an_interrupted_stop_can_be_finished_later(tmp_path: Path, monkeypatch: 
     assert run.cluster.is_healthy()
 
 
+@pytest.mark.slow
 def test_a_storm_of_overlapping_faults_leaves_a_whole_cluster(tmp_path: Path) -> None:
     choices = [
         FaultChoice(fault="partition", options={"shape": shape}, for_seconds=0.15)

@@ -48,6 +48,7 @@ def first_finding(case: RunSpec, runs: int) -> tuple[int, str]:
     raise AssertionError(f"not found in {runs} runs")
 
 
+@pytest.mark.slow
 def test_a_cluster_must_answer_while_a_cut_lasts() -> None:
     assert first_finding(promise_of(LeadsThoughDeaf), 20)[1] == "liveness: no progress"
 
@@ -161,24 +162,29 @@ def registers(protocol: type[Registers]) -> RunSpec:
     return case.model_copy(update={"clients": case.clients.model_copy(update={"attempts": 1})})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("case", [promise_of(KeptCopies), registers(Registers)], ids=lambda case: case.system.name)
 def test_a_correct_protocol_of_somebody_else_has_no_finding(case: RunSpec) -> None:
     assert not kinds(case, 15)
 
 
+@pytest.mark.slow
 def test_a_restarted_replica_is_compared_with_what_it_was() -> None:
     assert "invariants: after a restart the state is what it was" in kinds(promise_of(LosesTheEnd), 5)
 
 
+@pytest.mark.slow
 def test_a_request_is_executed_once_whatever_the_protocol() -> None:
     assert "invariants: a request is executed once" in kinds(promise_of(ForgetsRequests), 5)
 
 
+@pytest.mark.slow
 def test_a_read_is_answered_only_from_what_was_learned_after_it_came() -> None:
     found = kinds(registers(TakesAnyAnswer), 5)
     assert found == {"invariants: a read is answered only from what was learned after it came"}
 
 
+@pytest.mark.slow
 def test_an_old_answer_comes_when_an_open_question_has_its_number() -> None:
     assert first_finding(registers(NumbersAnew), 60)
 
@@ -187,17 +193,20 @@ def test_sizes_of_a_shipped_protocol_are_drawn() -> None:
     assert first_finding(promise_of(FullBatches), 20)
 
 
+@pytest.mark.slow
 def test_logs_get_longer_than_code_expects() -> None:
     case = with_workload(next(case for case in cases(["raft"]) if case.sort == "correct"), "log")
     assert first_finding(case.model_copy(update={"machine": f"{__name__}:ShortLog"}), 20)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("machine", [RoundedNumbers, NamelessFields])
 def test_values_near_those_that_were_seen_are_tried(machine: type[KeyValue]) -> None:
     (case,) = (case for case in cases(["raft"]) if case.title == "raft")
     assert first_finding(case.spec.model_copy(update={"machine": f"{__name__}:{machine.__name__}"}), 60)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("workload", "machine"), [("log", OnceEach), ("write-once", SameWriteWins)])
 def test_equal_values_are_written_again(workload: str, machine: type[Machine]) -> None:
     case = with_workload(next(case for case in cases(["raft"]) if case.sort == "correct"), workload)
@@ -246,6 +255,7 @@ def test_only_sizes_that_the_option_allows_are_drawn() -> None:
     assert free_options(HalvesOptions)["size"] == (5, 5, 20, 100, 128)
 
 
+@pytest.mark.slow
 def test_a_size_that_makes_a_run_endless_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
     case = promise_of(Endless)
     seed = next(seed for seed in range(1, 100) if draw_run(case, seed).system.options["most"] == 1000)
@@ -266,6 +276,7 @@ class FullTable(Raft):
             self.io.reply(request, Outcome.ok(None))
 
 
+@pytest.mark.slow
 def test_a_leader_that_is_cut_off_has_many_requests() -> None:
     case = promise_of(FullTable)
     bursts = [seed for seed in range(1, 200) if draw_run(case, seed).clients.bursts_at]

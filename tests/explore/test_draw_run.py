@@ -41,6 +41,7 @@ DEFAULT_FAULTS = [fault for fault in FAULTS if fault not in ("wipe", *MEMBERSHIP
 SEEDS = range(100)
 
 
+@pytest.mark.slow
 def test_a_run_depends_on_case_and_seed_alone() -> None:
     case = case_with(*DEFAULT_FAULTS)
     assert [draw_run(case, seed) for seed in SEEDS] == [draw_run(case, seed) for seed in SEEDS]
@@ -218,6 +219,7 @@ def test_clients_are_drawn_within_the_limits_of_the_case() -> None:
     assert {(spec.clients.mode, spec.replicas) for spec in named} == {("n4", 4), ("n4", 5)}
 
 
+@pytest.mark.slow
 def test_clients_wait_longer_than_an_operation_takes_on_the_network() -> None:
     runs = [draw_run(case_with("partition"), seed) for seed in range(1, 1001)]
     slow = [run for run in runs if run.clients.bursts_at and run.simulation.delay_ms > 20]
@@ -243,6 +245,7 @@ def test_timeouts_of_the_protocol_are_not_shortened_on_a_slow_network() -> None:
     assert sorted(heartbeats(110)) == sorted(heartbeats(1))[2:]
 
 
+@pytest.mark.slow
 def test_bursts_begin_when_a_leader_is_cut_off() -> None:
     drawn = [run for seed in SEEDS if (run := draw_run(case_with("partition"), seed)).clients.bursts_at]
     assert drawn
@@ -261,6 +264,7 @@ def test_bursts_begin_when_a_leader_is_cut_off() -> None:
     assert {(one.mode, one.attempts) for seed in SEEDS if (one := draw_run(pinned, seed).clients)} == {("pinned", 2)}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", [name for name in WORKLOADS if WORKLOADS[name].machine])
 def test_options_of_every_workload_are_drawn_and_valid(name: str) -> None:
     case = case_with(workload={"name": name})

@@ -69,6 +69,7 @@ def test_a_case_ends_with_the_first_seed_that_has_a_finding_in_whatever_order_ru
     assert exit_code(exploration) == 1
 
 
+@pytest.mark.slow
 def test_any_executor_will_do() -> None:
     """Worker processes of this package, and those of the standard library."""
     with ProcessPoolExecutor(2, get_context("spawn")) as pool:
@@ -106,6 +107,7 @@ def test_a_finding_of_one_case_does_not_end_the_others() -> None:
     assert [case.runs for case in exploration.cases] == [20, 3]
 
 
+@pytest.mark.slow
 def test_the_minutes_of_the_budget_end_it() -> None:
     exploration, _ = explore(fake_runs.slow, minutes=0.005)
     assert exploration.cases[0].runs >= 1

@@ -88,6 +88,7 @@ def test_a_python_without_optimizations_is_mentioned_with_the_remedy(
     assert ("built without optimizations" in output) == ("--enable-optimizations pyenv install" in output) == told
 
 
+@pytest.mark.slow
 def test_the_run_of_a_finding_is_saved_and_can_be_repeated(tmp_path: Path) -> None:
     results = tmp_path / "results"
     told = rashomon("explore", campaign_in(tmp_path), "--runs", 200, "--jobs", 1, "--results", results)
@@ -111,6 +112,7 @@ def test_the_run_of_a_finding_is_saved_and_can_be_repeated(tmp_path: Path) -> No
     assert repeated.read_bytes() == (folder / "history.jsonl").read_bytes()
 
 
+@pytest.mark.slow
 def test_json_is_the_whole_output_and_has_the_coverage(tmp_path: Path) -> None:
     campaign = campaign_in(tmp_path, FLAWED.replace("[majority-off-by-one]", "[]").replace("violation", "valid"))
     told = rashomon("explore", campaign, "--runs", 3, "--jobs", 1, "--json", "--results", tmp_path / "results")

@@ -40,12 +40,14 @@ def test_every_call_has_its_result() -> None:
     assert carry_out(tasks.double, range(200), max_workers=2) == {number: 2 * number for number in range(200)}
 
 
+@pytest.mark.slow
 def test_a_process_that_dies_takes_one_call_with_it() -> None:
     results = carry_out(tasks.sevens_die, range(20), max_workers=1)
     died = "its process died (exit code 9)"
     assert results == {number: died if number in (7, 17) else 2 * number for number in range(20)}
 
 
+@pytest.mark.slow
 def test_an_endless_call_is_ended() -> None:
     results = carry_out(tasks.sevens_never_end, range(6, 9), max_workers=1, timeout_seconds=1.0)
     assert results == {6: 12, 7: "it did not end within 1 s", 8: 16}
@@ -77,6 +79,7 @@ def test_ctrl_c_does_not_reach_a_process_that_is_starting() -> None:
         assert signal.SIGINT not in before, "this process still receives it"
 
 
+@pytest.mark.slow
 def test_an_exploration_whose_processes_all_die_is_ended() -> None:
     exploration = Exploration([spec_of()], ExplorationBudget(runs=20), jobs=1, run_function=fake_runs.process_dies)
     with pytest.raises(RunFailed, match="worker processes keep dying: is there enough memory"):
@@ -97,6 +100,7 @@ if __name__ == "__main__":
 """
 
 
+@pytest.mark.slow
 def test_processes_end_with_their_parent_even_if_it_is_killed() -> None:
     parent = subprocess.Popen([sys.executable, "-c", _PARENT], stdout=subprocess.PIPE, text=True)
     try:

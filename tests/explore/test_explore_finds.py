@@ -40,6 +40,7 @@ def _first_finding(case: RunSpec, runs: int) -> tuple[int, RunResult] | None:
     return None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("bug", ALWAYS)
 def test_a_seeded_bug_is_found_within_a_hundred_runs(bug: str) -> None:
     (case,) = (case for case in _cases_with_bugs() if case.system.bugs == [bug])
@@ -57,6 +58,7 @@ def test_every_seeded_bug_is_found_within_a_thousand_runs(case: RunSpec) -> None
     assert _first_finding(case, 1000) is not None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("case", cases_of(CAMPAIGNS / "explore.yaml"), ids=lambda case: str(case.system.name))
 def test_a_correct_protocol_has_no_finding(case: RunSpec) -> None:
     runs = 1000 if THOROUGH else 2

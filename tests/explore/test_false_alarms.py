@@ -64,6 +64,7 @@ def assert_no_finding(case: RunSpec) -> None:
     assert len(undecided) <= MOST_UNDECIDED * RUNS, undecided
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("case", list(promises()), ids=lambda case: case.case)
 def test_a_correct_protocol_has_no_finding(case: RunSpec) -> None:
     assert_no_finding(case)

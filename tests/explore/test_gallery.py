@@ -32,6 +32,7 @@ COSTS: list[tuple[str, dict[str, Any], str, str, int]] = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("protocol", "options", "function", "messages", "delays"), COSTS, ids=str)
 def test_an_operation_costs_what_the_lectures_say(
     protocol: str, options: dict[str, Any], function: str, messages: str, delays: int
@@ -57,6 +58,7 @@ def test_messages_as_a_function_of_the_number_of_replicas(few: int, many: int, t
     assert formula({3: Cost({"a": few}, 4), 5: Cost({"a": many}, 4)}) == text
 
 
+@pytest.mark.slow
 def test_the_gallery_is_up_to_date() -> None:
     written = gallery.PAGE.read_text("utf-8")
     assert written == gallery.page(read(gallery.TABLE)), "run `python -m docs.tools.gallery`"
@@ -67,6 +69,7 @@ def test_the_gallery_has_every_case_of_the_selftest() -> None:
     assert rows == [(case.sort, case.title) for case in cases()], "run a new self-test: see docs/tools/gallery.py"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("protocol", PROTOCOLS)
 def test_runs_of_the_last_selftest_have_the_same_findings_again(protocol: str) -> None:
     specs = {(case.sort, case.title): case.spec for case in cases([protocol])}

@@ -288,6 +288,7 @@ def test_late_and_repeated_messages_are_named_among_the_faults_of_a_scenario() -
     assert _faults_of_scenario(ScenarioSpec(messages=messages)) == ("repeated messages", "late messages")
 
 
+@pytest.mark.slow
 def test_the_faults_that_a_finding_needs_are_found_out() -> None:
     case = case_of("paxos", "sync-skipped")
     attribution = attribute_finding(case.spec, *first_finding(case), shrink_seconds=0.0)
@@ -296,6 +297,7 @@ def test_the_faults_that_a_finding_needs_are_found_out() -> None:
     assert attribution.size is None
 
 
+@pytest.mark.slow
 def test_a_finding_that_can_not_be_shrunk_in_time_is_attributed_all_the_same(monkeypatch: pytest.MonkeyPatch) -> None:
     def shrink(*arguments: object) -> None:
         raise RunFailed("the time was up")
@@ -312,7 +314,7 @@ def first_finding(case: Case) -> tuple[int, FindingKind]:
     pytest.fail(f"{case.title} was not found in 50 runs")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_command_saves_the_table_and_the_runs_with_findings(tmp_path: Path) -> None:
     chosen = ["--system", "paxos", "--bug", "same-number-twice"]
     answer = rashomon("selftest", *chosen, "--runs", 20, "--jobs", 1, "--shrink", "--results", tmp_path)

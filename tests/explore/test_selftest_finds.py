@@ -26,7 +26,7 @@ LIMITS = {
 }
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(("protocol", "bug"), LIMITS)
 def test_a_bug_that_needs_a_coincidence_is_found_within_a_number_of_runs(protocol: str, bug: str) -> None:
     (case,) = cases([protocol], [bug])

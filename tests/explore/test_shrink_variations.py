@@ -183,6 +183,7 @@ def test_a_run_begins_later_with_another_leader_if_the_finding_stays(monkeypatch
 # The search
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(5))
 def test_final_reads_of_pinned_clients_are_repeated_by_the_scenario(seed: int) -> None:
     """Final reads follow the leader. The pinned clients of a scenario don't. In both, nothing is sent again by then."""
@@ -213,6 +214,7 @@ def test_clients_that_all_use_one_replica_are_repeated_by_the_scenario() -> None
     assert again[:50] == sent(simulated.events)[:50], "the final reads are closer together"
 
 
+@pytest.mark.slow
 def test_a_violated_invariant_is_kept_even_if_it_is_not_the_first_one() -> None:
     """Then attempts must not stop at the first violation."""
     drawn = spec(9, "same-ballot-twice", duration_seconds=2.5)
@@ -222,6 +224,7 @@ def test_a_violated_invariant_is_kept_even_if_it_is_not_the_first_one() -> None:
     assert shrunk.finding.kind == seen[-1] and shrunk.after.operations < shrunk.before.operations / 2
 
 
+@pytest.mark.slow
 def test_a_run_that_loses_its_finding_as_a_scenario_is_replaced_by_a_similar_one(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -264,6 +267,7 @@ def test_a_budget_is_used_up_by_attempts_and_in_shares() -> None:
     )
 
 
+@pytest.mark.slow
 def test_perturbing_never_loses_the_finding() -> None:
     drawn = spec(1, "majority-off-by-one")
     shrunk = shrink(drawn, limit_seconds=600, max_attempts=25)
@@ -277,7 +281,7 @@ def test_perturbing_never_loses_the_finding() -> None:
 # Bugs that are hard to shrink
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.timeout(900)  # counted in attempts, of which thousands may be needed: a busy machine takes its time
 @pytest.mark.parametrize(
     ("protocol", "bug", "options"),

@@ -24,6 +24,7 @@ def triggered_streams(case: RunSpec) -> list[FaultStream]:
     return [stream for seed in SEEDS for stream in draw_run(case, seed).nemesis.streams if stream.trigger is not None]
 
 
+@pytest.mark.slow
 def test_some_runs_have_triggered_faults_of_the_campaign() -> None:
     case = case_with(*DEFAULT_FAULTS, system={"name": "raft"})
     drawn = [draw_run(case, seed) for seed in SEEDS]
@@ -78,6 +79,7 @@ def staggered_crashes(*faults: Any) -> list[list[PlannedInjection]]:
     return [plan_injections(streams, MIN_SECONDS, 0) for streams in fixed if streams]
 
 
+@pytest.mark.slow
 def test_without_partitions_some_runs_kill_the_leader_and_then_all_and_restart_them_together() -> None:
     crashes = staggered_crashes("kill", "latency")
     assert 0.03 * len(SEEDS) < len(crashes) < 0.2 * len(SEEDS)
@@ -113,7 +115,7 @@ def test_any_message_and_record_of_an_unknown_protocol_may_be_a_trigger() -> Non
     assert possible_triggers("some.module:Protocol") == ["send", "deliver", "append"]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("protocol", MESSAGE_TYPES)
 def test_all_listed_messages_and_records_exist(protocol: str) -> None:
     sent, written = set(), set()

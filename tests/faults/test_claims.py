@@ -51,6 +51,7 @@ STEPS = st.lists(st.one_of(CLAIMS, st.integers(1, 4)), max_size=20)
 # Links
 
 
+@pytest.mark.slow
 @given(STEPS, st.lists(st.booleans(), min_size=20, max_size=20))
 @settings(max_examples=60)
 def test_links_always_follow_from_all_claims(steps: list[object], broken: list[bool]) -> None:
@@ -166,6 +167,7 @@ REPLICA_STEPS = st.lists(
 )
 
 
+@pytest.mark.slow
 @given(REPLICA_STEPS)
 @settings(max_examples=60)
 def test_replicas_always_follow_from_all_claims(steps: list[object]) -> None:

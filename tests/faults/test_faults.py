@@ -237,6 +237,7 @@ CONDITIONS = st.one_of(
 )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("name", "options"), [one for one in EVERY_FAULT if one[0] in OF_LINKS], ids=str)
 @settings(max_examples=15)
 @given(data=st.data())

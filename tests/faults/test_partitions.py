@@ -63,6 +63,7 @@ def test_halves_are_the_first_half_by_number_and_the_rest(count: int) -> None:
     assert set(injection.links) == set(cluster.network.impaired_links())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("count", SIZES)
 def test_random_halves_have_the_sizes_of_halves_and_differ_by_seed(count: int) -> None:
     drawn = set()

@@ -179,6 +179,7 @@ def test_sentences(target: str, where: RunContext, sentence: str) -> None:
     assert target_problem(target, where) == sentence
 
 
+@pytest.mark.slow
 def test_words_mean_members_and_parts_have_targets() -> None:
     cluster = FakeCluster(7)
     cluster.parts |= {"n6": "spare", "n7": "spare"}

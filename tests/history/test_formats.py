@@ -261,6 +261,7 @@ def events_of(history: list[HistoryOperation], failed: list[HistoryOperation], c
     ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("format", ["jsonl", "edn", "jepsen-log", "csv"])
 @pytest.mark.parametrize("name", REFERENCES)
 def test_what_is_written_is_read_as_it_was(tmp_path: Path, format: str, name: str) -> None:
@@ -539,6 +540,7 @@ def test_junk_is_refused_or_empty_in_every_format(tmp_path: Path, format: str) -
             assert not found.operations, f"seed {seed}, file {number}: {junk!r}"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("format", FORMATS)
 def test_a_file_without_line_breaks_does_not_fill_the_memory(tmp_path: Path, format: str, monkeypatch: Any) -> None:
     monkeypatch.setattr(lines, "MAX_LINE_LENGTH", 1 << 20)

@@ -285,6 +285,7 @@ def test_what_is_no_text_is_refused_with_the_remedy(tmp_path, magic, said):
     assert (code, said in told) == (3, True)
 
 
+@pytest.mark.slow
 def test_functions_of_ones_own_keep_their_results(tmp_path):
     (tmp_path / "bank.py").write_text(
         "from rashomon import Model\n\n\nclass Bank(Model):\n    functions = {'put': 'the result says failed'}\n\n"

@@ -17,6 +17,7 @@ from tests.support.mutate import mutate_bytes, mutate_value
 from tests.support.typed_transactions import SKEW, events, rashomon, write
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["edn", "jsonl", "json"])
 @pytest.mark.parametrize("has_f", [True, False])
 def test_histories_of_elle_are_recognized(tmp_path: Path, kind: str, has_f: bool) -> None:
@@ -120,6 +121,7 @@ def test_a_bad_row_of_a_table_is_named(tmp_path: Path, row: str, problem: str) -
         check(tmp_path / "history.csv")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["edn", "jsonl", "csv"])
 def test_damaged_histories_are_judged_or_refused(tmp_path: Path, kind: str) -> None:
     file = tmp_path / f"history.{kind}"
@@ -154,6 +156,7 @@ def test_missing_packages_are_named(monkeypatch: pytest.MonkeyPatch) -> None:
         check(events(SKEW), "serializable")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["edn", "jsonl", "csv"])
 def test_transactions_are_converted(tmp_path: Path, kind: str) -> None:
     (tmp_path / "table.csv").write_text(TABLE)

@@ -243,6 +243,7 @@ def test_the_history_of_a_run_is_never_rejected_for_its_times() -> None:
     assert [operation["index"] - 1 for operation in finding.operations] == [1, 3]
 
 
+@pytest.mark.slow
 def test_the_quick_and_the_general_reader_of_json_lines_agree(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def read(file: Path) -> str:
         try:
@@ -268,6 +269,7 @@ def test_the_quick_and_the_general_reader_of_json_lines_agree(tmp_path: Path, mo
     assert 50 < accepted < 300
 
 
+@pytest.mark.slow
 def test_only_the_longest_list_of_a_key_is_kept(tmp_path: Path) -> None:
     elements = list(range(1000, 3000))
     file = write(tmp_path, "jsonl", serial(*([["r", "x", elements[:length]]] for length in range(1800, 2000))))
@@ -279,6 +281,7 @@ def test_only_the_longest_list_of_a_key_is_kept(tmp_path: Path) -> None:
         tracemalloc.stop()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["jsonl", "edn"])
 @pytest.mark.parametrize(
     "invoked",
@@ -448,6 +451,7 @@ def test_converting_warns_if_the_file_may_have_been_cut(tmp_path: Path, text: st
     assert ("may have been cut" in converted.stderr) == (not end)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("format", ["csv", "jsonl", "edn", "jepsen-log"])
 @pytest.mark.parametrize("text", ["", "a\0b", "a\rb", "null", " a", "a;b"])
 def test_converted_transactions_keep_their_keys_and_values(tmp_path: Path, format: str, text: str) -> None:

@@ -458,6 +458,7 @@ def test_what_is_not_there_is_told_in_json(apps: ReplicaApps, method: str, path:
     assert answer.status_code == status and "error" in json.loads(answer.data)
 
 
+@pytest.mark.slow
 def test_a_handler_that_raises_ends_the_replica(running: ReplicaApps) -> None:
     answer = running.op(key="broken", timeout_seconds=0.5)
     assert answer.get_json()["type"] == "info"

@@ -100,13 +100,14 @@ def test_every_bug_of_these_protocols_is_noticed_somewhere() -> None:
         assert harmful - {bug for name, bug in NOTICED if name == protocol} <= ELSEWHERE
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("bugs", [[], ["handled-twice"]], ids=["correct", "handled twice"])
 @pytest.mark.parametrize("protocol", ["multi-paxos", "primary-backup"])
 def test_correct_protocols_cause_no_false_alarm(protocol: str, bugs: list[str]) -> None:
     assert find_problem(faulty_run_spec(protocol, 1, bugs)) is None, "seed 1"
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("only_splits", [False, True], ids=["all faults", "only splits"])
 @pytest.mark.parametrize("protocol", ["multi-paxos", "primary-backup"])
 def test_correct_protocols_cause_no_false_alarm_at_length(protocol: str, only_splits: bool) -> None:

@@ -229,6 +229,7 @@ def is_ok(answer: Answer) -> bool:
     return answer.outcome is not None and answer.outcome.type == "ok"
 
 
+@pytest.mark.slow
 def test_random_faults() -> None:
     assert sum(stress(seed) for seed in range(100)) > 1000
     assert sum(stress(seed, LocalLogs) for seed in range(50)) > 500

@@ -230,7 +230,7 @@ def test_whatever_happens_causality_holds(seed: int) -> None:
     sound(seed)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("block", range(2))
 def test_whatever_happens_at_length(block: int) -> None:
     for seed in range(100 + 10 * block, 110 + 10 * block):
@@ -251,6 +251,7 @@ FOUND = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("bug", FOUND)
 def test_a_bug_is_found(bug: str) -> None:
     for seed in range(FOUND[bug]):

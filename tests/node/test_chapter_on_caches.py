@@ -18,6 +18,7 @@ PAGE = (ROOT / "docs" / "caches.md").read_text("utf-8")
 STORIES = re.findall(r"^```\n(\w+): (.*?)\n(.*?)^```", PAGE, re.DOTALL | re.MULTILINE)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("campaign", "name", "story"), STORIES, ids=[name for _, name, _ in STORIES])
 def test_the_simulator_plays_the_story(campaign: str, name: str, story: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(narrative, "MAX_LINES", 10_000)

@@ -14,6 +14,7 @@ from tests.support.fake_clients import Clients
 from tests.support.fake_network import FakeNetwork
 from tests.support.raft_invariants import RaftInvariants
 from tests.support.stress import ProtocolViolation, RandomFaults, assert_bug_is_found, runs_until_found, stress
+from tests.support.tiers import first_is_fast
 
 FAST = {
     "heartbeat_seconds": 0.05,
@@ -210,12 +211,12 @@ def test_a_late_message_of_an_earlier_term_undoes_nothing(bugs: list[str]) -> No
 # ---- at length
 
 
-@pytest.mark.parametrize("seed", range(5))
+@pytest.mark.parametrize("seed", first_is_fast(range(5)))
 def test_whatever_happens_it_stays_linearizable_while_clocks_keep_within_the_bound(seed: int) -> None:
     run(seed)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("block", range(4))
 def test_whatever_happens_at_length(block: int) -> None:
     for seed in range(10_000 + 10 * block, 10_010 + 10 * block):

@@ -183,12 +183,13 @@ PASSIVE: dict[str, Any] = {"passive": True}
 SLOW: dict[str, Any] = {"apply_seconds": 0.7}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", [PASSIVE, SLOW], ids=["passive", "slow"])
 def test_crashes_do_it_no_harm(options: dict[str, Any]) -> None:
     assert find_problem(faulty_run_spec("log-shipping", 1, **options)) is None
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("options", [{}, PASSIVE, SLOW], ids=["usual", "passive", "slow"])
 def test_crashes_do_it_no_harm_at_length(options: dict[str, Any]) -> None:
     for seed in range(10):

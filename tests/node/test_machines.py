@@ -180,6 +180,7 @@ def something_to_do(name: str, rng: random.Random, number: int) -> tuple[str, An
     return rng.choice(choices[name])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", MACHINES)
 def test_a_machine_and_its_model_tell_the_same_story(name: str) -> None:
     """Also: `execute` changes nothing, effects are the same on every replica, and snapshots contain the whole state."""

@@ -15,6 +15,7 @@ from tests.support.fake_network import Answer, FakeNetwork
 from tests.support.paxos_invariants import PaxosInvariants
 from tests.support.steps import assert_progress, isolate, on_first_message, value_at, wait_for_answer, wait_until_equal
 from tests.support.stress import ProtocolViolation, runs_until_found, stress
+from tests.support.tiers import first_is_fast
 
 FAST = {
     "heartbeat_seconds": 0.05,
@@ -70,6 +71,7 @@ def test_a_follower_refuses_for_certain_and_says_who_leads() -> None:
     assert net["n3"].status()["leader"] == "n1"
 
 
+@pytest.mark.slow
 def test_messages_leave_after_the_disk_write() -> None:
     net = network(5, snapshot_every=1_000)
     checked = 0
@@ -391,6 +393,7 @@ def test_the_lowest_numbered_replica_takes_the_lead_back_when_it_returns() -> No
     assert net.call("n1", "c", 2, "read", "x").result == 5
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("deaf", [True, False])
 def test_a_leader_that_is_deaf_or_mute_is_replaced_and_does_not_disturb(deaf: bool) -> None:
     net = network(5)
@@ -510,12 +513,12 @@ def stressed(seed: int, replicas: int, protocol: type[MultiPaxos] = MultiPaxos) 
         raise ProtocolViolation(f"slots {missing} were applied and not chosen")
 
 
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize("seed", first_is_fast(range(6)))
 def test_whatever_happens_it_stays_linearizable_and_recovers(seed: int) -> None:
     stressed(seed, 3 + 2 * (seed % 2))
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("block", range(4))
 def test_whatever_happens_at_length(block: int) -> None:
     for seed in range(10_000 + 20 * block, 10_020 + 20 * block):

@@ -11,6 +11,7 @@ from rashomon.node.protocols.multi_paxos import MultiPaxos
 from tests.support.fake_clients import Clients
 from tests.support.fake_network import FakeNetwork, PacketFaults
 from tests.support.steps import value_at
+from tests.support.tiers import first_is_fast
 from tests.support.tiny_checker import unexplained_keys
 
 ROUGH = PacketFaults(max_delay_seconds=0.02, loss=0.05, duplication=0.05, late=0.02)
@@ -163,7 +164,7 @@ def test_what_cannot_be_done_is_refused():
     ]
 
 
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize("seed", first_is_fast(range(12)))
 def test_members_change_among_faults(seed):
     rng = random.Random(seed)
     parts = rng.choice(

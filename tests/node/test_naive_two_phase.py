@@ -184,13 +184,14 @@ def run(seed: int, random_faults: type[RandomFaults], protocol: type[Protocol] =
     )
 
 
+@pytest.mark.slow
 def test_with_one_coordinator_and_no_failure_it_is_linearizable() -> None:
     for seed in range(5):
         print(f"seed {seed}")
         run(seed, Weathered)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_with_one_coordinator_and_no_failure_at_length() -> None:
     for seed in range(1_000, 1_030):
         print(f"seed {seed}")

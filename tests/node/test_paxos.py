@@ -16,6 +16,7 @@ from tests.support.fake_clients import Clients
 from tests.support.fake_network import FakeNetwork, PacketFaults
 from tests.support.steps import on_first_message, read, wait_for_answer
 from tests.support.stress import RandomFaults, assert_bug_is_found, stress
+from tests.support.tiers import first_is_fast
 
 FAST = {"retry_seconds": 0.1, "answer_seconds": 2.0, "snapshot_every": 60}
 
@@ -312,12 +313,12 @@ def test_a_second_change_that_another_machine_would_make_is_refused_for_certain(
 # ---- at length
 
 
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize("seed", first_is_fast(range(6)))
 def test_whatever_happens_it_never_decides_twice(seed: int) -> None:
     run(seed)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("block", range(4))
 def test_whatever_happens_at_length(block: int) -> None:
     for seed in range(10_000 + 25 * block, 10_025 + 25 * block):

@@ -359,6 +359,7 @@ def test_a_mark_of_a_mail_that_can_still_be_lost_is_not_answered() -> None:
     assert mark.outcome is not None and mark.outcome.result is True
 
 
+@pytest.mark.slow
 def test_under_crashes_mail_is_never_lost_and_marks_may_be() -> None:
     kills = {"choices": [{"fault": "kill", "options": {"target": "primary"}, "for_seconds": 0.6}], "every_seconds": 1.2}
     forgotten = 0
@@ -466,6 +467,7 @@ def lost_writes(seed: int, replication: str) -> list[str]:
     return [key for key in acknowledged if value_at(net, "n2", key) is None]
 
 
+@pytest.mark.slow
 def test_asynchronous_replication_loses_acknowledged_writes_and_synchronous_does_not() -> None:
     seeds = range(10)
     runs_with_losses = sum(bool(lost_writes(seed, "async")) for seed in seeds)
@@ -541,6 +543,7 @@ def check_crashes(seed: int, replicas: int, protocol: type[PrimaryBackup] = Prim
     return clients.count("ok")
 
 
+@pytest.mark.slow
 def test_under_crashes_it_is_linearizable() -> None:
     assert sum(check_crashes(seed, 3 + 2 * (seed % 2)) for seed in range(10)) > 250
 
@@ -549,7 +552,7 @@ def test_under_crashes_it_is_linearizable_also_when_it_ships_operations() -> Non
     assert sum(check_crashes(seed, 3, ship="operations") for seed in range(4)) > 80
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("block", range(8))
 def test_under_crashes_it_is_linearizable_at_length(block: int) -> None:
     for seed in range(1_000 + 50 * block, 1_050 + 50 * block):
@@ -680,7 +683,7 @@ TOLD = {
 """By a part of the case's name: what some finding of it is called."""
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("spec", CASES, ids=lambda spec: spec.case)
 def test_the_campaign_shows_what_it_says(spec: RunSpec) -> None:
     findings, undecided = check_run(spec, simulate(spec, statuses=False))

@@ -14,6 +14,7 @@ from tests.support.fake_clients import Clients
 from tests.support.fake_network import FakeNetwork
 from tests.support.steps import read, wait_for_answer
 from tests.support.stress import ProtocolViolation, RandomFaults, assert_bug_is_found, stress
+from tests.support.tiers import first_is_fast
 
 FAST = {"retry_seconds": 0.1, "answer_seconds": 2.0, "snapshot_every": 60}
 
@@ -178,12 +179,12 @@ def test_the_journal_is_bounded_by_keys_and_clients() -> None:
 # ---- at length
 
 
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("seed", first_is_fast(range(8)))
 def test_whatever_happens_it_stays_linearizable(seed: int) -> None:
     run(seed)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("block", range(4))
 def test_whatever_happens_at_length(block: int) -> None:
     for seed in range(10_000 + 50 * block, 10_050 + 50 * block):

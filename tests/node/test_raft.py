@@ -18,6 +18,7 @@ from tests.support.fake_network import FakeNetwork, PacketFaults
 from tests.support.raft_invariants import RaftInvariants
 from tests.support.steps import assert_progress, collect_messages, isolate, value_at, wait_for_answer, wait_until_equal
 from tests.support.stress import ProtocolViolation, RandomFaults, runs_until_found, stress
+from tests.support.tiers import first_is_fast
 
 FAST = {
     "heartbeat_seconds": 0.05,
@@ -101,6 +102,7 @@ def test_a_follower_refuses_for_certain_and_says_who_leads() -> None:
         assert (outcome.type, outcome.error, outcome.leader) == ("fail", "not the leader", "n1")
 
 
+@pytest.mark.slow
 def test_messages_leave_after_the_disk_write() -> None:
     net = FakeNetwork(Raft, 5, 2)
     checked = 0
@@ -193,6 +195,7 @@ def test_a_replica_that_was_cut_off_does_not_disturb_when_it_returns() -> None:
     assert net.leaders() == ["n1"] and net["n1"].term == 1
 
 
+@pytest.mark.slow
 def test_a_replica_that_does_not_hear_the_leader_does_not_disturb_it() -> None:
     net = network(5)
     net.cut("n1", "n2")
@@ -550,7 +553,7 @@ class ConstantElections(RandomFaults):
         self.net.restart(self.random.choice(self.net.replicas))
 
 
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("seed", first_is_fast(range(8)))
 def test_whatever_happens_it_stays_linearizable_and_recovers(seed: int) -> None:
     if seed < 6:
         stress(Raft, seed, 3 + 2 * (seed % 2), FAST, RaftInvariants)
@@ -558,7 +561,7 @@ def test_whatever_happens_it_stays_linearizable_and_recovers(seed: int) -> None:
         stress(Raft, seed, 3 + 2 * (seed % 2), CONSTANT_ELECTIONS, RaftInvariants, random_faults=ConstantElections)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("block", range(4))
 def test_whatever_happens_at_length(block: int) -> None:
     for seed in range(10_000 + 20 * block, 10_020 + 20 * block):
@@ -596,7 +599,7 @@ def test_random_faults_find_this_bug(bug: str, limit: int) -> None:
     assert caught(bug, limit, FAST, RandomFaults) is not None, f"{bug} went unnoticed in {limit} runs"
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(("bug", "limit"), RARE.items())
 def test_random_faults_find_this_bug_at_length(bug: str, limit: int) -> None:
     assert caught(bug, limit, FAST, RandomFaults) is not None, f"{bug} went unnoticed in {limit} runs"

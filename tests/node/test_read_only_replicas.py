@@ -296,7 +296,7 @@ def test_time_to_live_bounds_staleness_whatever_happens() -> None:
     assert sum(bounded(seed) for seed in range(3)) > 20
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_time_to_live_bounds_staleness_at_length() -> None:
     assert sum(bounded(seed) for seed in range(100, 130)) > 200
 

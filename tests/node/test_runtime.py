@@ -93,6 +93,7 @@ def test_what_is_sent_is_a_copy(tmp_path: Path) -> None:
         assert fixture.links["n2"].sent == [b'{"list":[1]}']
 
 
+@pytest.mark.slow
 def test_handlers_run_one_at_a_time(tmp_path: Path) -> None:
     inside = 0
     together: list[int] = []

@@ -282,6 +282,7 @@ def run(seed: int, protocol: type[Protocol] = TwoPhaseCommit, **options: Any) ->
     return stress(protocol, seed, 3 + 2 * (seed % 2), FAST | options, make_clients=make_clients, random_faults=Gentle)
 
 
+@pytest.mark.slow
 def test_whatever_happens_it_stays_linearizable() -> None:
     acknowledged = 0
     for seed in range(4):
@@ -290,7 +291,7 @@ def test_whatever_happens_it_stays_linearizable() -> None:
     assert acknowledged > 100
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("block", range(2))
 def test_whatever_happens_at_length(block: int) -> None:
     for seed in range(10_000 + 30 * block, 10_030 + 30 * block):

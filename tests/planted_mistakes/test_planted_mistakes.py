@@ -37,6 +37,7 @@ def verdicts(spec: RunSpec) -> dict[str, str]:
     return {name: run_checker(CHECKERS[name](), events, options).verdict for name in checkers}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", SCENARIOS)
 def test_clients_see_wrong_data_or_no_answer_only_with_the_mistake(name: str) -> None:
     (spec,) = load_campaign(SCENARIOS[name])

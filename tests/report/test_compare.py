@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
 from click.testing import CliRunner
 
 from rashomon.harness.cli.main import main
@@ -51,6 +52,7 @@ def test_runs_with_the_same_answers_part_at_the_first_event_that_one_lacks():
     assert rows[find_parting(rows)] == ComparedStep(None, KILLED)
 
 
+@pytest.mark.slow
 def test_the_command_plays_a_scenario_on_two_systems(tmp_path):
     done = CliRunner().invoke(main, ["compare", "lost-write", "--results", str(tmp_path)])
     assert done.exit_code == 0, done.output

@@ -74,6 +74,7 @@ def violation(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return KINDS["violation"](tmp_path_factory.mktemp("violation"))
 
 
+@pytest.mark.slow
 def test_errors_of_the_client_are_counted_and_its_mistakes_come_first(violation: Path, tmp_path: Path) -> None:
     folder = shutil.copytree(violation, tmp_path / "run")
     results = json.loads((folder / "results.json").read_text("utf-8"))
@@ -130,6 +131,7 @@ def test_the_verdict_comes_before_everything_else(violation: Path) -> None:
     assert sections == ["top", "findings", "time", "log", "faults", "checkers", "availability", "notes", "spec"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["valid", "violation", "nasty", "failed", "empty"])
 def test_a_page_is_one_well_formed_file_that_loads_nothing(tmp_path: Path, kind: str) -> None:
     page = read_page(KINDS[kind](tmp_path))
@@ -143,6 +145,7 @@ def test_a_page_is_one_well_formed_file_that_loads_nothing(tmp_path: Path, kind:
     assert len(page.scripts) == 2
 
 
+@pytest.mark.slow
 def test_strings_from_a_history_are_shown_and_nothing_more(tmp_path: Path) -> None:
     page = read_page(KINDS["nasty"](tmp_path))
     assert "</script><img src=x onerror=alert(1)>" in page.text
@@ -194,12 +197,14 @@ def test_more_operations_than_a_page_holds_leaves_a_stretch_around_the_finding(v
     assert data["findings"][0]["rows"]
 
 
+@pytest.mark.slow
 def test_the_size_stays_within_reason(tmp_path: Path) -> None:
     folder = SampleRun(pause_ms=8, faults=some_faults()).write(tmp_path)
     assert len(read_operations(read_run_folder(folder).events)) > 2_000
     assert write_report(folder).stat().st_size < 600_000
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("missing", FILES)
 def test_a_report_is_written_whatever_is_missing(violation: Path, tmp_path: Path, missing: str) -> None:
     folder = Path(shutil.copytree(violation, tmp_path / "run"))
@@ -207,6 +212,7 @@ def test_a_report_is_written_whatever_is_missing(violation: Path, tmp_path: Path
     assert f"{missing} is missing" in read_page(folder).text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("torn", FILES)
 def test_a_report_is_written_whatever_is_cut_short(violation: Path, tmp_path: Path, torn: str) -> None:
     folder = Path(shutil.copytree(violation, tmp_path / "run"))
@@ -532,6 +538,7 @@ statuses = records(
 )
 
 
+@pytest.mark.slow
 @settings(max_examples=25, deadline=None, suppress_health_check=list(HealthCheck), print_blob=True)
 @given(results=results, history=st.lists(events, max_size=10), sampled=st.lists(statuses | junk, max_size=4))
 def test_nonsense_never_keeps_a_report_from_being_written(

@@ -8,6 +8,8 @@ from pathlib import Path
 from typing import Any
 from xml.etree import ElementTree
 
+import pytest
+
 from rashomon.harness.report import write_index, write_junit, write_report
 from tests.support.sample_run import KINDS, NASTY, SampleRun
 
@@ -24,6 +26,7 @@ def case_of(path: Path) -> ElementTree.Element:
     return case
 
 
+@pytest.mark.slow
 def test_a_run_as_expected_passes(tmp_path: Path) -> None:
     SampleRun().write(tmp_path)
     write_report(tmp_path)
@@ -92,6 +95,7 @@ def test_any_character_makes_valid_xml(tmp_path: Path) -> None:
     assert failure is not None and "\U0001f600" in (failure.get("message") or "")
 
 
+@pytest.mark.slow
 def test_an_index_lists_every_run_newest_first_and_links_its_report(tmp_path: Path) -> None:
     campaign = tmp_path / "quick <start>"
     write_report(write_results(campaign / "20260101T100000-first #1", verdict="valid", as_expected=True))

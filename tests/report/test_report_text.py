@@ -20,6 +20,7 @@ def test_values_are_json_and_long_ones_say_how_long_they_are() -> None:
     assert text.value_text("x" * 400, limit=10) == '"xxxxxxxxx… (402 characters)'
 
 
+@pytest.mark.slow
 def test_a_value_that_nests_too_deeply_is_named_instead_of_shown() -> None:
     nested: Any = None
     for _ in range(200_000):

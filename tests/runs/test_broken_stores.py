@@ -51,6 +51,7 @@ def check_store(tmp_path, store, workload, rate=100, more=""):
     return run_checkers(make_checkers(spec, without=SIMULATION_CHECKERS), simulate(spec).events, check_options(spec))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("store", [Correct, *BROKEN_STORES], ids=lambda store: store.__name__)
 @pytest.mark.parametrize("workload", WORKLOADS.paths)
 def test_a_broken_store_is_a_violation_and_a_correct_one_is_valid(tmp_path, workload, store):
@@ -63,6 +64,7 @@ def test_every_exception_names_a_workload_that_exists():
     assert {workload for workload, _ in UNOBSERVABLE} <= set(WORKLOADS.paths)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("level", ["read-uncommitted", "read-committed", "serializable"])
 @pytest.mark.parametrize("store", [ForgetsOnRestart, DropsWrites], ids=lambda store: store.__name__)
 @pytest.mark.parametrize("workload", [name for name in WORKLOADS.paths if WORKLOADS[name].has_transactions()])

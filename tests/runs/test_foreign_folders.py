@@ -59,6 +59,7 @@ def test_whatever_run_yaml_lacks_it_is_not_repeated(folder: Path) -> None:
     assert rashomon("check", folder).exit_code == 3
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", ["replay", "shrink"])
 @pytest.mark.parametrize(
     ("change_to", "said"),
@@ -190,6 +191,7 @@ def test_a_run_differs_from_one_with_other_injections(folder: Path, tmp_path: Pa
     assert "partition 1 was injected in one of the runs only" in comparison.sentences
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", ["check", "report", "replay", "shrink"])
 def test_code_in_a_folder_is_not_run(folder: Path, command: str) -> None:
     (folder / "evil.py").write_text(CODE)
@@ -236,7 +238,7 @@ class Reads(Workload):
 """
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_own_classes_are_found_beside_the_campaign_and_later_where_they_were(tmp_path: Path) -> None:
     """From another folder. Without --trust only if they are the same; `check`, `replay` and `shrink` agree on that."""
 
@@ -272,6 +274,7 @@ def test_what_is_no_workload_is_not_called(folder: Path, trust: list[str]) -> No
     assert result.exit_code == 3 and f"{name} is no workload: name a model with --model" in result.output
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["logs/x.log", "history.jsonl", "run.yaml", "report.html", "sub/anything"])
 @pytest.mark.parametrize("target", ["/etc/passwd", "/dev/zero", "../../secret", "/etc"])
 def test_links_out_of_a_folder_are_refused(folder: Path, name: str, target: str) -> None:

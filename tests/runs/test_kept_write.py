@@ -36,6 +36,7 @@ def reads(spec):
     ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("system", KEEP)
 def test_the_replicas_that_kept_the_write_are_named_and_the_proof_can_be_repeated(system):
     spec = scenario(system)
@@ -64,6 +65,7 @@ def test_a_write_that_was_lost_was_kept_by_nobody():
     assert find_kept_write(spec, result.events, result.trace) is None
 
 
+@pytest.mark.slow
 def test_without_an_accident_after_the_answer_there_is_no_claim():
     for spec in load_campaign(find_campaign(Path("paxos")), Overrides(cluster="simulated")):
         if spec.scenario is not None and spec.expect == "valid":

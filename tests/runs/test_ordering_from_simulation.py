@@ -143,6 +143,7 @@ def test_the_command_says_what_real_replicas_can_not_repeat(
     assert "made by looking inside the simulated replicas" in said
 
 
+@pytest.mark.slow
 def test_a_replica_with_the_same_role_counts_as_the_same_target(tmp_path: Path) -> None:
     def history(folder: Path, target: str) -> Path:
         event = {"index": 0, "time": 1, "type": "ok", "process": "nemesis", "f": "inject", "fault": "partition"}
@@ -159,7 +160,7 @@ def test_a_replica_with_the_same_role_counts_as_the_same_target(tmp_path: Path) 
     assert not compare_runs(first, by_time).same
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_bug_shows_on_local_replicas(tmp_path: Path) -> None:
     folder = saved(spec(), tmp_path / "run")
     command = ["replay", str(folder), "--cluster", "local", "--times", "1", "--results", str(tmp_path)]

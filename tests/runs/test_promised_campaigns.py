@@ -61,12 +61,13 @@ def check_verdict(spec: RunSpec, folder: Path) -> None:
     assert results["verdict"] == spec.expect, "\n".join([str(results["error"]), *told])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("spec", SCENARIOS, ids=lambda spec: spec.case)
 def test_scenarios_have_their_expected_verdicts(spec: RunSpec, tmp_path: Path) -> None:
     check_verdict(spec, tmp_path)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("spec", DRAWN, ids=lambda spec: f"{spec.campaign}: {spec.case}")
 def test_drawn_cases_have_their_expected_verdicts(spec: RunSpec, tmp_path: Path) -> None:
     check_verdict(spec, tmp_path)

@@ -52,6 +52,7 @@ def test_a_run_leaves_what_every_run_leaves(tmp_path: Path) -> None:
     assert read_spec(tmp_path).cluster == "simulated"
 
 
+@pytest.mark.slow
 def test_a_run_with_a_finding_leaves_its_trace_up_to_there(tmp_path: Path) -> None:
     for seed in range(10):
         results = carried_out(simulated_spec(**LOSES_WRITES, seed=seed), tmp_path / str(seed))

@@ -14,6 +14,7 @@ from tests.support.specs import spec_of
 from tests.support.waiting import wait_for
 
 
+@pytest.mark.slow
 def test_it_is_found_when_it_is_in_the_file_and_not_before(tmp_path: Path) -> None:
     history = HistoryWriter(tmp_path / "history.jsonl")
     watch = ViolationWatch(spec_of(until_violation=True), tmp_path / "history.jsonl")
@@ -36,6 +37,7 @@ def test_it_is_found_when_it_is_in_the_file_and_not_before(tmp_path: Path) -> No
         history.close()
 
 
+@pytest.mark.slow
 def test_transactions_are_held_to_the_level_that_is_demanded(tmp_path: Path) -> None:
     history = HistoryWriter(tmp_path / "history.jsonl")
     spec = spec_of(

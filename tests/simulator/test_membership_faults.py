@@ -32,6 +32,7 @@ def run(folder: Path, fault: str, mode: str = "leader") -> tuple[SimulationResul
     return result, find_injections(result.events)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("fault", "targets"),
     [

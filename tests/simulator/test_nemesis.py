@@ -21,6 +21,7 @@ from rashomon.harness.simulator.runtime import SimulatedRuntime
 from rashomon.harness.spec import FaultChoice, FaultStream, NemesisSpec
 from rashomon.node.clock import SkewableClock
 from tests.support.fake_cluster import FakeCluster
+from tests.support.tiers import first_is_fast
 
 SIMULATED = [fault for fault in FAULTS if fault not in (*PACKET_FAULTS, *MEMBERSHIP_FAULTS)]
 
@@ -92,6 +93,7 @@ def one_after_the_other() -> Any:
         yield
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("seed", "streams"), [(0, 1), (1, 1), (0, 2), (1, 2), (0, 6), (1, 6)])
 def test_overlapping_faults_are_all_healed_and_never_called_ineffective(seed: int, streams: int) -> None:
     world = World(seed, *storm(streams))
@@ -114,7 +116,7 @@ def test_overlapping_faults_are_all_healed_and_never_called_ineffective(seed: in
         assert len(proved) >= 8
 
 
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("seed", first_is_fast(range(8)))
 def test_members_are_as_before_when_everything_is_healed(seed: int) -> None:
     options = [("join", {}), ("leave", {}), ("replace", {}), ("replace", {"by": "spare"}), ("kill", {}), ("wipe", {})]
     choices = [FaultChoice(fault=fault, options=given, for_seconds=6.0) for fault, given in options]
@@ -135,6 +137,7 @@ def test_members_are_as_before_when_everything_is_healed(seed: int) -> None:
     assert world.cluster.members() == ("n1", "n2", "n3", "n4", "n5")
 
 
+@pytest.mark.slow
 def test_the_same_seed_writes_the_same_history() -> None:
     histories = []
     for seed in (3, 3, 4):
@@ -160,6 +163,7 @@ def test_stopping_heals_everything_at_once(at_seconds: float) -> None:
     assert validate(world.events) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", SIMULATED)
 def test_faults_that_do_nothing_are_never_verified(fault: str) -> None:
     """On a cluster that does nothing of what it is told, no injection of any kind is proved."""

@@ -58,7 +58,7 @@ def specs_with_every_fault(seed: int, duration_seconds: float) -> list[RunSpec]:
     ]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(2, 4))
 def test_runs_repeat_exactly_in_another_process(seed: int) -> None:
     specs = specs_with_every_fault(seed, duration_seconds=6.0)
@@ -127,6 +127,7 @@ def test_a_handler_that_uses_its_io_is_not() -> None:
     simulate_twice(spec_of_alone(SingleReplica))
 
 
+@pytest.mark.slow
 def test_every_protocol_repeats_exactly_in_another_process_and_a_cheat_does_not() -> None:
     specs = specs_with_every_fault(seed=1, duration_seconds=0.8)
     here = []
@@ -164,6 +165,7 @@ def spec_with_survived_faults(name: str, seed: int, duration_seconds: float) -> 
 PROMISING = sorted({case.system.name for case in promised_cases()})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", PROMISING)
 def test_every_protocol_makes_progress_after_the_faults(name: str) -> None:
     simulated = simulate(spec_with_survived_faults(name, seed=1, duration_seconds=1.0), statuses=False)
@@ -189,7 +191,7 @@ def test_a_cluster_is_not_stalled_because_its_clients_use_none_of_the_replicas_t
         assert mode == "pinned" or used == {mode}, "the final reads, too"
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("name", PROMISING)
 def test_every_protocol_makes_progress_after_the_faults_of_many_seeds(name: str) -> None:
     for seed in range(2, 12):

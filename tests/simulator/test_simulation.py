@@ -51,6 +51,7 @@ class Impatient(NoProgress):
 # A run is a run
 
 
+@pytest.mark.slow
 def test_a_calm_run_comes_up_works_recovers_and_is_read() -> None:
     spec = simulated_spec()
     simulated = simulate_twice(spec)
@@ -68,6 +69,7 @@ def test_a_calm_run_comes_up_works_recovers_and_is_read() -> None:
     assert any("leads with ballot" in line for lines in simulated.logs.values() for line in lines)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(2))
 def test_a_stormy_run_is_linearizable_and_its_faults_are_proved(seed: int) -> None:
     spec = simulated_spec(nemesis=STORM, seed=seed, duration_seconds=2.5)
@@ -244,6 +246,7 @@ def test_packet_faults_end_before_liveness_is_tested() -> None:
         assert simulate(spec, statuses=False).stalled is None
 
 
+@pytest.mark.slow
 def test_replicas_killed_for_the_liveness_test_are_restarted() -> None:
     simulated = simulate_twice(simulated_spec())
     assert simulated.coverage["replicas"]["lives"] == 4

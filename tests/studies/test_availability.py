@@ -53,6 +53,7 @@ def nines_by_formula(mttf: float, mttr: float, replicas: int, least_down: int) -
     return -math.log10(sum(math.comb(replicas, n) * share**n * (1 - share) ** (replicas - n) for n in counts))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("mttf", "mttr", "replicas", "least_down"),
     [(MONTH, 60, 3, 1), (MONTH, 60, 3, 2), (MONTH, 60, 3, 3), (7_200, 60, 5, 3), (3_600, 2, 3, 2), (120, 60, 3, 2)],
@@ -101,6 +102,7 @@ def lost_by_each_replica(variant: AvailabilityVariant, replay_seconds: float = 0
     return [one.lost for one in measured[::2]]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", PROTOCOLS.paths)
 def test_every_shipped_protocol_is_measured(name: str) -> None:
     variant = variants_of([name])[0]
@@ -129,6 +131,7 @@ def test_two_phase_commit_waits_for_every_repair() -> None:
     )
 
 
+@pytest.mark.slow
 def test_only_a_cold_standby_replays() -> None:
     assert not any("replay" in lost for lost in lost_by_each_replica(HOT_STANDBY))
     fast, slow = (lost_by_each_replica(COLD_STANDBY, replay_seconds) for replay_seconds in (0.1, 1.0))
@@ -136,6 +139,7 @@ def test_only_a_cold_standby_replays() -> None:
     assert slow[2]["replay"] == pytest.approx(10 * fast[2]["replay"])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "variant", [AvailabilityVariant("raft", "raft"), COLD_STANDBY], ids=lambda variant: variant.title
 )
@@ -201,6 +205,7 @@ def availability(arguments: str) -> Result:
     return CliRunner().invoke(main, ["availability", "--jobs", "1", *arguments.replace("@", f"{__name__}:").split()])
 
 
+@pytest.mark.slow
 def test_the_table_and_the_picture_have_what_could_be_simulated() -> None:
     result = availability("--system @Silent --system two-phase-commit --system @Crashing --failures 10")
     assert result.exit_code == 4
@@ -212,6 +217,7 @@ def test_the_table_and_the_picture_have_what_could_be_simulated() -> None:
     assert {"3 replicas, each with MTTF 30 d and MTTR 60 s", "two-phase-commit", row[1]} <= texts
 
 
+@pytest.mark.slow
 def test_json_is_all_that_is_printed() -> None:
     result = availability("--system @Agreeing --replicas 1 --mttf 1.5h --mttr 2min --json --picture a/b.svg")
     assert result.exit_code == 0 and Path("a/b.svg").is_file()
@@ -220,6 +226,7 @@ def test_json_is_all_that_is_printed() -> None:
     assert printed["protocols"][0]["nines"] == pytest.approx(nines_by_formula(5_400, 120, 1, 1), abs=0.03)
 
 
+@pytest.mark.slow
 def test_verify_says_where_the_method_is_wrong() -> None:
     result = availability("--system @Agreeing --system @Tiring --mttf 10min --mttr 10s --verify 20min")
     assert result.exit_code == 2

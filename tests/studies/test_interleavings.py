@@ -101,7 +101,7 @@ def start(tmp_path: Path) -> Iterator[Start]:
         process.wait()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_levels_are_told_apart(start: Start) -> None:
     database = start(DATABASE)
     levels = {level: database.judge(level) for level in database.levels}
@@ -127,6 +127,7 @@ def test_without_the_option_there_is_one_level(start: Start) -> None:
     assert database.judge("").literature == "snapshot isolation"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("level", "right", "wrong", "sentence"),
     [

@@ -97,6 +97,7 @@ def test_a_balancer_is_sent_no_content() -> None:
 # ---- the table
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("replicas", "ocean_ms"), [(3, 40.0), (5, 55.0)])
 @pytest.mark.parametrize(
     ("protocol", "function", "waited_for", "sent_to_each"),

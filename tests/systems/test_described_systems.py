@@ -322,6 +322,7 @@ def system_with_headers(folder: Path, text: str = HEADERS) -> DescribedSystem:
     return system
 
 
+@pytest.mark.slow
 def test_requests_have_headers_options_and_results_of_statuses(tmp_path: Path, secret: pytest.MonkeyPatch) -> None:
     system = system_with_headers(tmp_path)
     assert "correct horse" not in " ".join(system.client_command)

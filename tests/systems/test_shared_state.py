@@ -110,11 +110,13 @@ def found(folder: Path, body: str) -> list[str]:
     return names
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", SHARED)
 def test_what_outlives_an_object_and_remembers_operations_is_named(tmp_path: Path, name: str) -> None:
     assert found(tmp_path, SHARED[name]) == [name]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", HARMLESS)
 def test_what_remembers_no_operations_is_not_accused(tmp_path: Path, name: str) -> None:
     assert found(tmp_path, HARMLESS[name]) == []

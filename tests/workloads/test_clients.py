@@ -84,6 +84,7 @@ def events_of(history: HistoryWriter) -> list[Event]:
 # One attempt: what came of it
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("mode", "outcome", "executed"),
     [
@@ -154,6 +155,7 @@ def test_proxies_in_the_environment_are_ignored(service: FakeService, monkeypatc
     session.close()
 
 
+@pytest.mark.slow
 def test_every_request_has_the_full_timeout(service: FakeService, session: Connections) -> None:
     """What the exchange before took of its time is not taken from the next one on the same connection."""
     service.modes["n1"] = "slow"
@@ -246,6 +248,7 @@ def test_an_operation_fails_if_every_attempt_fails(service: FakeService) -> None
     assert perform(service)[0].type == "fail"
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("hasty")
 @pytest.mark.parametrize("mode", ["hang", "hang before", "close", "close before", "info", "garbage"])
 def test_a_lost_attempt_stays_unknown_after_a_later_failure(service: FakeService, mode: str) -> None:
@@ -256,6 +259,7 @@ def test_a_lost_attempt_stays_unknown_after_a_later_failure(service: FakeService
     assert perform(service)[0].type == "info"
 
 
+@pytest.mark.slow
 def test_a_later_success_settles_a_lost_attempt_and_nothing_is_done_twice(service: FakeService) -> None:
     service.modes["n1"] = "close"
     outcome, replica, attempts = perform(service)
@@ -278,6 +282,7 @@ def test_a_lost_attempt_is_not_repeated_if_the_system_does_not_recognize_repetit
     assert service.requests_of("p5") == [("n1", 8)]
 
 
+@pytest.mark.slow
 def test_a_pinned_client_repeats_only_lost_attempts(service: FakeService) -> None:
     service.leader = "n3"
     assert perform(service, moves=False)[0].type == "fail"
@@ -407,6 +412,7 @@ def test_all_clients_use_the_replica_that_is_named(service: FakeService, history
     assert {event["replica"] for event in events_of(history)} == {"n3"}
 
 
+@pytest.mark.slow
 def test_clients_wait_longer_and_longer_for_a_cluster_that_is_down(
     service: FakeService, history: HistoryWriter
 ) -> None:
@@ -480,6 +486,7 @@ def test_final_reads_are_done_by_fresh_processes_through_several_replicas(
         assert {event["result"] for event in reads} == {service.values.get(key)}
 
 
+@pytest.mark.slow
 def test_final_reads_are_repeated_until_they_succeed_or_time_is_up(
     service: FakeService, history: HistoryWriter
 ) -> None:

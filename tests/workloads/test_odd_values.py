@@ -85,6 +85,7 @@ def differs_from_model(kind: type[Machine], seed: int) -> bool:
     return False
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", CARELESS, ids=lambda kind: kind.__name__)
 def test_a_careless_machine_gives_wrong_results_soon(kind: type[Machine]) -> None:
     seed = next((seed for seed in range(100) if differs_from_model(kind, seed)), None)

@@ -59,6 +59,7 @@ def live(workload: Workload, count: int, weights: list[int]) -> tuple[list[dict[
     return history, state
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", NAMES)
 def test_clients_that_work_one_after_the_other_are_serializable(name: str) -> None:
     history, state = live(make(name), 1500, [1] * CLIENTS)
@@ -100,6 +101,7 @@ def test_without_skew_keys_are_alike_and_readers_can_see_all_of_them() -> None:
     assert {len(steps) for steps in reads} == {8}
 
 
+@pytest.mark.slow
 def test_slow_clients_go_on_with_the_keys_of_the_others() -> None:
     history, _ = live(make("list-append", writes_per_key=20), 3000, [9, 9, 9, 9, 9, 1])
     latest: dict[int, str] = {}

@@ -46,6 +46,7 @@ def verdicts(spec: RunSpec) -> set[str]:
     return {run_checker(CHECKERS[name](), events, options).verdict for name in ("linearizable", "liveness")}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("mistake", MISTAKES)
 def test_only_the_mistake_breaks_the_promise(mistake: str) -> None:
     (spec,) = load_campaign(FOLDER / f"{mistake}.scenario.yaml")
@@ -63,6 +64,7 @@ def test_the_campaign_to_be_explored_is_that_of_the_correct_protocol(mistake: st
     assert corrected(explored, mistake).model_copy(update=names) == correct
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("protocol", CORRECT)
 def test_no_violation_of_the_correct_protocol(protocol: str) -> None:
     (spec,) = load_campaign(FOLDER / f"{protocol}.yaml")
