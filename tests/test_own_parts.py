@@ -18,7 +18,7 @@ from rashomon.harness.clusters.process_ids import is_stopped
 from rashomon.harness.fault_catalogue import make_fault
 from rashomon.harness.systems.system import Place
 from tests.support.dictionary import Dictionary
-from tests.support.proxy import free_port
+from tests.support.ports import free_port
 from tests.support.waiting import wait_for
 
 

@@ -35,6 +35,14 @@ def holder() -> Iterator[subprocess.Popen[str]]:
         process.kill()
 
 
+@pytest.fixture
+def single_block(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Limit the range to one block that is free: `free_port` holds some blocks for as long as the tests run."""
+    lease = PortLease(1)
+    lease.release()
+    monkeypatch.setattr(ports, "_blocks", lambda: [lease.ports[0] - lease.ports[0] % ports.BLOCK])
+
+
 def held_by(process: subprocess.Popen[str]) -> set[int]:
     assert process.stdout
     return {int(port) for port in process.stdout.readline().split()}
@@ -57,7 +65,8 @@ def test_two_leases_of_one_process_share_no_port() -> None:
 def test_leases_of_two_processes_share_no_port(holder: subprocess.Popen[str], monkeypatch: pytest.MonkeyPatch) -> None:
     taken = held_by(holder)
     start = min(taken) - min(taken) % ports.BLOCK
-    monkeypatch.setattr(ports, "_blocks", lambda: [start, FIRST if start != FIRST else FIRST + ports.BLOCK])
+    others = ports._blocks()
+    monkeypatch.setattr(ports, "_blocks", lambda: [start, *others])
     lease = PortLease(10)
     assert not set(lease.ports) & taken
     lease.release()
@@ -76,8 +85,8 @@ def test_the_ports_of_a_process_that_was_killed_are_free_again(
     lease.release()
 
 
-def test_a_released_lease_can_be_had_again(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(ports, "_blocks", lambda: [FIRST])
+@pytest.mark.usefixtures("single_block")
+def test_a_released_lease_can_be_had_again() -> None:
     lease = PortLease(5)
     lease.release()
     lease.release()
@@ -86,8 +95,8 @@ def test_a_released_lease_can_be_had_again(monkeypatch: pytest.MonkeyPatch) -> N
     again.release()
 
 
-def test_a_port_that_somebody_listens_on_is_left_out(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(ports, "_blocks", lambda: [FIRST])
+@pytest.mark.usefixtures("single_block")
+def test_a_port_that_somebody_listens_on_is_left_out() -> None:
     lease = PortLease(1)
     wanted = lease.ports[0]
     lease.release()
@@ -97,8 +106,8 @@ def test_a_port_that_somebody_listens_on_is_left_out(monkeypatch: pytest.MonkeyP
         lease.release()
 
 
-def test_too_many_ports_are_refused_in_one_sentence_and_nothing_stays_locked(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(ports, "_blocks", lambda: [FIRST])
+@pytest.mark.usefixtures("single_block")
+def test_too_many_ports_are_refused_in_one_sentence_and_nothing_stays_locked() -> None:
     with pytest.raises(ClusterError, match=r"needs 50 free ports .* end other clusters or take fewer replicas"):
         PortLease(50)
     lease = PortLease(1)

@@ -26,7 +26,7 @@ from rashomon.harness.explore.dask_executor import DaskExecutor
 from rashomon.harness.explore.executor import describe_error
 from rashomon.harness.explore.exploration import Exploration, ExplorationBudget
 from tests.support import fake_runs, tasks
-from tests.support.proxy import free_port
+from tests.support.ports import free_port
 from tests.support.specs import spec_of
 from tests.support.waiting import wait_for
 

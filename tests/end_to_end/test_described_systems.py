@@ -25,7 +25,6 @@ import pytest
 from rashomon.harness.campaign.load import find_campaign, load_campaign
 from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.clusters.kinds import running_behind_proxies
-from rashomon.harness.clusters.ports import PortLease
 from rashomon.harness.report.log_lines import read_log_lines
 from rashomon.harness.report.page import notes_on_client
 from rashomon.harness.runs.checked_clients import PASSED
@@ -36,6 +35,7 @@ from rashomon.harness.systems.system import System
 from tests.support.dictionary import SERVER
 from tests.support.manual import code_blocks
 from tests.support.ordinary_user import NOBODY, as_ordinary_user
+from tests.support.ports import free_port
 from tests.support.proxy import ProxyProcess
 from tests.support.trial import Trial, ended, read_until
 from tests.support.waiting import wait_for
@@ -568,11 +568,9 @@ def three_etcds(folder: Path) -> Iterator[list[str]]:
     They hear from each other 50 ms late, so that a follower's copy is certainly old for a while after each write.
     """
     require_program("etcd")
-    lease = PortLease(9)
-    peers, proxies, clients = ([f"127.0.0.1:{port}" for port in lease.ports[first : first + 3]] for first in (0, 3, 6))
+    peers, proxies, clients = ([f"127.0.0.1:{free_port()}" for _ in range(3)] for _ in range(3))
     everybody = ",".join(f"e{number}=http://{proxy}" for number, proxy in enumerate(proxies))
     with ExitStack() as processes:
-        processes.callback(lease.release)
         server = processes.enter_context(ProxyProcess(seed=1))
         for number, (peer, proxy, client) in enumerate(zip(peers, proxies, clients, strict=True)):
             server.api.do("POST", "/proxies", {"name": f"e{number}", "listen": proxy, "upstream": peer})
@@ -646,7 +644,7 @@ def test_a_cluster_that_runs_already_is_judged_and_left_as_it_was(trial: Trial) 
 
 
 def test_a_cluster_that_runs_already_is_reached_by_proxies_where_clients_have_no_networks(tmp_path: Path) -> None:
-    (port,) = (lease := PortLease(1)).ports
+    port = free_port()
     with subprocess.Popen([sys.executable, str(SERVER), "127.0.0.1", str(port)]) as server:
         try:
             wait_for(lambda: is_open(port))
@@ -668,7 +666,6 @@ def test_a_cluster_that_runs_already_is_reached_by_proxies_where_clients_have_no
             results = run(case, tmp_path / "run", NoProgress(), threading.Event(), create)
         finally:
             server.kill()
-            lease.release()
     assert results["verdict"] == "valid", results
     assert results["faults"]["verified"] == 3, results["faults"]
     assert results["notes"][0].startswith("clients have no network of their own here")

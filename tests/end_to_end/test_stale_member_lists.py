@@ -13,10 +13,10 @@ from typing import Any
 import pytest
 
 from rashomon.harness.clusters.kinds import make_cluster
-from rashomon.harness.clusters.ports import PortLease
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.described import SHIPPED_SYSTEMS
 from rashomon.node.protocol import SERVER, SPARE
+from tests.support.ports import free_port
 from tests.support.waiting import wait_for
 from tests.support.wired import require_networks
 
@@ -32,9 +32,8 @@ def etcd_client(port: int, timeout: float) -> Any:
 @pytest.mark.skipif(not shutil.which("etcd"), reason="etcd is not installed: `sudo scripts/install-systems etcd`")
 def test_etcd_confirms_a_change_only_with_a_majority(tmp_path: Path) -> None:
     with ExitStack() as stack:
-        lease = PortLease(4)
-        stack.callback(lease.release)
-        urls = [f"http://127.0.0.1:{port}" for port in lease.ports]
+        ports = [free_port() for _ in range(4)]
+        urls = [f"http://127.0.0.1:{port}" for port in ports]
         processes = []
         for name, client_url, peer_url in (("a", urls[0], urls[2]), ("b", urls[1], urls[3])):
             command = ["etcd", "--name", name, "--data-dir", str(tmp_path / name)]
@@ -47,17 +46,17 @@ def test_etcd_confirms_a_change_only_with_a_majority(tmp_path: Path) -> None:
         changes = [("join", "127.0.0.1"), ("leave", "n9")]
 
         def confirms_both() -> bool:
-            with etcd_client(lease.ports[0], 5) as client, suppress(OSError, RuntimeError):
+            with etcd_client(ports[0], 5) as client, suppress(OSError, RuntimeError):
                 return all(getattr(client, f)(name) is None for f, name in changes)
             return False
 
         wait_for(confirms_both)
         processes[1].kill()
         processes[1].wait()
-        with etcd_client(lease.ports[0], 30) as client:
+        with etcd_client(ports[0], 30) as client:
             assert client.members() == ["127.0.0.1"]
         for f, name in changes:
-            with etcd_client(lease.ports[0], 0.3) as client, pytest.raises((TimeoutError, RuntimeError)):
+            with etcd_client(ports[0], 0.3) as client, pytest.raises((TimeoutError, RuntimeError)):
                 getattr(client, f)(name)
 
 

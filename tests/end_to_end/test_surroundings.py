@@ -18,9 +18,9 @@ import pytest
 
 from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.clusters.kinds import processes_behind_proxies, processes_in_namespaces, running_behind_proxies
-from rashomon.harness.clusters.ports import PortLease
 from rashomon.harness.systems.by_name import make_system
 from tests.support.dictionary import SERVER, Dictionary
+from tests.support.ports import free_port
 from tests.support.trial import Trial
 from tests.support.waiting import wait_for
 from tests.support.wired import require_networks
@@ -92,7 +92,7 @@ def test_the_web_proxy_of_the_caller_is_not_used(trial: Trial) -> None:
 @contextmanager
 def running_server() -> Iterator[str]:
     """Run a server in the network of this process, and yield its address."""
-    (port,) = (lease := PortLease(1)).ports
+    port = free_port()
     address = f"127.0.0.1:{port}"
 
     def answers() -> bool:
@@ -106,7 +106,6 @@ def running_server() -> Iterator[str]:
             yield address
         finally:
             server.kill()
-            lease.release()
 
 
 @pytest.mark.usefixtures("web_proxy")

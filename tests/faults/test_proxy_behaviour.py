@@ -16,6 +16,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from tests.support.ports import free_port
 from tests.support.proxy import (
     GIVE_UP_SECONDS,
     LIMIT_SECONDS,
@@ -25,7 +26,6 @@ from tests.support.proxy import (
     ProxyProcess,
     accept,
     address_of,
-    free_port,
     real_server,
     receive,
     receive_to_end,

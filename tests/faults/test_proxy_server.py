@@ -13,7 +13,8 @@ import sys
 import pytest
 
 from rashomon.faults.proxy.http_server import MAX_BODY_BYTES, MAX_CLIENTS, MAX_HEAD_BYTES
-from tests.support.proxy import LIMIT_SECONDS, ProxyProcess, free_port, receive, receive_to_end
+from tests.support.ports import free_port
+from tests.support.proxy import LIMIT_SECONDS, ProxyProcess, receive, receive_to_end
 
 CHUNKED = b"POST /proxies HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n"
 

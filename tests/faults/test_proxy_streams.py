@@ -19,6 +19,7 @@ from rashomon.faults.proxy.connection import ClientSocket, Connection
 from rashomon.faults.proxy.proxy import Proxy
 from rashomon.faults.proxy.stream import BUFFER_BYTES, ByteCounters
 from rashomon.faults.proxy.toxics import StreamName
+from tests.support.ports import free_port
 from tests.support.proxy import (
     GIVE_UP_SECONDS,
     LIMIT_SECONDS,
@@ -29,7 +30,6 @@ from tests.support.proxy import (
     accept,
     address_of,
     eventually,
-    free_port,
     receive,
     receive_to_end,
     receives_anything,

@@ -18,6 +18,7 @@ import pytest
 
 from rashomon.faults.cluster import CLEAR, Condition, Link, Mode, Network, NetworkError
 from rashomon.faults.toxiproxy import ProxyAddress, ToxiproxyNetwork, wait_for_server
+from tests.support.ports import free_port
 from tests.support.proxy import (
     GIVE_UP_SECONDS,
     LIMIT_SECONDS,
@@ -26,7 +27,6 @@ from tests.support.proxy import (
     CountingUpstream,
     ProxyProcess,
     eventually,
-    free_port,
     real_server,
 )
 

@@ -13,6 +13,7 @@ import pytest
 
 from rashomon.node import links as module
 from rashomon.node.links import Sender, check_address, ping
+from tests.support.ports import free_port
 from tests.support.replica_peer import Peer
 from tests.support.replica_protocols import FakeTime
 from tests.support.waiting import wait_for
@@ -33,8 +34,7 @@ def number(value: int) -> bytes:
 
 
 def unused_address() -> str:
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        return f"http://127.0.0.1:{listener.getsockname()[1]}"
+    return f"http://127.0.0.1:{free_port()}"
 
 
 def settled(sender: Sender, count: int) -> bool:

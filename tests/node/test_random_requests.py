@@ -17,7 +17,8 @@ from rashomon.node.machines import MACHINES
 from rashomon.node.protocols import PROTOCOLS
 from tests.node.test_app import ALONE, TOKEN, ReplicaApps
 from tests.support.mutations import INPUTS, ODD_VALUES, SEED, damage, mutate
-from tests.support.proxy import LIMIT_SECONDS, ProxyProcess, free_port, receive_to_end
+from tests.support.ports import free_port
+from tests.support.proxy import LIMIT_SECONDS, ProxyProcess, receive_to_end
 
 SYSTEMS = [(protocol, machine) for protocol in PROTOCOLS for machine in MACHINES]
 VALUES = [None, "ann", 1, [1, 2], ["ann", "vase"], ["ann", "vase", 10]]
