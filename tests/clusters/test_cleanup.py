@@ -16,8 +16,9 @@ import pytest
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters import cleanup
-from rashomon.harness.clusters.cleanup import ClusterRecord, clean_up, find_detached, records, state_folder, try_lock
+from rashomon.harness.clusters.cleanup import clean_up
 from rashomon.harness.clusters.process_ids import ProcessId, _info_from_ps, identify, is_alive, is_stopped, kill
+from rashomon.harness.clusters.records import ClusterRecord, find_detached, records, state_folder, try_lock
 from tests.support.waiting import wait_for
 
 Sleeper = subprocess.Popen[bytes]
@@ -181,7 +182,7 @@ def test_a_folder_that_is_a_link_to_somewhere_is_refused(tmp_path: Path) -> None
 
 def test_a_lock_is_held_by_one_and_falls_when_its_holder_is_killed(tmp_path: Path) -> None:
     code = (
-        "from rashomon.harness.clusters.cleanup import try_lock\n"
+        "from rashomon.harness.clusters.records import try_lock\n"
         "lock = try_lock('docker')\nprint('held', flush=True)\ninput()"
     )
     environment = {**os.environ, "TMPDIR": str(tmp_path)}

@@ -13,10 +13,11 @@ from click.testing import CliRunner, Result
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.cli.main import main
 from rashomon.harness.clusters import detached, failed_starts
-from rashomon.harness.clusters.cleanup import ClusterRecord, clean_up, records
+from rashomon.harness.clusters.cleanup import clean_up
 from rashomon.harness.clusters.detached import DetachedReplica
 from rashomon.harness.clusters.hosts import containers
 from rashomon.harness.clusters.process_ids import is_alive
+from rashomon.harness.clusters.records import ClusterRecord, records
 from rashomon.harness.systems.system import Place
 
 Start = Callable[[str], ClusterRecord]

@@ -7,6 +7,7 @@ import time
 import pytest
 
 from rashomon.faults.cluster import ClusterError
+from rashomon.harness.clusters.health import wait_until_healthy
 from rashomon.harness.clusters.kinds import processes_behind_proxies
 from rashomon.harness.systems.shipped_replicas import ShippedReplicas
 from rashomon.harness.systems.system import Place
@@ -31,11 +32,11 @@ class NeverLed(ShippedReplicas):
 
 def test_a_replica_that_answers_with_a_status_is_not_called_silent(monkeypatch: pytest.MonkeyPatch) -> None:
     cluster = processes_behind_proxies(2, Answers503("raft"))
-    cluster._places = {replica: Place(replica, "127.0.0.1", 1, 2) for replica in cluster.replicas}
-    monkeypatch.setattr(cluster, "deaths", list)
+    cluster._replicas.places = {replica: Place(replica, "127.0.0.1", 1, 2) for replica in cluster.replicas}
+    monkeypatch.setattr(cluster._replicas, "deaths", list)
     monkeypatch.setattr(cluster.host, "end_of_log", lambda replica: "")
     with pytest.raises(ClusterError, match=r"n2 gave no usable answer \(RuntimeError \(client.py:9\): status 503\)$"):
-        cluster._wait_until_healthy(time.monotonic())
+        wait_until_healthy(cluster._replicas, time.monotonic())
 
 
 @pytest.mark.parametrize(
@@ -47,7 +48,7 @@ def test_a_replica_that_answers_with_a_status_is_not_called_silent(monkeypatch: 
 )
 def test_many_replicas_get_more_time_and_a_hint(monkeypatch: pytest.MonkeyPatch, replicas: int, sentence: str) -> None:
     cluster = processes_behind_proxies(replicas, NeverLed("raft"))
-    cluster._places = {replica: Place(replica, "127.0.0.1", 1, 2) for replica in cluster.replicas}
-    monkeypatch.setattr(cluster, "deaths", list)
+    cluster._replicas.places = {replica: Place(replica, "127.0.0.1", 1, 2) for replica in cluster.replicas}
+    monkeypatch.setattr(cluster._replicas, "deaths", list)
     with pytest.raises(ClusterError, match=sentence):
-        cluster._wait_until_healthy(time.monotonic())
+        wait_until_healthy(cluster._replicas, time.monotonic())

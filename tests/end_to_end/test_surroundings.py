@@ -232,7 +232,7 @@ def test_a_replica_that_is_killed_while_it_is_prepared_is_prepared_again(folder:
     """Half of its files would be there, so its folder would not be empty."""
     prepare = "mkdir first; touch first/file; until [ -e $HERE/go ]; do sleep 0.1; done; touch second"
     with described_cluster(folder, 1, prepare=prepare, run=f"test -e second; {SERVE}") as cluster:
-        first = cluster._places["n1"].folder / "first" / "file"
+        first = cluster._replicas.places["n1"].folder / "first" / "file"
         wait_for(first.exists)
         cluster.kill("n1")
         (folder / "go").touch()

@@ -1,6 +1,6 @@
 """All processes of one cluster on this machine, and the folder for its files.
 
-They are on record (`rashomon.harness.clusters.cleanup`). So if the harness is killed, a process of its own ends all others
+They are on record (`rashomon.harness.clusters.records`). So if the harness is killed, a process of its own ends all others
 (`rashomon.harness.clusters.guard`), and the next command removes their files.
 """
 
@@ -13,16 +13,16 @@ import shutil
 import signal
 import subprocess
 import threading
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
 from rashomon.faults.cluster import ClusterError, ReplicaState
-from rashomon.harness.clusters.cleanup import ClusterRecord
 from rashomon.harness.clusters.guard import start_guard
 from rashomon.harness.clusters.ports import PortLease
 from rashomon.harness.clusters.process_ids import is_stopped
 from rashomon.harness.clusters.programs.inside import WEB_PROXY
+from rashomon.harness.clusters.records import ClusterRecord
 from rashomon.harness.clusters.waiting import wait_until
 from rashomon.harness.systems.death import last_line
 from rashomon.harness.systems.redact import redact
@@ -83,8 +83,11 @@ class Children:
                     return
         data.mkdir(parents=True, exist_ok=True)
 
-    def close(self) -> None:
-        """Kill every process, and remove the files. Processes that have ended already are no error."""
+    def close(self, before_removal: Callable[[], None] | None = None) -> None:
+        """Kill every process, and remove the files. Processes that have ended already are no error.
+
+        `before_removal` is called when the processes are gone. If it raises, the record stays for the next command.
+        """
         with self._spawning:
             self._closed = True
         for name in self._processes:
@@ -96,6 +99,8 @@ class Children:
             self._leases.pop().release()
         if self._record:
             self._record.stop_children()  # what the replicas themselves have started
+            if before_removal:
+                before_removal()
             self._record.remove()
             self._record = None
         self._dismiss_guard()

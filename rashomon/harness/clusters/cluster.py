@@ -18,18 +18,18 @@ can be started, emptied and stopped::
 Leaving the `with` block undoes what entering did, whatever happened in between: kills, pauses and cut links included.
 Containers that were up before stay up, healed and healthy. If the harness itself is killed, the next `rashomon` command stops
 what is left (`rashomon.harness.clusters.cleanup`).
+
+`RealCluster` starts and stops the parts in order. It delegates the life cycle of single replicas to `replicas.py`, membership
+changes to `membership.py`, and waiting for a working cluster to `health.py`.
 """
 
 from __future__ import annotations
 
 import logging
-import re
 import shutil
-import threading
 import time
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
-from dataclasses import replace
 from pathlib import Path
 from types import TracebackType
 from typing import Any, Literal, Self, final
@@ -52,30 +52,19 @@ from rashomon.faults.cluster import (
 )
 from rashomon.faults.parallel import in_parallel
 from rashomon.faults.targets import reported_members
-from rashomon.harness.clusters import failed_starts
-from rashomon.harness.clusters.cleanup import find_detached, present_folder
+from rashomon.harness.clusters import failed_starts, health
 from rashomon.harness.clusters.hosts.host import Host, LogTimes
+from rashomon.harness.clusters.membership import ClusterMembership
 from rashomon.harness.clusters.networks.network import ClusterNetwork
-from rashomon.harness.clusters.waiting import POLL_SECONDS, wait_until
+from rashomon.harness.clusters.records import find_detached, present_folder
+from rashomon.harness.clusters.replicas import ReplicaSet
 from rashomon.harness.files import LEAST_FREE_BYTES
 from rashomon.harness.systems.client import Client, Connections
-from rashomon.harness.systems.death import Death, describe_death, last_lines
-from rashomon.harness.systems.member_changes import ASK_SECONDS, ask_until_confirmed
+from rashomon.harness.systems.death import Death
 from rashomon.harness.systems.system import Place, System
-from rashomon.node.protocol import SERVER, SPARE
 
 _log = logging.getLogger(__name__)
 
-_READY_SECONDS = 20.0
-_READY_SECONDS_PER_REPLICA = 1.0  # in addition: they all start at once
-_RESTART_SECONDS = 5.0
-"""How long a restarted replica is waited for if it may need others, which are down or cut off."""
-_MISTAKEN_SECONDS = 5.0
-_UNREADABLE = re.compile(r"\(mistake in |`role` got status [34]")
-"""In errors that waiting doesn't mend. A status from 500 on may be that of a replica that is starting."""
-_STATUS = re.compile(r"\bstatus \d{3}\b")
-"""In an error that was an answer."""
-_MANY_REPLICAS = 5
 _STARTS = 3
 
 
@@ -88,22 +77,9 @@ class RealCluster:
         self.host = host
         self.network = network
         self.system = system
-        self.replicas = names(replicas)
-        self._places: dict[str, Place] = {}
+        self._replicas = ReplicaSet(host, system, names(replicas))
+        self._membership = ClusterMembership(self._replicas, lambda: reported_members(self))
         self._is_connected = False
-        self._down_on_purpose: set[str] = set()
-        self._dead: set[str] = set()
-        """Replicas that are down because they died on their own."""
-        self._unreported_deaths: list[Death] = []
-        self._skewed: set[str] = set()
-        self._last_statuses: dict[str, dict[str, Any] | None] = {}
-        self._known_members: tuple[str, ...] = ()
-        self._changing_members = threading.Lock()
-        self._changing: set[str] = set()
-        """Replicas that join or leave now. A program may end when it is no member any more, which is no crash."""
-        self._has_run = False
-        self._locks = {replica: threading.RLock() for replica in self.replicas}
-        """Held while a replica is killed, restarted, paused or resumed."""
 
     # Life
 
@@ -130,18 +106,16 @@ class RealCluster:
                 self._take_down()
 
     def _start_parts(self) -> None:
-        self._down_on_purpose.clear()
         self.host.open()
         self.network.open()
-        self._places = {replica: self._place(replica) for replica in self.replicas}
+        places = {replica: self._place(replica) for replica in self.replicas}
         self.system.start_clients(self.network.run_clients, self.replicas)
-        for replica in self.replicas:
-            self.host.start(self._places[replica], self.system)
+        self._replicas.start_all(places)
         self.network.connect()
         self._is_connected = True
         if not self.system.needs_others:
             for replica in self.replicas:
-                self._wait_until_ready(replica)
+                self._replicas.wait_until_ready(replica)
 
     def _place(self, replica: str) -> Place:
         peers = {peer: self.network.address(Link(replica, peer)) for peer in self.replicas if peer != replica}
@@ -164,7 +138,7 @@ class RealCluster:
                 self.host.wait_until_healthy()
         finally:
             self._is_connected = False
-            self._down_on_purpose.update(self.replicas)
+            self._replicas.expect_shutdown()
             self.network.close()
             self.host.close()
 
@@ -179,7 +153,7 @@ class RealCluster:
 
     def leave_running(self) -> None:
         """Let the cluster run on when the `with` block and this process end. To be called within the block."""
-        places = [self._places[replica] for replica in self.replicas]
+        places = [self._replicas.places[replica] for replica in self.replicas]
         parts = {**self.host.facts(), **self.network.facts(), **self.system.facts_for_commands(places)}
         self.host.leave_running({"replicas": [*self.replicas], **parts})
 
@@ -189,7 +163,7 @@ class RealCluster:
         `run` names the run, so that replicas can refuse late messages of an earlier run. Returns when every replica answers
         and, if the system has leaders, a replica leads. Raises `ClusterError` if that takes too long.
         """
-        if self._has_run:
+        if self._replicas.has_run:
             self._begin_run(run, seed)
             return
         with self._explaining_failure():
@@ -197,30 +171,18 @@ class RealCluster:
         failed_starts.forget()
 
     def _begin_run(self, run: str, seed: int) -> None:
-        deadline = time.monotonic() + self._ready_seconds
+        deadline = time.monotonic() + self._replicas.ready_seconds
         self._repair()
-        self._unreported_deaths.clear()  # they belong to an earlier run
-        self._known_members = ()
-        if self._has_run and not self.system.begin_run_erases:
+        self._replicas.forget_deaths()  # they belong to an earlier run
+        self._membership.reset()
+        if self._replicas.has_run and not self.system.begin_run_erases:
             self.system.found_again()
-            in_parallel(self._start_empty, self.replicas)
-        self._has_run = True
-        self._assemble(deadline)
-        places = [self._places[replica] for replica in self.replicas]
+            in_parallel(self._replicas.start_empty, self.replicas)
+        self._replicas.has_run = True
+        health.assemble(self._replicas, deadline)
+        places = [self._replicas.places[replica] for replica in self.replicas]
         self.system.begin_run(places, run, seed, deadline - time.monotonic())
-        self._wait_until_healthy(deadline)
-
-    def _assemble(self, deadline: float) -> None:
-        place, command = self._places[self.replicas[0]], self.system.assemble_command
-        variables = self.system.environment(place)
-        while command and (
-            reason := self.host.execute(place, command, variables, max(0.0, deadline - time.monotonic()))
-        ):
-            if deaths := self.deaths():
-                raise ClusterError(deaths[0].sentence)
-            if time.monotonic() > deadline:
-                raise ClusterError(f"`assemble` did not succeed within {self._ready_seconds:g} s: {reason}")
-            time.sleep(0.2)
+        health.wait_until_healthy(self._replicas, deadline)
 
     def add_replica(self) -> str:
         """Start one more replica while a run goes on, with links to and from all others. Returns its name.
@@ -231,16 +193,14 @@ class RealCluster:
         if not self.host.can_grow:
             raise ClusterError(f"{replica} can't be added to this cluster: start it with more replicas")
         self.network.add(replica)
-        self._locks[replica] = threading.RLock()
-        self.replicas = (*self.replicas, replica)
-        self._places |= {each: replace(self._place(each), start=self._starts(each)) for each in self.replicas}
-        self.host.start(self._places[replica], self.system)
+        self._replicas.add(replica, self._place)
         return replica
 
-    def _starts(self, replica: str) -> int:
-        return self._places[replica].start if replica in self._places else 1
-
     # What it is
+
+    @property
+    def replicas(self) -> tuple[str, ...]:
+        return self._replicas.names
 
     @property
     def restriction(self) -> str | None:
@@ -253,8 +213,7 @@ class RealCluster:
 
     @property
     def leader_role(self) -> str | None:
-        """The role of the replica that leads. None if the system has no leader, or if it may be one that isn't used here."""
-        return self.system.leader_role if self.system.replicas in (None, len(self.replicas)) else None
+        return self._replicas.leader_role
 
     @property
     def recognizes_repetitions(self) -> bool:
@@ -283,85 +242,40 @@ class RealCluster:
     # Replicas
 
     def state(self, replica: str) -> ReplicaState:
-        return self.host.state(replica)
+        return self._replicas.state(replica)
 
     def status(self, replica: str) -> dict[str, Any] | None:
-        status = self._last_statuses[replica] = self.system.status(self._places[replica])
-        return status
+        return self._replicas.status(replica)
 
     def last_status(self, replica: str) -> dict[str, Any] | None:
-        """Return what `status` returned last, without asking: a run asks twice a second. None after a kill."""
-        return self._last_statuses.get(replica)
+        return self._replicas.last_status(replica)
 
     def kill(self, replica: str) -> None:
-        with self._locks[replica]:
-            self._notice_death(replica)  # otherwise nobody would learn that it had crashed just before
-            self._down_on_purpose.add(replica)
-            self.host.kill(replica)
-            self._last_statuses.pop(replica, None)
+        self._replicas.kill(replica)
 
     def restart(self, replica: str) -> None:
-        with self._locks[replica]:
-            if self.state(replica) != "down":
-                return
-            self._notice_death(replica)
-            place = self._places[replica]
-            place = self._places[replica] = replace(place, start=place.start + 1 if self._has_run else 1)
-            self.host.start(place, self.system)
-            self._down_on_purpose.discard(replica)
-            self._dead.discard(replica)
-            self._wait_until_ready(replica)
+        self._replicas.restart(replica)
 
     def pause(self, replica: str) -> None:
-        with self._locks[replica]:
-            if self.state(replica) == "up":
-                self.host.pause(replica)
+        self._replicas.pause(replica)
 
     def resume(self, replica: str) -> None:
-        with self._locks[replica]:
-            if self.state(replica) == "paused":
-                self.host.resume(replica)
+        self._replicas.resume(replica)
 
     def set_clock(self, replica: str, offset_seconds: float, rate: float) -> None:
-        self._skewed.add(replica)
-        self.system.set_clock(self._places[replica], offset_seconds, rate)
-        if (offset_seconds, rate) == (0, 1):
-            self._skewed.discard(replica)
+        self._replicas.set_clock(replica, offset_seconds, rate)
 
     def clock(self, replica: str) -> ClockReading | None:
-        return self.system.clock(self._places[replica])
+        return self._replicas.clock(replica)
 
     def wipe(self, replica: str, unnoticed: bool = False) -> WipeResult:
-        if unnoticed and self.changes_members:
-            raise ClusterError(f"{replica} notices that it has lost its data: only simulated replicas don't")
-        with self._locks[replica]:
-            # A replica that erases its data itself has to be up for that, so it may still answer for some milliseconds.
-            if self.system.begin_run_erases and self.state(replica) != "up":
-                self.kill(replica)
-                self.restart(replica)
-            result = self.system.erase(self._places[replica])
-            self.kill(replica)
-            return result or self.host.empty(replica)
+        return self._replicas.wipe(replica, unnoticed)
 
     def lose_unsynced(self, replica: str) -> int | None:
-        with self._locks[replica]:
-            if (state := self.state(replica)) != "down":
-                raise ClusterError(f"{replica} is {state}, so it can't lose what it has not synced: kill it first")
-            return self.host.lose_unsynced(replica)
+        return self._replicas.lose_unsynced(replica)
 
     def deaths(self) -> list[Death]:
-        """Return the replicas that died on their own (not by `kill`) since the last call."""
-        for replica in self.replicas:
-            # A replica that is being killed or restarted is looked at by `kill` and `restart`.
-            if self._locks[replica].acquire(blocking=False):
-                try:
-                    self._notice_death(replica)
-                finally:
-                    self._locks[replica].release()
-        deaths = []
-        while self._unreported_deaths:  # other threads may add to them meanwhile
-            deaths.append(self._unreported_deaths.pop(0))
-        return deaths
+        return self._replicas.deaths()
 
     def save_logs(self, folder: Path) -> LogTimes:
         """Write `<replica>.log` of every replica into the folder. Returns the times of its lines, if `log_sizes` is empty."""
@@ -385,7 +299,7 @@ class RealCluster:
             return self.network.ping(link, timeout_seconds, self.system, None)
         if (state := self.state(link.source)) != "up":
             return Ping(link, "unprobed", 0.0, f"{link.source} is {state}")
-        return self.network.ping(link, timeout_seconds, self.system, self._places[link.source])
+        return self.network.ping(link, timeout_seconds, self.system, self._replicas.places[link.source])
 
     def ping_without_replica(self, link: Link, timeout_seconds: float) -> Ping:
         """Measure how long what carries a clear link takes to answer, whatever its replica does."""
@@ -408,68 +322,17 @@ class RealCluster:
         return self.system.changes_members
 
     def part(self, replica: str) -> str:
-        return self.system.parts.get(replica, SERVER)
+        return self._membership.part(replica)
 
     @property
     def known_members(self) -> tuple[str, ...]:
-        """What `members` returned last; at first all that aren't spare."""
-        return self._known_members or tuple(replica for replica in self.replicas if self.part(replica) != SPARE)
+        return self._membership.known_members
 
     def members(self) -> tuple[str, ...]:
-        if self.changes_members:
-            self._known_members = reported_members(self) or self.known_members
-        return self.known_members
+        return self._membership.members()
 
     def change_members(self, f: Literal["join", "leave"], replica: str, timeout_seconds: float) -> MemberChange:
-        """One change after the other: a newcomer may have to be started with the names of all members."""
-        deadline = time.monotonic() + timeout_seconds
-        if not self._changing_members.acquire(timeout=timeout_seconds):
-            return MemberChange(f, replica, "failed", "another replica is joining or leaving")
-        try:
-            return self._change_members(f, replica, deadline)
-        finally:
-            self._changing_members.release()
-
-    def _change_members(self, f: Literal["join", "leave"], replica: str, deadline: float) -> MemberChange:
-        change, members = MemberChange(f, replica), self.members()
-        others = [other for other in self.replicas if other not in members]
-        questions = ask_until_confirmed(change, [*members, *others])
-        question = next(questions)
-        self._changing.add(replica)
-        try:
-            with suppress(StopIteration):
-                while (seconds := deadline - time.monotonic() - question.delay_seconds) > 0:
-                    time.sleep(question.delay_seconds)
-                    place, other = self._places[question.replica], self._places[replica]
-                    outcome = self.system.change_members(place, f, other, min(seconds, ASK_SECONDS))
-                    question = questions.send(outcome)
-            if change.outcome is None:
-                change.outcome = "failed"
-            elif self.system.starts_anew(
-                replica, self._members_after_join(replica, question.replica) if f == "join" else ()
-            ):
-                self._start_anew(replica)
-        finally:
-            self._changing.discard(replica)
-        return change
-
-    def _members_after_join(self, newcomer: str, confirmed_by: str) -> tuple[str, ...]:
-        """Return the members to start a newcomer with.
-
-        The replica that has confirmed the change knows them. Another one may lag, or be a former leader that is cut off.
-        """
-        members = (self.status(confirmed_by) or {}).get("members") or self.members()
-        self._known_members = tuple(replica for replica in self.replicas if replica in members or replica == newcomer)
-        return self._known_members
-
-    def _start_anew(self, replica: str) -> None:
-        """Start a replica that has joined or left, with an empty folder; not if a fault keeps it down."""
-        with self._locks[replica]:
-            is_killed = replica in self._down_on_purpose
-            self.kill(replica)
-            self.host.empty(replica)
-            if not is_killed:
-                self.restart(replica)
+        return self._membership.change_members(f, replica, timeout_seconds)
 
     def packets_hit(self) -> PacketsHit | None:
         return self.network.packets_hit()
@@ -482,110 +345,15 @@ class RealCluster:
     def probe_disk(self, replica: str) -> DiskProbe:
         raise ClusterError(f"a {self.kind} cluster cannot make the disks of its replicas fail: use a simulated one")
 
-    # Health
-
-    @property
-    def _ready_seconds(self) -> float:
-        """How long a replica may take to answer, and the cluster to become healthy."""
-        return self.system.ready_seconds or _READY_SECONDS + _READY_SECONDS_PER_REPLICA * len(self.replicas)
+    # Starting a run
 
     def _repair(self) -> None:
         """Undo everything that faults may have left: paused, dead and skewed replicas, and impaired links."""
-        in_parallel(self._revive, self.replicas)
+        in_parallel(self._replicas.revive, self.replicas)
         try:
             self.network.clear()
         except NetworkError as error:
             raise ClusterError(f"the links could not be cleared: {error}") from error
-
-    def _revive(self, replica: str) -> None:
-        self.resume(replica)
-        self.restart(replica)
-        if replica in self._skewed:
-            self.set_clock(replica, 0, 1)
-
-    def _start_empty(self, replica: str) -> None:
-        with self._locks[replica]:
-            self.kill(replica)
-            self.host.empty(replica)
-            # All replicas are emptied, so the next run founds a new cluster.
-            self._places[replica] = replace(self._places[replica], start=0)
-            self.restart(replica)
-
-    def _wait_until_ready(self, replica: str) -> None:
-        """Raises `ClusterError` if the replica dies, or isn't ready in time."""
-
-        def is_ready() -> bool:
-            if death := self._death_of(replica):
-                raise ClusterError(death.sentence)
-            return self.system.is_ready(self._places[replica])
-
-        seconds = _RESTART_SECONDS if self.system.needs_others else self._ready_seconds
-        if not wait_until(is_ready, seconds) and not self.system.needs_others:
-            raise ClusterError(f"{replica} did not answer within {seconds:.0f} s: see its log")
-
-    def _wait_until_healthy(self, deadline: float) -> None:
-        """Wait until every replica is ready and, if the system has a leader, a replica says that it leads.
-
-        Nobody waits long for a client that can't read the answers. A system that is starting may give odd ones, but not for
-        `_MISTAKEN_SECONDS`, or a sixth of the time that its description allows.
-        """
-        mistaken_since: float | None = None
-        patience = max(_MISTAKEN_SECONDS, self._ready_seconds / 6)
-        while True:
-            errors = {
-                replica: self.system.last_error
-                for replica in self.replicas
-                if not self.system.is_ready(self._places[replica])
-            }
-            missing = list(errors)
-            unreadable = [replica for replica, error in errors.items() if _UNREADABLE.search(error)]
-            roles = [(self.status(replica) or {}).get("role") for replica in self.replicas] if self.leader_role else []
-            if not missing and (self.leader_role is None or self.leader_role in roles):
-                return
-            deaths = self.deaths()
-            if deaths:
-                raise ClusterError(deaths[0].sentence)
-            if not unreadable:
-                mistaken_since = None
-            elif time.monotonic() - (mistaken_since := mistaken_since or time.monotonic()) > patience:
-                raise ClusterError(
-                    f"the client can't read the answers of {', '.join(unreadable)}: {errors[unreadable[0]]}"
-                )
-            if time.monotonic() > deadline:
-                lacking = f"no replica became {self.leader_role}, only {', '.join(sorted(set(map(str, roles))))}"
-                if missing:
-                    has_answered = _STATUS.search(errors[missing[0]])
-                    what = "gave no usable answer" if has_answered else "did not answer"
-                    lacking = f"{', '.join(missing)} {what}{self._why_silent(missing[0])}"
-                if (count := len(self.replicas)) > _MANY_REPLICAS:
-                    lacking += (
-                        f"; this machine may be too slow for {count} replicas: use fewer, or raise their timeouts"
-                    )
-                raise ClusterError(f"the cluster was not healthy within {self._ready_seconds:.0f} s: {lacking}")
-            time.sleep(POLL_SECONDS)
-
-    def _why_silent(self, replica: str) -> str:
-        """Return what may explain that a replica doesn't answer, to be added to a sentence; empty if there is nothing."""
-        error, log = self.system.last_error, last_lines(self.host.end_of_log(replica), self.system.quoted_lines)
-        said = (f" ({error})" if error else "") + (f"; the log of {replica} ends with: {log}" if log else "")
-        return said + self.system.hint_for_silence(replica, self.host.listening_ports(replica))
-
-    def _notice_death(self, replica: str) -> None:
-        """Remember for `deaths` if the replica has died on its own. To be called with its lock."""
-        if replica in self._dead or replica in self._down_on_purpose or replica in self._changing:
-            return
-        if death := self._death_of(replica):
-            self._dead.add(replica)
-            self._unreported_deaths.append(death)
-
-    def _death_of(self, replica: str) -> Death | None:
-        """Return why a replica is down that was not killed; None if it isn't down."""
-        if self.state(replica) != "down":
-            return None
-        code, log, system = self.host.exit_code(replica), self.host.end_of_log(replica), self.system
-        death = describe_death(replica, code, log, system.harmless_exit_codes, system.quoted_lines)
-        hint = system.hint_for_death(self._places[replica], code, death.reason)
-        return death._replace(reason=death.reason + hint)
 
     @contextmanager
     def _explaining_failure(self) -> Iterator[None]:

@@ -19,11 +19,12 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from rashomon.faults.cluster import ClusterError, ReplicaState
-from rashomon.harness.clusters import cleanup, failed_starts
-from rashomon.harness.clusters.cleanup import ClusterRecord, present_folder
+from rashomon.harness.clusters import failed_starts
+from rashomon.harness.clusters.cleanup import remove_cluster
 from rashomon.harness.clusters.failed_starts import FailedStart
 from rashomon.harness.clusters.kinds import make_cluster
 from rashomon.harness.clusters.process_ids import is_alive, is_stopped
+from rashomon.harness.clusters.records import ClusterRecord, present_folder, records
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.described import DescribedSystem
 from rashomon.harness.systems.redact import redact_as
@@ -131,7 +132,7 @@ def down(kind: str | None = None, say: Say = _say_nothing) -> list[str]:
         _forget_containers()
         return [done]
     stopped = record.stop_children()
-    record.remove()
+    remove_cluster(record)
     if "addresses" in record.facts:
         return ["Rashomon's own processes are stopped; the replicas run on, since it had not started them"]
     return [f"stopped {stopped} processes of the local cluster and removed their data"]
@@ -178,7 +179,7 @@ def _kind_of(kind: str | None, record: ClusterRecord | None) -> str | None:
 
 def _left_running(kind: str | None) -> list[ClusterRecord]:
     """Return the clusters that `rashomon up` left running: first those of the present folder, and of these a local one."""
-    found = [record for record in cleanup.records() if record.owner is None and kind in (None, record.kind)]
+    found = [record for record in records() if record.owner is None and kind in (None, record.kind)]
     found = [record for record in found if (record.is_alive if record.kind == "local" else _has_containers(record))]
     return sorted(found, key=lambda record: (record.folder != present_folder(), record.kind != "local"))
 
@@ -253,7 +254,7 @@ def _has_containers(record: ClusterRecord) -> bool:
 
 
 def _forget_containers() -> None:
-    for record in cleanup.records():
+    for record in records():
         if record.kind == "docker" and record.owner is None:
             record.remove()
 
@@ -330,7 +331,7 @@ def read_logs(replica: str | None = None, last: bool = False, say: Say = _say_no
 def _choose_logs(last: bool) -> ClusterRecord | FailedStart:
     up = [] if last else _left_running("local")
     starts: list[ClusterRecord | FailedStart] = [
-        record for record in cleanup.records() if record.kind == "local" and record.owner is not None
+        record for record in records() if record.kind == "local" and record.owner is not None
     ]
     starts += [start for start in failed_starts.failed_starts() if any(start.path.glob("*.log"))]
     found = [*up, *starts]

@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from rashomon.faults.cluster import ClusterError
-from rashomon.harness.clusters.cleanup import present_folder, state_folder
+from rashomon.harness.clusters.records import present_folder, state_folder
 from rashomon.harness.systems.death import first_error_of
 from rashomon.harness.systems.redact import redact
 

@@ -17,8 +17,8 @@ import sys
 import time
 from pathlib import Path
 
-from rashomon.harness.clusters.cleanup import ClusterRecord
 from rashomon.harness.clusters.process_ids import identify
+from rashomon.harness.clusters.records import ClusterRecord
 
 _START_SECONDS = 0.5
 """How long a process that the harness was just starting may take to be found."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
-from rashomon.harness.clusters.cleanup import state_folder
+from rashomon.harness.clusters.records import state_folder
 from rashomon.harness.files import write_atomically
 from rashomon.harness.spec import Named, find_code_or_files, is_described
 

@@ -22,12 +22,12 @@ import yaml
 import rashomon
 from rashomon.faults.cluster import ClusterError, ReplicaState, WipeResult
 from rashomon.harness.clusters.children import Children
-from rashomon.harness.clusters.cleanup import ClusterRecord, records
 from rashomon.harness.clusters.hosts.docker.compose import run_compose
 from rashomon.harness.clusters.hosts.docker.compose_project import NETWORK_SUFFIX, Seed, separate_project
 from rashomon.harness.clusters.hosts.docker.engine import Container, Engine, save_log
 from rashomon.harness.clusters.hosts.host import Host, LogTimes
 from rashomon.harness.clusters.hosts.processes import copy_logs
+from rashomon.harness.clusters.records import ClusterRecord, records
 from rashomon.harness.clusters.waiting import wait_until
 from rashomon.harness.systems.death import last_line
 from rashomon.harness.systems.described import DescribedSystem
@@ -79,12 +79,16 @@ class Services(Host):
 
     def close(self) -> None:
         try:
-            self._children.close()  # its record knows the containers
+            self._children.close(before_removal=self._remove_containers)
         finally:
             self._containers.clear()
             if self._engine:
                 self._engine.close()
                 self._engine = None
+
+    def _remove_containers(self) -> None:
+        if self._engine:
+            self._engine.remove_project(self._project)
 
     def leave_running(self, facts: Mapping[str, Any]) -> None:
         self._children.leave_running(facts)

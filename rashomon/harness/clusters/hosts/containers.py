@@ -17,10 +17,10 @@ from typing import IO, Any
 
 from rashomon.faults.cluster import CLIENT, ClusterError, Link, ReplicaState
 from rashomon.harness.clusters.children import HOST
-from rashomon.harness.clusters.cleanup import ClusterRecord, try_lock
 from rashomon.harness.clusters.hosts.docker import compose
 from rashomon.harness.clusters.hosts.docker.engine import Container, Engine, save_log
 from rashomon.harness.clusters.hosts.host import Host, LogTimes
+from rashomon.harness.clusters.records import ClusterRecord, try_lock
 from rashomon.harness.clusters.waiting import wait_until
 from rashomon.harness.systems.system import Place, System
 from rashomon.node.protocol import replica_number

@@ -1,0 +1,79 @@
+"""Waits for started replicas to form a working cluster, and explains why if they do not."""
+
+from __future__ import annotations
+
+import re
+import time
+
+from rashomon.faults.cluster import ClusterError
+from rashomon.harness.clusters.replicas import ReplicaSet
+from rashomon.harness.clusters.waiting import POLL_SECONDS
+from rashomon.harness.systems.death import last_lines
+
+_MISTAKEN_SECONDS = 5.0
+_UNREADABLE = re.compile(r"\(mistake in |`role` got status [34]")
+"""In errors that waiting doesn't mend. A status from 500 on may be that of a replica that is starting."""
+_STATUS = re.compile(r"\bstatus \d{3}\b")
+"""In an error that was an answer."""
+_MANY_REPLICAS = 5
+
+
+def assemble(replicas: ReplicaSet, deadline: float) -> None:
+    """Repeat the system's `assemble_command`, if it has one, until it succeeds."""
+    place, command = replicas.places[replicas.names[0]], replicas.system.assemble_command
+    variables = replicas.system.environment(place)
+    while command and (
+        reason := replicas.host.execute(place, command, variables, max(0.0, deadline - time.monotonic()))
+    ):
+        if deaths := replicas.deaths():
+            raise ClusterError(deaths[0].sentence)
+        if time.monotonic() > deadline:
+            raise ClusterError(f"`assemble` did not succeed within {replicas.ready_seconds:g} s: {reason}")
+        time.sleep(0.2)
+
+
+def wait_until_healthy(replicas: ReplicaSet, deadline: float) -> None:
+    """Wait until every replica is ready and, if the system has a leader, a replica says that it leads.
+
+    Nobody waits long for a client that can't read the answers. A system that is starting may give odd ones, but not for
+    `_MISTAKEN_SECONDS`, or a sixth of the time that its description allows.
+    """
+    mistaken_since: float | None = None
+    patience = max(_MISTAKEN_SECONDS, replicas.ready_seconds / 6)
+    while True:
+        errors = {
+            replica: replicas.system.last_error
+            for replica in replicas.names
+            if not replicas.system.is_ready(replicas.places[replica])
+        }
+        missing = list(errors)
+        unreadable = [replica for replica, error in errors.items() if _UNREADABLE.search(error)]
+        roles = (
+            [(replicas.status(replica) or {}).get("role") for replica in replicas.names] if replicas.leader_role else []
+        )
+        if not missing and (replicas.leader_role is None or replicas.leader_role in roles):
+            return
+        deaths = replicas.deaths()
+        if deaths:
+            raise ClusterError(deaths[0].sentence)
+        if not unreadable:
+            mistaken_since = None
+        elif time.monotonic() - (mistaken_since := mistaken_since or time.monotonic()) > patience:
+            raise ClusterError(f"the client can't read the answers of {', '.join(unreadable)}: {errors[unreadable[0]]}")
+        if time.monotonic() > deadline:
+            lacking = f"no replica became {replicas.leader_role}, only {', '.join(sorted(set(map(str, roles))))}"
+            if missing:
+                has_answered = _STATUS.search(errors[missing[0]])
+                what = "gave no usable answer" if has_answered else "did not answer"
+                lacking = f"{', '.join(missing)} {what}{_why_silent(replicas, missing[0])}"
+            if (count := len(replicas.names)) > _MANY_REPLICAS:
+                lacking += f"; this machine may be too slow for {count} replicas: use fewer, or raise their timeouts"
+            raise ClusterError(f"the cluster was not healthy within {replicas.ready_seconds:.0f} s: {lacking}")
+        time.sleep(POLL_SECONDS)
+
+
+def _why_silent(replicas: ReplicaSet, replica: str) -> str:
+    """Return what may explain that a replica doesn't answer, to be added to a sentence; empty if there is nothing."""
+    error, log = replicas.system.last_error, last_lines(replicas.host.end_of_log(replica), replicas.system.quoted_lines)
+    said = (f" ({error})" if error else "") + (f"; the log of {replica} ends with: {log}" if log else "")
+    return said + replicas.system.hint_for_silence(replica, replicas.host.listening_ports(replica))

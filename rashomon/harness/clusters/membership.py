@@ -1,0 +1,83 @@
+"""Membership changes of a real cluster: which replicas are members, and how they join and leave."""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Literal
+
+from rashomon.faults.cluster import MemberChange
+from rashomon.harness.clusters.replicas import ReplicaSet
+from rashomon.harness.systems.member_changes import ASK_SECONDS, ask_until_confirmed
+from rashomon.node.protocol import SERVER, SPARE
+
+
+class ClusterMembership:
+    """Tracks the members, and makes one change at a time. `reported_members` asks the replicas who the members are."""
+
+    def __init__(self, replicas: ReplicaSet, reported_members: Callable[[], tuple[str, ...] | None]) -> None:
+        self._replicas = replicas
+        self._system = replicas.system
+        self._reported_members = reported_members
+        self._known_members: tuple[str, ...] = ()
+        self._changing_members = threading.Lock()
+
+    def reset(self) -> None:
+        """Forget the changes of an earlier run."""
+        self._known_members = ()
+
+    def part(self, replica: str) -> str:
+        return self._system.parts.get(replica, SERVER)
+
+    @property
+    def known_members(self) -> tuple[str, ...]:
+        """What `members` returned last; at first all that aren't spare."""
+        return self._known_members or tuple(replica for replica in self._replicas.names if self.part(replica) != SPARE)
+
+    def members(self) -> tuple[str, ...]:
+        if self._system.changes_members:
+            self._known_members = self._reported_members() or self.known_members
+        return self.known_members
+
+    def change_members(self, f: Literal["join", "leave"], replica: str, timeout_seconds: float) -> MemberChange:
+        """One change after the other: a newcomer may have to be started with the names of all members."""
+        deadline = time.monotonic() + timeout_seconds
+        if not self._changing_members.acquire(timeout=timeout_seconds):
+            return MemberChange(f, replica, "failed", "another replica is joining or leaving")
+        try:
+            return self._change_members(f, replica, deadline)
+        finally:
+            self._changing_members.release()
+
+    def _change_members(self, f: Literal["join", "leave"], replica: str, deadline: float) -> MemberChange:
+        change, members = MemberChange(f, replica), self.members()
+        others = [other for other in self._replicas.names if other not in members]
+        questions = ask_until_confirmed(change, [*members, *others])
+        question = next(questions)
+        with self._replicas.changing_membership(replica):
+            with suppress(StopIteration):
+                while (seconds := deadline - time.monotonic() - question.delay_seconds) > 0:
+                    time.sleep(question.delay_seconds)
+                    place, other = self._replicas.places[question.replica], self._replicas.places[replica]
+                    outcome = self._system.change_members(place, f, other, min(seconds, ASK_SECONDS))
+                    question = questions.send(outcome)
+            if change.outcome is None:
+                change.outcome = "failed"
+            elif self._system.starts_anew(
+                replica, self._members_after_join(replica, question.replica) if f == "join" else ()
+            ):
+                self._replicas.start_anew(replica)
+        return change
+
+    def _members_after_join(self, newcomer: str, confirmed_by: str) -> tuple[str, ...]:
+        """Return the members to start a newcomer with.
+
+        The replica that has confirmed the change knows them. Another one may lag, or be a former leader that is cut off.
+        """
+        members = (self._replicas.status(confirmed_by) or {}).get("members") or self.members()
+        self._known_members = tuple(
+            replica for replica in self._replicas.names if replica in members or replica == newcomer
+        )
+        return self._known_members

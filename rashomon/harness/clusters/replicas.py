@@ -1,0 +1,224 @@
+"""The replicas of a real cluster: starts, kills and pauses them, and notices when they die unexpectedly."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import replace
+from typing import Any
+
+from rashomon.faults.cluster import ClockReading, ClusterError, ReplicaState, WipeResult
+from rashomon.harness.clusters.hosts.host import Host
+from rashomon.harness.clusters.waiting import wait_until
+from rashomon.harness.systems.death import Death, describe_death
+from rashomon.harness.systems.system import Place, System
+
+_READY_SECONDS = 20.0
+_READY_SECONDS_PER_REPLICA = 1.0  # in addition: they all start at once
+_RESTART_SECONDS = 5.0
+"""How long a restarted replica is waited for if it may need others, which are down or cut off."""
+
+
+class ReplicaSet:
+    """Tracks the life cycle of each replica on its host. Thread-safe."""
+
+    def __init__(self, host: Host, system: System, names: tuple[str, ...]) -> None:
+        self.host = host
+        self.system = system
+        self.names = names
+        self.places: dict[str, Place] = {}
+        self.has_run = False
+        """Whether a run has begun. Until then, a restart counts as the replica's first start."""
+        self._down_on_purpose: set[str] = set()
+        self._dead: set[str] = set()
+        """Replicas that are down because they died on their own."""
+        self._unreported_deaths: list[Death] = []
+        self._skewed: set[str] = set()
+        self._last_statuses: dict[str, dict[str, Any] | None] = {}
+        self._changing: set[str] = set()
+        """Replicas that join or leave now. A program may end when it is no member any more, which is no crash."""
+        self._locks = {replica: threading.RLock() for replica in names}
+        """Held while a replica is killed, restarted, paused or resumed."""
+
+    @property
+    def ready_seconds(self) -> float:
+        """How long a replica may take to answer, and the cluster to become healthy."""
+        return self.system.ready_seconds or _READY_SECONDS + _READY_SECONDS_PER_REPLICA * len(self.names)
+
+    @property
+    def leader_role(self) -> str | None:
+        """The role of the replica that leads. None if the system has no leader, or if it may be one that isn't used here."""
+        return self.system.leader_role if self.system.replicas in (None, len(self.names)) else None
+
+    def start_all(self, places: Mapping[str, Place]) -> None:
+        """Start every replica at its place, without waiting for it."""
+        self._down_on_purpose.clear()
+        self.places = dict(places)
+        for replica in self.names:
+            self.host.start(self.places[replica], self.system)
+
+    def add(self, replica: str, place_of: Callable[[str], Place]) -> None:
+        """Start one more replica. All places are computed again, because they list the peers."""
+        self._locks[replica] = threading.RLock()
+        self.names = (*self.names, replica)
+        self.places |= {name: replace(place_of(name), start=self._starts(name)) for name in self.names}
+        self.host.start(self.places[replica], self.system)
+
+    def _starts(self, replica: str) -> int:
+        return self.places[replica].start if replica in self.places else 1
+
+    # Faults
+
+    def state(self, replica: str) -> ReplicaState:
+        return self.host.state(replica)
+
+    def status(self, replica: str) -> dict[str, Any] | None:
+        status = self._last_statuses[replica] = self.system.status(self.places[replica])
+        return status
+
+    def last_status(self, replica: str) -> dict[str, Any] | None:
+        """Return what `status` returned last, without asking: a run asks twice a second. None after a kill."""
+        return self._last_statuses.get(replica)
+
+    def kill(self, replica: str) -> None:
+        with self._locks[replica]:
+            self._notice_death(replica)  # otherwise nobody would learn that it had crashed just before
+            self._down_on_purpose.add(replica)
+            self.host.kill(replica)
+            self._last_statuses.pop(replica, None)
+
+    def restart(self, replica: str) -> None:
+        with self._locks[replica]:
+            if self.state(replica) != "down":
+                return
+            self._notice_death(replica)
+            place = self.places[replica]
+            place = self.places[replica] = replace(place, start=place.start + 1 if self.has_run else 1)
+            self.host.start(place, self.system)
+            self._down_on_purpose.discard(replica)
+            self._dead.discard(replica)
+            self.wait_until_ready(replica)
+
+    def pause(self, replica: str) -> None:
+        with self._locks[replica]:
+            if self.state(replica) == "up":
+                self.host.pause(replica)
+
+    def resume(self, replica: str) -> None:
+        with self._locks[replica]:
+            if self.state(replica) == "paused":
+                self.host.resume(replica)
+
+    def set_clock(self, replica: str, offset_seconds: float, rate: float) -> None:
+        self._skewed.add(replica)
+        self.system.set_clock(self.places[replica], offset_seconds, rate)
+        if (offset_seconds, rate) == (0, 1):
+            self._skewed.discard(replica)
+
+    def clock(self, replica: str) -> ClockReading | None:
+        return self.system.clock(self.places[replica])
+
+    def wipe(self, replica: str, unnoticed: bool = False) -> WipeResult:
+        if unnoticed and self.system.changes_members:
+            raise ClusterError(f"{replica} notices that it has lost its data: only simulated replicas don't")
+        with self._locks[replica]:
+            # A replica that erases its data itself has to be up for that, so it may still answer for some milliseconds.
+            if self.system.begin_run_erases and self.state(replica) != "up":
+                self.kill(replica)
+                self.restart(replica)
+            result = self.system.erase(self.places[replica])
+            self.kill(replica)
+            return result or self.host.empty(replica)
+
+    def lose_unsynced(self, replica: str) -> int | None:
+        with self._locks[replica]:
+            if (state := self.state(replica)) != "down":
+                raise ClusterError(f"{replica} is {state}, so it can't lose what it has not synced: kill it first")
+            return self.host.lose_unsynced(replica)
+
+    # Starts
+
+    def revive(self, replica: str) -> None:
+        self.resume(replica)
+        self.restart(replica)
+        if replica in self._skewed:
+            self.set_clock(replica, 0, 1)
+
+    def start_empty(self, replica: str) -> None:
+        with self._locks[replica]:
+            self.kill(replica)
+            self.host.empty(replica)
+            # All replicas are emptied, so the next run founds a new cluster.
+            self.places[replica] = replace(self.places[replica], start=0)
+            self.restart(replica)
+
+    def start_anew(self, replica: str) -> None:
+        """Start a replica that has joined or left, with an empty folder; not if a fault keeps it down."""
+        with self._locks[replica]:
+            is_killed = replica in self._down_on_purpose
+            self.kill(replica)
+            self.host.empty(replica)
+            if not is_killed:
+                self.restart(replica)
+
+    def wait_until_ready(self, replica: str) -> None:
+        """Raises `ClusterError` if the replica dies, or isn't ready in time."""
+
+        def is_ready() -> bool:
+            if death := self._death_of(replica):
+                raise ClusterError(death.sentence)
+            return self.system.is_ready(self.places[replica])
+
+        seconds = _RESTART_SECONDS if self.system.needs_others else self.ready_seconds
+        if not wait_until(is_ready, seconds) and not self.system.needs_others:
+            raise ClusterError(f"{replica} did not answer within {seconds:.0f} s: see its log")
+
+    # Deaths
+
+    def deaths(self) -> list[Death]:
+        """Return the replicas that died on their own (not by `kill`) since the last call."""
+        for replica in self.names:
+            # A replica that is being killed or restarted is looked at by `kill` and `restart`.
+            if self._locks[replica].acquire(blocking=False):
+                try:
+                    self._notice_death(replica)
+                finally:
+                    self._locks[replica].release()
+        deaths = []
+        while self._unreported_deaths:  # other threads may add to them meanwhile
+            deaths.append(self._unreported_deaths.pop(0))
+        return deaths
+
+    def forget_deaths(self) -> None:
+        self._unreported_deaths.clear()
+
+    def expect_shutdown(self) -> None:
+        """Stop reporting deaths, because the cluster is being taken down."""
+        self._down_on_purpose.update(self.names)
+
+    @contextmanager
+    def changing_membership(self, replica: str) -> Iterator[None]:
+        """Report no death of this replica within the block."""
+        self._changing.add(replica)
+        try:
+            yield
+        finally:
+            self._changing.discard(replica)
+
+    def _notice_death(self, replica: str) -> None:
+        """Remember for `deaths` if the replica has died on its own. To be called with its lock."""
+        if replica in self._dead or replica in self._down_on_purpose or replica in self._changing:
+            return
+        if death := self._death_of(replica):
+            self._dead.add(replica)
+            self._unreported_deaths.append(death)
+
+    def _death_of(self, replica: str) -> Death | None:
+        """Return why a replica is down that was not killed; None if it isn't down."""
+        if self.state(replica) != "down":
+            return None
+        code, log, system = self.host.exit_code(replica), self.host.end_of_log(replica), self.system
+        death = describe_death(replica, code, log, system.harmless_exit_codes, system.quoted_lines)
+        hint = system.hint_for_death(self.places[replica], code, death.reason)
+        return death._replace(reason=death.reason + hint)
