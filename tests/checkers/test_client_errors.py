@@ -20,18 +20,10 @@ from rashomon.harness.campaign.checks import run_checkers
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.checkers.anomalies import ANOMALIES, IGNORED_ON_MISSING_KEY
 from rashomon.harness.checkers.checker import Checker, CheckOptions
-from rashomon.harness.checkers.client_errors import (
-    _QUESTIONS,
-    _REMOVED,
-    ENDED,
-    OVERRUN,
-    TOO_EARLY,
-    ClientErrors,
-    asked_replicas,
-    count_errors,
-    question_of_client,
-    requests_sent,
-)
+from rashomon.harness.checkers.client_advice import _QUESTIONS, _REMOVED, question_of_client
+from rashomon.harness.checkers.client_errors import ClientErrors
+from rashomon.harness.checkers.client_observations import asked_replicas, requests_sent
+from rashomon.harness.checkers.error_counts import count_errors
 from rashomon.harness.checkers.linearizable.checker import NOT_JUDGED
 from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.checkers.result import CheckResult
@@ -39,6 +31,7 @@ from rashomon.harness.cli import check_client, run
 from rashomon.harness.cli.terminal import console
 from rashomon.harness.errors import RunFailed
 from rashomon.harness.history.events import Event
+from rashomon.harness.history.operation_errors import ENDED, OVERRUN, TOO_EARLY
 from rashomon.harness.report import make_report
 from rashomon.harness.runs import checked_clients
 from rashomon.harness.systems.by_name import make_system

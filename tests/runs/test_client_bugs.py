@@ -8,10 +8,11 @@ import pytest
 
 from rashomon.harness.campaign.checks import check_options, make_checkers, run_checkers
 from rashomon.harness.checkers.checker import Checker, CheckOptions
-from rashomon.harness.checkers.client_errors import ENDED, ClientErrors
+from rashomon.harness.checkers.client_errors import ClientErrors
 from rashomon.harness.checkers.liveness import DIED, STALLED, observation
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.history.events import Event
+from rashomon.harness.history.operation_errors import ENDED
 from rashomon.harness.history.operations import pair_events
 from tests.support.specs import spec_of
 

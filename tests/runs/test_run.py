@@ -15,12 +15,12 @@ from typing import Any
 
 import pytest
 
-from rashomon.harness.checkers.client_errors import ENDED, OVERRUN
 from rashomon.harness.cli.options import interruptible
 from rashomon.harness.cli.replay import replay_run
 from rashomon.harness.engine.phases import Phases
 from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.history.events import FINAL_READS, WORK_OVER, read_history
+from rashomon.harness.history.operation_errors import ENDED, OVERRUN
 from rashomon.harness.runs.replay import compare_runs, read_spec
 from rashomon.harness.runs.results import SECONDS
 from rashomon.harness.runs.run import NoProgress, check_results_writable, make_run_folder, run

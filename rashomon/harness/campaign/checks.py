@@ -7,12 +7,13 @@ from dataclasses import replace
 
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import Checker, CheckOptions, ExpectedOperation, Limits, run_checker
-from rashomon.harness.checkers.client_errors import ClientErrors, is_client_bug
+from rashomon.harness.checkers.client_errors import ClientErrors
 from rashomon.harness.checkers.invariants import SIMULATION_CHECKERS
 from rashomon.harness.checkers.liveness import NO_PROGRESS, Liveness
 from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.history.events import Event
+from rashomon.harness.history.operation_errors import OperationError
 from rashomon.harness.spec import RunSpec, ScenarioSpec
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.node.protocols import PROTOCOLS
@@ -111,7 +112,7 @@ def _doubt_about(finding: Finding, checker: Checker, client: CheckResult) -> str
     if is_built_in(type(checker)):
         return None
     errors = (str(operation.get("error") or "") for operation in finding.operations)
-    if bug := next(filter(is_client_bug, errors), None):
+    if bug := next((error for error in errors if OperationError.parse(error).may_be_client_bug), None):
         return f"`{finding.anomaly}` rests on an operation that ended with an error in the client's own code: {bug}"
     return None
 

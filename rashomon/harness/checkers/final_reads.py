@@ -12,6 +12,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from rashomon.harness.history.events import FINAL_READS, HARNESS, Event
+from rashomon.harness.history.operation_errors import OperationError
 from rashomon.harness.history.operations import TRANSACTION
 
 REPEATING: Final = "repeating final reads"
@@ -42,14 +43,14 @@ def client_bugs_by_key(history: Sequence[Event], begin: int) -> dict[str, str]:
 
     That replica may have returned the write that all others miss.
     """
-    from rashomon.harness.checkers.client_errors import is_client_bug  # slow to import
-
     last_errors: dict[tuple[str, str | None], str] = {}
     for event in history[begin:]:
         if event.get("type") != "invoke" and "key" in event:
             for key in [step[1] for step in event["value"]] if event["f"] == TRANSACTION else [event["key"]]:
                 last_errors[key, event.get("replica")] = str(event.get("error") or "")
-    return {key: error for (key, _), error in last_errors.items() if error and is_client_bug(error)}
+    return {
+        key: error for (key, _), error in last_errors.items() if error and OperationError.parse(error).may_be_client_bug
+    }
 
 
 def describe_doubt(key: str, client_bug: str | None, holders: Sequence[str] = ()) -> str:

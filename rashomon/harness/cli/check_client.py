@@ -15,14 +15,8 @@ from rich.console import Console
 from rich.markup import escape
 
 from rashomon.harness.campaign.load import Overrides, load_campaign, locate_system
-from rashomon.harness.checkers.client_errors import (
-    ENDED,
-    OF_THE_NETWORK,
-    TOO_EARLY,
-    ClientErrors,
-    points_at_system,
-    question_of_client,
-)
+from rashomon.harness.checkers.client_advice import points_at_system, question_of_client
+from rashomon.harness.checkers.client_errors import ClientErrors
 from rashomon.harness.checkers.linearizable.checker import NOT_JUDGED
 from rashomon.harness.checkers.liveness import CRASHED, NO_PROGRESS, Liveness
 from rashomon.harness.cli.options import interruptible, results_option
@@ -38,13 +32,13 @@ from rashomon.harness.errors import (
     BadInput,
     RashomonError,
 )
+from rashomon.harness.history.operation_errors import NO_ROLLBACK, OperationError
 from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.report.page import is_http
 from rashomon.harness.runs.checked_clients import known_failure, mark_failed, mark_of, mark_passed
 from rashomon.harness.runs.results import MANY
 from rashomon.harness.spec import Named, RunSpec, is_described, short_name
 from rashomon.harness.systems.by_name import make_system
-from rashomon.harness.systems.programs.clients import NO_ROLLBACK
 
 _CAMPAIGN = Path(__file__).with_name("check_client.yaml")
 _NEEDS_OTHERS = re.compile(r"status 5\d\d|unavailable|quorum|majority|leader|replica", re.IGNORECASE)
@@ -145,13 +139,15 @@ def _print_result(out: Console, result: Mapping[str, Any], folder: Path) -> None
 
 def useless_operation(result: Mapping[str, Any]) -> str | None:
     """Return a sentence if the client can't carry out one of its operations, whatever the system does; else None."""
-    if any(NO_ROLLBACK in error["text"] for error in result["client_errors"]):
+    if any(OperationError.parse(error["text"]).lacks_rollback for error in result["client_errors"]):
         return NO_ROLLBACK
     for f, counts in result["operations"]["by_function"].items():
         error = next((error for error in result["client_errors"] if error["f"] == f), None)
         if counts["ok"] or counts["fail"] + counts["info"] < MANY or error is None:
             continue
-        if error["is_mistake"] or not (OF_THE_NETWORK.search(error["error"]) or _NEEDS_OTHERS.search(error["text"])):
+        if error["is_mistake"] or not (
+            OperationError(error["error"]).is_network_error or _NEEDS_OTHERS.search(error["text"])
+        ):
             return f"`{f}` never succeeds: {error['text']}"
     if result["operations"]["ok"]:
         return None
@@ -171,7 +167,7 @@ def _hint(result: Mapping[str, Any], case: RunSpec) -> str | None:
         return None
     functions = result["operations"]["by_function"]
     error = next((error for error in result["client_errors"] if not functions[error["f"]]["ok"]), None)
-    if error is None or ENDED in error["text"]:
+    if error is None or OperationError.parse(error["text"]).process_ended:
         return None
     if not error.get("while_connecting") or _NEEDS_OTHERS.search(error["text"]):
         return _ALONE
@@ -208,9 +204,9 @@ def mistake(result: Mapping[str, Any]) -> str | None:
             hint = ". For a set, write `workloads: set` into a campaign" if "of a counter" in problem else ""
             return f"the result of a method is of the wrong type: {problem}{hint}"
     for error in result["client_errors"]:
-        if error["is_mistake"] and TOO_EARLY in error["text"]:
+        if error["is_mistake"] and OperationError.parse(error["text"]).timed_out_early:
             return f"{error['f']}: {error['text']}, which is in seconds"
-        if ENDED in error["text"]:
+        if OperationError.parse(error["text"]).process_ended:
             return "it has ended its process, as `os._exit` or a crash in its library does: see logs/client.log"
     findings = [
         finding for check in result["checks"] if check["checker"] != Liveness.name for finding in check["findings"]

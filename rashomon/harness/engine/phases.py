@@ -18,7 +18,6 @@ from functools import partial
 from typing import Protocol
 
 from rashomon.faults.fault import RunContext
-from rashomon.harness.checkers.client_errors import ENDED, OVERRUN
 from rashomon.harness.checkers.liveness import PROGRESS, SILENT, STALLED, observation
 from rashomon.harness.engine.clients import Clients
 from rashomon.harness.engine.final_reads import PatientFinalReads
@@ -29,6 +28,7 @@ from rashomon.harness.engine.runtime import History, TaskRuntime
 from rashomon.harness.engine.scenario import planned_injections
 from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.history.events import FINAL_READS, WORK_OVER
+from rashomon.harness.history.operation_errors import ENDED, OperationError
 from rashomon.harness.spec import RunSpec, is_described
 from rashomon.harness.workloads.client_process import (
     Task,
@@ -245,10 +245,10 @@ class Phases:
             return f"{', '.join(down)} did not run"
         if doubt := pings.doubt():
             return doubt
-        error = self.clients.outcomes.commonest_error() or ""
-        if ENDED in error:
+        error = OperationError.parse(self.clients.outcomes.commonest_error() or "")
+        if error.process_ended:
             return f"{ENDED}: the client, or its library, has crashed it"
-        if OVERRUN in error:
+        if error.was_abandoned:
             # Calls that were given up go on in the clients' process, and can keep all others from running.
             return "the clients may be too busy: lower `clients.concurrency`, or let every call of the client obey `timeout`"
         if self.clients.outcomes.recovered_at is not None:

@@ -9,7 +9,8 @@ from itertools import groupby
 from pathlib import Path
 from typing import Any
 
-from rashomon.harness.checkers.client_errors import ClientErrors, question_of_client
+from rashomon.harness.checkers.client_advice import question_of_client
+from rashomon.harness.checkers.client_errors import ClientErrors
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.report.fault_timeline import read_notes, replica_order
 from rashomon.harness.report.finding_picture import FindingView, read_findings

@@ -65,7 +65,7 @@ from pathlib import Path
 from typing import Any
 
 from rashomon.harness.campaign.expectation import Expectation, anomalies_of
-from rashomon.harness.checkers.client_errors import ErrorCount, count_errors
+from rashomon.harness.checkers.error_counts import ErrorCount, count_errors
 from rashomon.harness.checkers.liveness import Liveness
 from rashomon.harness.checkers.result import CheckResult, Verdict, worst
 from rashomon.harness.errors import RunFailed

@@ -41,7 +41,7 @@ from rashomon.faults.cluster import ClusterError, NetworkError
 from rashomon.harness.campaign.checks import check_options, checker_names, make_checkers, run_checkers
 from rashomon.harness.campaign.defaults import functions_of
 from rashomon.harness.checkers.checker import Checker, CheckOptions
-from rashomon.harness.checkers.client_errors import requests_sent, shared_state
+from rashomon.harness.checkers.client_observations import requests_sent, shared_state
 from rashomon.harness.checkers.invariants import BROKEN_INVARIANT, INVARIANTS_KEPT
 from rashomon.harness.checkers.liveness import STALL_IN_LOGS, observation
 from rashomon.harness.checkers.result import worst

@@ -16,7 +16,7 @@ import time
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import closing
 
-from rashomon.harness.checkers.client_errors import asked_replicas, found_apart, repeated_reads
+from rashomon.harness.checkers.client_observations import asked_replicas, found_apart, repeated_reads
 from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.history.events import Event
 from rashomon.harness.systems.client import Connections, RequestId

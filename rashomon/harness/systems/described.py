@@ -48,10 +48,10 @@ from pydantic import (
 
 import rashomon
 from rashomon.faults.cluster import CLIENT, ClusterError
-from rashomon.harness.checkers.client_errors import ENDED, OVERRUN
 from rashomon.harness.checkers.isolation.models import MODEL_OF
 from rashomon.harness.checkers.isolation.settings import level_of_setting
 from rashomon.harness.errors import BadInput
+from rashomon.harness.history.operation_errors import ENDED, OVERRUN
 from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.systems.client import Client, RequestId
 from rashomon.harness.systems.client_class import ClientClass, read_class

@@ -19,7 +19,7 @@ import select
 from collections.abc import Mapping, Sequence
 from typing import Any, Literal
 
-from rashomon.harness.checkers.client_errors import ENDED
+from rashomon.harness.history.operation_errors import ENDED
 from rashomon.harness.systems.described import DescribedClient, DescribedSystem
 from rashomon.node.protocol import Outcome
 

@@ -10,8 +10,8 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
 from rashomon.faults.randomness import rng_for
-from rashomon.harness.checkers.client_errors import is_client_bug
 from rashomon.harness.history.events import Event
+from rashomon.harness.history.operation_errors import OperationError
 from rashomon.harness.workloads.client_process import ClientContext, ClientProcess, ReplicaSelector, Task, Wait
 from rashomon.harness.workloads.pacing import first_unused_process
 from rashomon.harness.workloads.replica_activity import is_unreachable
@@ -186,7 +186,7 @@ class ReplicaReader(ClientProcess):
 
 
 def _may_be_down(outcome: Outcome) -> bool:
-    return is_unreachable(outcome) and not is_client_bug(outcome.error or "")
+    return is_unreachable(outcome) and not OperationError.parse(outcome.error or "").may_be_client_bug
 
 
 def used_keys(clients: Iterable[ClientProcess]) -> list[str]:

@@ -1,0 +1,173 @@
+"""Advice for a finding: what to ask about a user's client before blaming the system under test."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping, Sequence
+from typing import Any, NamedTuple
+
+from rashomon.harness.checkers.anomalies import IGNORED_ON_MISSING_KEY
+from rashomon.harness.checkers.error_counts import READING_FUNCTIONS
+from rashomon.harness.checkers.liveness import CRASHED, NO_PROGRESS
+from rashomon.harness.history.operations import TRANSACTION
+
+_REFUSAL = "does it notice when a replica refuses an operation, as by a redirect, a referral or an error field?"
+_REFUSAL_IN_HTTP = "does a status below 300 always mean that it was done, or may the answer itself say otherwise?"
+_AGAIN = "does the client, or its library, send an operation again, as after an error answer of a follower?"
+"""Asked also of a client that has passed its check: a single replica never gives such answers."""
+_RETURNS_FALSE = (
+    "does it return False only if the system has compared, and never for an error answer, such as that of a follower?"
+)
+_NEWEST = "does a read ask for the newest value, or may it be old by the system's own manual?"
+_NOT_DONE = "is it certain that nothing has happened after each of the errors in `not_done`?"
+_REMOVED = ", does `connect` or a time limit remove values, or has each connection keys of its own"
+_CAS_QUESTION = "does `cas` return True though it was refused, or does the client compare, not the system?"
+
+
+class _ClientQuestion(NamedTuple):
+    """What to ask about the client if a violation has one of these names, since such a mistake looks like it."""
+
+    anomalies: str
+    first: str
+    """For a class that has not passed `rashomon check-client`."""
+    left: str
+    """For one that has passed it: there a single replica never refused as a follower does, and had no old copy.
+
+    Also for `http`, whose requests Rashomon itself sends, and never twice.
+    """
+
+
+_QUESTIONS = (
+    _ClientQuestion(
+        "lost write, lost mail",
+        "does a write return only if it is committed, and the answer says so (its status, its error fields)?",
+        _REFUSAL,
+    ),
+    _ClientQuestion(
+        "lost element, lost entry",
+        "does the system add the value, not the client, and does the method return only if the answer says that it was done?",
+        _REFUSAL,
+    ),
+    _ClientQuestion(
+        "counter too low",
+        "does the system do the sum, not the client, and does `add` return only if the answer says that it was done?",
+        _REFUSAL,
+    ),
+    _ClientQuestion(
+        "dequeued twice, popped twice",
+        "does the system take a value out as it answers, and does the client, or its library, never ask again by itself?",
+        _AGAIN,
+    ),
+    _ClientQuestion(
+        "stale read, order reversed, overwritten in its past, causal cycle, replicas disagree, value changed, "
+        "empty although it was not",
+        "does a read ask the replica anew each time, in a new transaction, for the newest value, and return an empty value as "
+        "it is?",
+        _NEWEST,
+    ),
+    _ClientQuestion("two CAS from one value, cas on a stale value, cas in a circle", _CAS_QUESTION, _REFUSAL),
+    _ClientQuestion("logs differ, no such place", "does a read return the whole log, its first entry first?", _NEWEST),
+    _ClientQuestion("out of order", "does `dequeue` take the oldest value?", _REFUSAL),
+    _ClientQuestion(
+        "two holders, acquired twice, release refused wrongly, fencing token went back",
+        "does `acquire` return a token though the lock was refused, or can a time limit free it?",
+        _REFUSAL,
+    ),
+    _ClientQuestion(
+        "released without holding", "does `release` return True for a lock that another owner holds?", _REFUSAL
+    ),
+    _ClientQuestion(
+        "cas refused wrongly",
+        "does `cas` pass on the old value as the old one, and return False only if the system itself has compared them?",
+        _RETURNS_FALSE,
+    ),
+    _ClientQuestion(
+        "write refused wrongly, acquire refused wrongly",
+        "does a method return False without being sure, as after a second attempt?",
+        _AGAIN,
+    ),
+    _ClientQuestion(
+        "counter too high, appended twice, written twice, resurrected element, log position taken twice",
+        "does the client, or its library, send an operation again by itself?",
+        _AGAIN,
+    ),
+    _ClientQuestion(
+        "value from nowhere, value from the future, phantom element, mark from nowhere",
+        'does a read return the value of its whole key as written, 5 and not "5", and no late answer to another request?',
+        _AGAIN,
+    ),
+    _ClientQuestion("failed write seen", _NOT_DONE, _NOT_DONE),
+    _ClientQuestion(NO_PROGRESS, "does `close` end the connection, and `connect` open a new one?", ""),
+    _ClientQuestion(CRASHED, "", ""),
+)
+_QUESTION = {anomaly: question for question in _QUESTIONS for anomaly in question.anomalies.split(", ")}
+_TRANSACTION_QUESTION = (
+    "does `transaction` run at the level that the option `isolation` names, and send one COMMIT, at the end?"
+)
+_COMMIT_QUESTION = "does `transaction` return only after its COMMIT has succeeded?"
+_ANY_QUESTION = _ClientQuestion(
+    "", "does each method return what the answer says, and raise an error if there is none?", _REFUSAL
+)
+
+
+def points_at_system(finding: Mapping[str, Any]) -> bool:
+    """Return whether a finding, as `results.json` has it, is a typical bug of systems, even of a single replica."""
+    return IGNORED_ON_MISSING_KEY in str(finding.get("sentence"))
+
+
+def question_of_client(
+    finding: Mapping[str, Any], has_passed: bool = False, is_http: bool = False, followers: Sequence[str] = ()
+) -> str:
+    """Return what to ask about a client of the user's own before the system is blamed for a finding, as `results.json` has it;
+    empty if the client can't be the cause.
+
+    `has_passed` says whether the client has passed `rashomon check-client`, `is_http` whether it consists of HTTP requests.
+    `followers` are the replicas that acknowledged all that is lost, if none of them led then.
+    """
+    if points_at_system(finding):
+        return ""
+    anomaly = str(finding.get("anomaly"))
+    question = _QUESTION.get(anomaly, _ANY_QUESTION)
+    operations = finding.get("operations") or ()
+    if any(one.get("f") == TRANSACTION for one in operations):
+        return _COMMIT_QUESTION if anomaly == "lost write" else _TRANSACTION_QUESTION
+    nothing = _found_nothing(operations)
+    if anomaly in ("lost write", "no order") and any(_may_be_refused_cas(one, nothing) for one in operations):
+        question = question._replace(first=_CAS_QUESTION)
+    refusal = _REFUSAL_IN_HTTP if is_http else _REFUSAL
+    if followers:
+        verb = "acknowledged all that is lost, but did not lead"
+        asked = f"{' and '.join(followers)} {verb}: {refusal}"
+    elif not (has_passed or is_http):
+        asked = question.first
+    else:
+        asked = {_REFUSAL: refusal, _AGAIN: "" if is_http else _AGAIN}.get(question.left, question.left)
+    if nothing is None:
+        return asked
+    others = "" if has_passed or is_http else _REMOVED
+    return f"can an error answer read as {nothing}{others}? {f'If not: {asked}' if asked else ''}".rstrip()
+
+
+def _found_nothing(operations: Sequence[Mapping[str, Any]]) -> str | None:
+    """Return what the last read of a finding got, as JSON, if it found nothing after something had been acknowledged."""
+    reads = [one for one in operations if one.get("f") in READING_FUNCTIONS and one.get("type") == "ok"]
+    last = max(reads, key=lambda one: _time(one, "call"), default=None)
+    if last is None or last.get("result"):
+        return None
+    done = [one for one in operations if one.get("f") not in READING_FUNCTIONS and one.get("type") == "ok"]
+    is_late = any(_time(one, "return") < _time(last, "call") for one in done)
+    return json.dumps(last.get("result")) if is_late else None
+
+
+def _time(operation: Mapping[str, Any], name: str) -> int:
+    """Return when the operation was called or returned; 0 if that isn't known, as in a damaged file."""
+    time = operation.get(name)
+    return time if isinstance(time, int) else 0
+
+
+def _may_be_refused_cas(operation: Mapping[str, Any], nothing: str | None) -> bool:
+    """Whether the operation is a cas that may have changed nothing: then reads still find its old value."""
+    if operation.get("f") != "cas" or operation.get("result") is False:
+        return False
+    value = operation.get("value")
+    return nothing is None or not isinstance(value, list) or json.dumps(value[:1]) == f"[{nothing}]"

@@ -1,0 +1,153 @@
+"""The stored format of the `error` of an operation: this module writes it, and parses it into an `OperationError`.
+
+A history records an error as one string. **That string is a file format. Do not reword the phrases in this module**: stored
+runs contain them, and must keep their verdicts when they are checked again. Other code uses `OperationError` and never searches
+the string itself.
+
+| string                                                          | meaning                                          |
+|-----------------------------------------------------------------|--------------------------------------------------|
+| `TimeoutError: timed out`                                       | an exception and its message                     |
+| `RuntimeError (client.py:45): no leader`                        | raised on purpose at this line of the client     |
+| `IndexError (mistake in client.py:14): list index out of range` | a bug in the client                              |
+| `RuntimeError: status 500: no leader`                           | an HTTP status that the system's file leaves out |
+| `cannot connect: TimeoutError: timed out`                       | the operation was never sent                     |
+
+Any other string is valid too, and becomes the `name` of an error that has no other fields.
+
+The process that runs a user's client loads this file by its path, in the user's Python. So it imports only the standard
+library, and must work in older versions of Python.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import NamedTuple
+
+ENDED = "the process of the clients has ended"
+"""The message of all operations after a client has ended its process, as a crash in a library does."""
+OVERRUN = "the client went on long after its `timeout`"
+"""The message of an operation that the harness abandoned because the client's method did not return."""
+NO_ROLLBACK = "`transaction` has kept what it wrote before an error: let it send ROLLBACK, never COMMIT"
+"""The message of all transactions of a client that does not roll back after an error."""
+TOO_EARLY = "though `timeout` is"
+"""Part of the message that `early_timeout` returns."""
+
+_CANNOT_CONNECT = "cannot connect"
+_MISTAKE = "mistake in "
+_STATUS = "status"
+
+_CONNECT_PREFIX = re.compile(rf"(?:NotDone: )?{_CANNOT_CONNECT}: ")
+_ERROR = re.compile(
+    rf"(?:ConnectionError: )?([A-Z]\w*|\w+(?= \({_MISTAKE}))(?: \(({_MISTAKE})?((?:[^()]|\([^()]*\))+)\))?(?:: (.*))?",
+    re.DOTALL,
+)
+_STATUS_MESSAGE = re.compile(rf"({_STATUS} \d{{3}})(?:: )?(.*)", re.DOTALL)
+
+# These match the names of exceptions, which come from Python and from the libraries of clients.
+_NETWORK_ERROR = re.compile(r"time(d )?out|connect|refused|reset|broken ?pipe|no answer", re.IGNORECASE)
+_UNREAD_RESPONSE_ERRORS = frozenset({"CannotSendRequest", "CannotSendHeader", "ResponseNotReady"})
+_PROGRAMMING_ERRORS = frozenset(
+    {
+        "AssertionError",
+        "AttributeError",
+        "IndexError",
+        "KeyError",
+        "NameError",
+        "NotImplementedError",
+        "TypeError",
+        "UnboundLocalError",
+        "ZeroDivisionError",
+    }
+)
+
+
+class OperationError(NamedTuple):
+    """The error that an operation ended with. `str` gives its stored form, and `parse` reads that form."""
+
+    name: str
+    """The class of the exception, an HTTP status such as `status 500`, or the whole string if it has neither."""
+    message: str = ""
+    place: str = ""
+    """The line of the client's file, such as `client.py:14`; empty if it is unknown."""
+    is_mistake: bool = False
+    """Whether the exception is a bug in the client, by the rules in `rashomon.harness.systems.programs.clients`."""
+    while_connecting: bool = False
+    """Whether the error came while the connection was opened, so that the operation was never sent."""
+
+    @classmethod
+    def parse(cls, text: str) -> OperationError:
+        """Parse a stored error. Accepts any string."""
+        while_connecting = False
+        while prefix := _CONNECT_PREFIX.match(text):
+            text, while_connecting = text[prefix.end() :], True
+        found = _ERROR.fullmatch(text)
+        if found is None:
+            return cls(text, while_connecting=while_connecting)
+        name, mistake, place, message = found.groups("")
+        if not place and (status := _STATUS_MESSAGE.match(message)):
+            name, message = status.groups()  # the errors of operations under `http` all have the same class
+        return cls(name, message, place, bool(mistake), while_connecting)
+
+    def __str__(self) -> str:
+        place = f" ({_MISTAKE if self.is_mistake else ''}{self.place})" if self.place else ""
+        text = f"{self.name}{place}: {self.message}" if self.message else f"{self.name}{place}"
+        return connect_failure(text) if self.while_connecting else text
+
+    @property
+    def process_ended(self) -> bool:
+        """Whether the process that runs the clients had ended."""
+        return self._contains(ENDED)
+
+    @property
+    def was_abandoned(self) -> bool:
+        """Whether the harness stopped waiting for a method of the client that ignored its timeout."""
+        return self._contains(OVERRUN)
+
+    @property
+    def timed_out_early(self) -> bool:
+        """Whether the client timed out far too soon, as one does that takes seconds for milliseconds."""
+        return self._contains(TOO_EARLY)
+
+    @property
+    def lacks_rollback(self) -> bool:
+        """Whether the transaction was not attempted because the client does not roll back after an error."""
+        return self._contains(NO_ROLLBACK)
+
+    @property
+    def follows_unread_response(self) -> bool:
+        """Whether `http.client` rejected the request because the response to an earlier one had not been read."""
+        return self.name in _UNREAD_RESPONSE_ERRORS
+
+    @property
+    def is_network_error(self) -> bool:
+        """Whether this is a kind of error that faults cause."""
+        return not self.is_mistake and _NETWORK_ERROR.search(self.name) is not None
+
+    @property
+    def may_be_client_bug(self) -> bool:
+        """Whether the error comes from the client's own code, and so says nothing about the system.
+
+        A `KeyError` or the like describes a program, not a server, even if the client raises it on purpose.
+        """
+        return self.is_mistake or (bool(self.place) and self.name in _PROGRAMMING_ERRORS) or self.process_ended
+
+    def _contains(self, phrase: str) -> bool:
+        return phrase in self.name or phrase in self.message
+
+
+def connect_failure(reason: str) -> str:
+    """Return the stored error of an operation for which no connection could be opened."""
+    return f"{_CANNOT_CONNECT}: {reason}"
+
+
+def is_connect_failure(text: str | None) -> bool:
+    """Return whether a stored error says that a new connection could not be opened. Cheap enough to call for every attempt.
+
+    Unlike `OperationError.while_connecting`, this leaves out an HTTP client that fails to reopen an idle connection.
+    """
+    return text is not None and text.startswith(_CANNOT_CONNECT)
+
+
+def early_timeout(seconds: float, timeout_seconds: float) -> str:
+    """Return the message for a client that timed out after `seconds`, far sooner than it was told to."""
+    return f"it came after {seconds:.3f} s, {TOO_EARLY} {timeout_seconds:g} s"
