@@ -71,7 +71,7 @@ from rashomon.node.machine import Machine, Operation
 from rashomon.node.protocol import SPARE, Outcome
 from rashomon.node.registry import UnknownName, unknown_name
 
-_PROGRAMS = Path(__file__).parents[1] / "programs"
+_PROGRAMS = Path(__file__).with_name("programs")
 SHIPPED_SYSTEMS = Path(rashomon.__file__).parent / "systems"
 _ADDRESS = re.compile(r"([\w.-]+|\[[\w.:%]+\])(:\d{1,5})?")
 _SLOWER_IF_TRACED = 4
