@@ -315,7 +315,7 @@ BAD = [
 ]
 
 
-@pytest.mark.parametrize(("text", "line", "part"), BAD, ids=[part[:30] for _, _, part in BAD])
+@pytest.mark.parametrize(("text", "line", "part"), BAD, ids=[text[-40:] for text, _, _ in BAD])
 def test_a_mistake_is_one_sentence_with_its_line(tmp_path: Path, text: str, line: int, part: str) -> None:
     file = tmp_path / "bad.yaml"
     file.write_text(text)

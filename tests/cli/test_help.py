@@ -1,0 +1,16 @@
+"""The complete `--help` of every command, as snapshots in `help/`."""
+
+from __future__ import annotations
+
+import pytest
+from click.testing import CliRunner
+from inline_snapshot import external_file
+
+from rashomon.harness.cli.main import COMMANDS, main
+
+
+@pytest.mark.parametrize("command", ["", *COMMANDS], ids=lambda command: command or "rashomon")
+def test_the_help_matches_its_snapshot(command: str) -> None:
+    result = CliRunner().invoke(main, [*command.split(), "--help"], prog_name="rashomon", terminal_width=100)
+    assert result.exit_code == 0
+    assert result.output == external_file(f"help/{command or 'rashomon'}.txt")

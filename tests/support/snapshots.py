@@ -1,0 +1,100 @@
+"""Lets a test pin part of a message with `inline-snapshot`, which by itself compares only whole values.
+
+    assert result.summary == snapshot("the whole message")
+    assert snapshot("a passage of it") in wording(output)
+    assert wording(output).startswith(snapshot("its beginning"))
+    with pytest.raises(BadInput, check=message_contains(snapshot("a passage"))):
+
+Use a passage where the rest of the message has paths, times or other values that vary. In a normal test run `snapshot(x)` is
+`x`, and these are the ordinary comparisons. `make update-snapshots` replaces a passage that is no longer in the message with
+the most similar passage that is.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Collection, Iterable, Iterator
+from difflib import SequenceMatcher
+from typing import Any
+
+from inline_snapshot import get_snapshot_value, is_snapshot
+
+
+def wording(messages: str | Collection[str]) -> Any:
+    """Wrap a message, or a collection of messages, so that it can be searched for a snapshot."""
+    return _Message(messages) if isinstance(messages, str) else _Messages(messages)
+
+
+def message_contains(passage: str) -> Callable[[BaseException], bool]:
+    """For the `check` argument of `pytest.raises`: the exception's message contains the passage."""
+    return lambda error: passage in wording(str(error))
+
+
+def message_matches(pattern: str) -> Callable[[BaseException], bool]:
+    """For the `check` argument of `pytest.raises`: like its `match` argument, for a snapshot of a regular expression."""
+    return lambda error: matches(pattern, str(error))
+
+
+def matches(pattern: str, message: str) -> bool:
+    """Whether the regular expression is found in the message. An update replaces it with a literal passage."""
+    literals = (re.sub(r"[][\\.*+?^$(){}|]", r"\\\g<0>", passage) for passage in _passages(message))
+    return _compare(pattern, lambda old: re.search(old, message) is not None, literals)
+
+
+class _Message(str):
+    def __contains__(self, passage: Any) -> bool:
+        return _compare(passage, super().__contains__, _passages(self))
+
+    def startswith(self, passage: Any) -> bool:
+        return _compare(passage, super().startswith, (self[: word.end()] for word in _words(self)[:_MAX_WORDS]))
+
+    def endswith(self, passage: Any) -> bool:
+        return _compare(passage, super().endswith, (self[word.start() :] for word in _words(self)[-_MAX_WORDS:]))
+
+
+class _Messages(list[str]):
+    def __contains__(self, message: Any) -> bool:
+        return _compare(message, super().__contains__, self)
+
+
+_MAX_WORDS = 60
+
+
+def _compare(expected: Any, is_present: Callable[[Any], bool], replacements: Iterable[str]) -> bool:
+    """Whether the expected text is present. During an update, tell `inline-snapshot` which text to keep or to use instead."""
+    if not is_snapshot(expected):
+        return is_present(expected)
+    old = get_snapshot_value(expected)
+    if is_present(old):
+        return expected == old
+    new = _most_similar(old, replacements)
+    return new is not None and expected == new
+
+
+def _most_similar(old: str, candidates: Iterable[str]) -> str | None:
+    best, best_ratio = None, 0.0
+    matcher = SequenceMatcher(b=old, autojunk=False)
+    for candidate in candidates:
+        matcher.set_seq1(candidate)
+        if (
+            matcher.real_quick_ratio() > best_ratio
+            and matcher.quick_ratio() > best_ratio
+            and matcher.ratio() > best_ratio
+        ):
+            best, best_ratio = str(candidate), matcher.ratio()
+    return best
+
+
+def _words(text: str) -> list[re.Match[str]]:
+    return list(re.finditer(r"\S+", text))
+
+
+def _passages(text: str) -> Iterator[str]:
+    """Each run of at least three words within one line, and each shorter line."""
+    for line in text.splitlines():
+        words = _words(line)
+        if 0 < len(words) < 3:
+            yield line.strip()
+        for index, first in enumerate(words):
+            for last in words[index + 2 : index + _MAX_WORDS]:
+                yield line[first.start() : last.end()]
