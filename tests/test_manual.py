@@ -12,10 +12,12 @@ from pathlib import Path
 
 import pytest
 from click import Command
+from inline_snapshot import snapshot
 
 from rashomon.harness.cli.main import COMMANDS
 from tests.support import ROOT
 from tests.support.manual import code_blocks
+from tests.support.snapshots import matches, wording
 
 PAGES = [*sorted(ROOT.glob("*.md")), *sorted((ROOT / "docs").glob("*.md"))]
 SOURCES = [file for folder in ("rashomon", "harness", "node", "faults") for file in (ROOT / folder).rglob("*.py")]
@@ -150,8 +152,8 @@ def test_a_protocol_in_forty_lines_is_broken_and_mended(tmp_path: Path) -> None:
     folder.mkdir()
     (folder / "copies.py").write_text(code, "utf-8")
     (folder / "copies.yaml").write_text(campaign, "utf-8")
-    assert "violation, NOT as expected" in rashomon("run mine/copies.yaml", tmp_path)
-    assert re.search("n[23] answers p1's read .*: ok, null", rashomon("shrink results/latest", tmp_path))
+    assert snapshot("violation, NOT as expected") in wording(rashomon("run mine/copies.yaml", tmp_path))
+    assert matches(snapshot("n[23] answers p1's read .*: ok, null"), rashomon("shrink results/latest", tmp_path))
 
     first, second = 'if request.operation["f"] in self.machine.queries:', 'elif self.io.id != "n1":'
     answer, refuse = "self.io.reply(request, Outcome.ok(result))", 'self.io.reply(request, Outcome.fail("n1 takes'
@@ -160,4 +162,4 @@ def test_a_protocol_in_forty_lines_is_broken_and_mended(tmp_path: Path) -> None:
     refusal = next(line for line in code.splitlines() if refuse in line)
     mended = mended.replace(f"@{refusal}\n", f"{second[2:]}\n{refusal}\n        el{first}\n            {answer}\n")
     (folder / "copies.py").write_text(mended, "utf-8")
-    assert "no finding in 20 runs" in rashomon("explore mine/copies.yaml --runs 20", tmp_path)
+    assert snapshot("no finding in 20 runs") in wording(rashomon("explore mine/copies.yaml --runs 20", tmp_path))

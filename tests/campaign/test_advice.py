@@ -5,12 +5,14 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.errors import BadInput
 from rashomon.harness.spec import RunSpec
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.system import Place
+from tests.support.snapshots import wording
 
 HTTP = 'http: {port: 80, operations: {read: {request: "GET /{key}", result: ""}, write: {request: "PUT /{key}/{value}"}}}\n'
 
@@ -24,21 +26,21 @@ def load(folder: Path, faults: str = "none", description: str = "run: ls\n") -> 
 @pytest.mark.parametrize(
     ("faults", "advice"),
     [
-        ("disk-full", "the nearest are pause and `kill: {power: true}`"),
-        ("disk-slow", "the nearest are pause and `kill: {power: true}`"),
-        ("message-loss", "use the fault partition, latency or reset"),
-        ("{wipe: {unnoticed: true}}", "leave out `unnoticed`"),
-        ("replace", "the methods `members()`, `join(name)` and `leave(name)`"),
-        ("upgrade", "choose the version by `$START`"),
+        ("disk-full", snapshot("the nearest are pause and `kill: {power: true}`")),
+        ("disk-slow", snapshot("the nearest are pause and `kill: {power: true}`")),
+        ("message-loss", snapshot("use the fault partition, latency or reset")),
+        ("{wipe: {unnoticed: true}}", snapshot("leave out `unnoticed`")),
+        ("replace", snapshot("the methods `members()`, `join(name)` and `leave(name)`")),
+        ("upgrade", snapshot("choose the version by `$START`")),
         ("rolling-restart", "use `kill`"),
-        ("{any: {mix: [kill, pause], weight: 2}}", "`weight` belongs to a fault inside `mix`"),
-        ("{any: {mix: [kill, pause], for_seconds: 0}}", "for_seconds 0: input should be greater than 0"),
+        ("{any: {mix: [kill, pause], weight: 2}}", snapshot("`weight` belongs to a fault inside `mix`")),
+        ("{any: {mix: [kill, pause], for_seconds: 0}}", snapshot("for_seconds 0: input should be greater than 0")),
     ],
 )
 def test_a_fault_that_a_described_system_can_not_have(tmp_path: Path, faults: str, advice: str) -> None:
     with pytest.raises(BadInput, match=r"campaign\.yaml:2: ") as error:
         load(tmp_path, faults)
-    assert advice in str(error.value) and "cluster: simulated" not in str(error.value)
+    assert advice in wording(str(error.value)) and "cluster: simulated" not in str(error.value)
 
 
 def test_for_seconds_next_to_a_mix_is_the_default_of_its_faults(tmp_path: Path) -> None:
@@ -49,22 +51,22 @@ def test_for_seconds_next_to_a_mix_is_the_default_of_its_faults(tmp_path: Path) 
 @pytest.mark.parametrize(
     ("description", "sentence"),
     [
-        ("run:\n", "mine.yaml:2: `run` is empty: write the shell script"),
-        ('run: ""\n', ": `run` is empty: a system has one of"),
-        ("", ": `run` is missing: a system has one of"),
-        ("run: [a, b]\n", "mine.yaml:2: `run` is a shell script, or several by name"),
-        ("run:\n  server:\n", "mine.yaml:3: the program 'server' of `run` needs a name and a shell script"),
+        ("run:\n", snapshot("mine.yaml:2: `run` is empty: write the shell script")),
+        ('run: ""\n', snapshot(": `run` is empty: a system has one of")),
+        ("", snapshot(": `run` is missing: a system has one of")),
+        ("run: [a, b]\n", snapshot("mine.yaml:2: `run` is a shell script, or several by name")),
+        ("run:\n  server:\n", snapshot("mine.yaml:3: the program 'server' of `run` needs a name and a shell script")),
     ],
 )
 def test_a_description_without_a_script(tmp_path: Path, description: str, sentence: str) -> None:
     with pytest.raises(BadInput) as error:
         load(tmp_path, description=description)
-    assert sentence in str(error.value) and "{'" not in str(error.value)
+    assert sentence in wording(str(error.value)) and "{'" not in str(error.value)
 
 
 def test_a_python_that_the_user_can_not_reach(tmp_path: Path) -> None:
     case = load(tmp_path, description="run: exec $PYTHON -m http.server\nuser: nobody\npython: /closed/bin/python\n")
     system, place = make_system(case.system.name), Place("n1", "127.0.0.1", 80, 81)
     hint = system.hint_for_death(place, 126, "sh: 1: exec: /closed/bin/python: Permission denied")
-    assert "the user nobody may not run $PYTHON, which leads to /closed/bin/python" in hint
+    assert snapshot("the user nobody may not run $PYTHON, which leads to /closed/bin/python") in wording(hint)
     assert system.hint_for_death(place, 1, "data/log: Permission denied") == ""

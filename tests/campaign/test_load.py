@@ -9,6 +9,7 @@ from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.harness.campaign import load as campaign
 from rashomon.harness.campaign import validate as judge_case
@@ -18,6 +19,7 @@ from rashomon.harness.runs.replay import read_spec
 from rashomon.harness.spec import RunSpec
 from rashomon.harness.systems.by_name import make_system
 from tests.support import ROOT
+from tests.support.snapshots import message_contains, message_matches, wording
 
 SHIPPED = sorted((ROOT / "campaigns").glob("*.yaml"))
 
@@ -123,10 +125,10 @@ def test_the_names_of_cases_tell_how_their_clients_differ(tmp_path: Path) -> Non
         """,
     )
     assert [spec.case for spec in specs] == [
-        "raft, register, kill, clients(mode=leader), seed 1",
-        "raft, register, kill, clients(mode=n2), seed 1",
-        "raft, register, kill, clients(mode=n2), seed 1 (2)",
-        "raft, register, kill, seed 2",
+        snapshot("raft, register, kill, clients(mode=leader), seed 1"),
+        snapshot("raft, register, kill, clients(mode=n2), seed 1"),
+        snapshot("raft, register, kill, clients(mode=n2), seed 1 (2)"),
+        snapshot("raft, register, kill, seed 2"),
     ]
 
 
@@ -135,7 +137,7 @@ def test_clients_that_can_not_follow_a_leader_are_told_once(tmp_path: Path, capl
     (tmp_path / "store.yaml").write_text(f"run: exec store\nhttp: {{port: 80, operations: {operations}}}\n")
     load(tmp_path, "{systems: [etcd, store.yaml], clients: {mode: leader}, faults: [none, kill]}")
     (record,) = caplog.records
-    assert "`mode: leader` can't be kept, since store has no `leader_role`" in record.message
+    assert snapshot("`mode: leader` can't be kept, since store has no `leader_role`") in wording(record.message)
     caplog.clear()
     load(tmp_path, "{systems: [etcd, store.yaml]}")
     assert not caplog.records
@@ -218,7 +220,7 @@ def test_an_old_word_is_taken_for_the_new_one_which_is_named(tmp_path: Path, cap
 
 
 def test_an_old_word_that_may_mean_two_things_is_refused(tmp_path: Path) -> None:
-    with pytest.raises(BadInput, match="`once` is now `write-once`"):
+    with pytest.raises(BadInput, check=message_contains(snapshot("`once` is now `write-once`"))):
         load(tmp_path, "{name: once, systems: paxos, workloads: [once]}")
 
 
@@ -235,83 +237,107 @@ def test_replicas_have_parts(tmp_path: Path) -> None:
 
 
 BAD = [
-    ("systems: [multi-paxso]", 1, "unknown system 'multi-paxso': did you mean 'multi-paxos'?"),
+    ("systems: [multi-paxso]", 1, snapshot("unknown system 'multi-paxso': did you mean 'multi-paxos'?")),
     ("\nsystems:\n  - primary-backup:\n      replication: most", 4, "replication"),
-    ("systems:\n  - primary-backup: {replicaton: sync}", 2, "did you mean 'replication'?"),
-    ("replcias: 3\nsystems: multi-paxos", 1, "did you mean 'replicas'?"),
+    ("systems:\n  - primary-backup: {replicaton: sync}", 2, snapshot("did you mean 'replication'?")),
+    ("replcias: 3\nsystems: multi-paxos", 1, snapshot("did you mean 'replicas'?")),
     ("systems: multi-paxos\nreplicas: many", 2, "replicas 'many'"),
     ("systems: multi-paxos\nreplicas: 0", 2, "replicas 0"),
-    ("systems: multi-paxos\nreplicas: '5'", 2, "replicas '5': input should be a valid integer: remove the quotes"),
-    ("systems: multi-paxos\nreplicas: [3, 2]", 2, "`replicas` is a number, or a number for each part"),
-    ("systems: multi-paxos\nreplicas: {}", 2, "nobody is a member at the start"),
-    ("systems: multi-paxos\nreplicas: {spare: 2}", 2, "nobody is a member at the start"),
-    ("systems: multi-paxos\nreplicas:\n  server: 3\n  cache: 0", 4, "part 'cache' has 0 replicas"),
-    ("systems: multi-paxos\nreplicas: {server: many}", 2, "part 'server' has \"many\" replicas"),
+    (
+        "systems: multi-paxos\nreplicas: '5'",
+        2,
+        snapshot("replicas '5': input should be a valid integer: remove the quotes"),
+    ),
+    ("systems: multi-paxos\nreplicas: [3, 2]", 2, snapshot("`replicas` is a number, or a number for each part")),
+    ("systems: multi-paxos\nreplicas: {}", 2, snapshot("nobody is a member at the start")),
+    ("systems: multi-paxos\nreplicas: {spare: 2}", 2, snapshot("nobody is a member at the start")),
+    ("systems: multi-paxos\nreplicas:\n  server: 3\n  cache: 0", 4, snapshot("part 'cache' has 0 replicas")),
+    ("systems: multi-paxos\nreplicas: {server: many}", 2, snapshot("part 'server' has \"many\" replicas")),
     (
         "systems: multi-paxos\nreplicas: {group 1: 20, group 2: 6}",
         2,
-        "26 replicas are too many: there can be 25 in all",
+        snapshot("26 replicas are too many: there can be 25 in all"),
     ),
-    ("systems: multi-paxos\nreplicas: {leader: 1, server: 2}", 2, "faults have a target of that name"),
-    ("systems: multi-paxos\nreplicas: {Server!: 1}", 2, "'Server!' can't be a part"),
-    ("systems: paxos\nworkloads: write-once\nreplicas: {server: 3, spare: 1}", 3, "the members of paxos can't change"),
-    ("systems: multi-paxos\nduration_seconds: '5 s'", 2, "duration_seconds '5 s': input should be a valid number"),
-    ("systems: multi-paxos\ndescription:", 2, "description has no value"),
-    ("systems: multi-paxos\nname:\xa0a", 2, "is a no-break space (U+00A0)"),
-    ("name:\xa0a\nsystems: multi-paxos", 1, "is a no-break space (U+00A0): type"),
-    ("systems: multi-paxos\nname:\xa0a: b", 2, "the space after a colon is a no-break space (U+00A0)"),
-    ("```yaml\nsystems: multi-paxos\n```", 1, "if this is the ``` of Markdown, remove the line"),
-    ("systems: multi-paxos\nfaults: [partiton]", 2, "did you mean 'partition'?"),
-    ("systems: multi-paxos\nfaults:\n  - partition: {shpae: ring}", 3, "did you mean 'shape'?"),
+    ("systems: multi-paxos\nreplicas: {leader: 1, server: 2}", 2, snapshot("faults have a target of that name")),
+    ("systems: multi-paxos\nreplicas: {Server!: 1}", 2, snapshot("'Server!' can't be a part")),
+    (
+        "systems: paxos\nworkloads: write-once\nreplicas: {server: 3, spare: 1}",
+        3,
+        snapshot("the members of paxos can't change"),
+    ),
+    (
+        "systems: multi-paxos\nduration_seconds: '5 s'",
+        2,
+        snapshot("duration_seconds '5 s': input should be a valid number"),
+    ),
+    ("systems: multi-paxos\ndescription:", 2, snapshot("description has no value")),
+    ("systems: multi-paxos\nname:\xa0a", 2, snapshot("is a no-break space (U+00A0)")),
+    ("name:\xa0a\nsystems: multi-paxos", 1, snapshot("is a no-break space (U+00A0): type")),
+    ("systems: multi-paxos\nname:\xa0a: b", 2, snapshot("the space after a colon is a no-break space (U+00A0)")),
+    ("```yaml\nsystems: multi-paxos\n```", 1, snapshot("if this is the ``` of Markdown, remove the line")),
+    ("systems: multi-paxos\nfaults: [partiton]", 2, snapshot("did you mean 'partition'?")),
+    ("systems: multi-paxos\nfaults:\n  - partition: {shpae: ring}", 3, snapshot("did you mean 'shape'?")),
     ("systems: multi-paxos\nfaults:\n  - partition: {shape: round}", 3, "shape 'round'"),
-    ("systems: multi-paxos\nfaults:\n  - kill: {target: n9}", 3, "did you mean"),
+    ("systems: multi-paxos\nfaults:\n  - kill: {target: n9}", 3, snapshot("did you mean")),
     ("systems: multi-paxos\nfaults:\n  - kill: {every_seconds: -1}", 3, "every_seconds -1"),
-    ("systems: multi-paxos\nfaults:\n  - kill: {every_seconds: 3, at_seconds: [1]}", 3, "exclude each other"),
-    ("systems: multi-paxos\nfaults:\n  - all: []", 3, "lists no fault"),
+    ("systems: multi-paxos\nfaults:\n  - kill: {every_seconds: 3, at_seconds: [1]}", 3, snapshot("exclude each other")),
+    ("systems: multi-paxos\nfaults:\n  - all: []", 3, snapshot("lists no fault")),
     ("systems: multi-paxos\nfaults:\n  - all: 7", 3, "'all'"),
     ("systems: multi-paxos\nfaults: 3", 2, "a nemesis is"),
     ("systems: multi-paxos\nexpect: fine", 2, "expect 'fine'"),
-    ("systems: multi-paxos\nuntil_violation: true", 2, "needs `expect: violation`"),
+    ("systems: multi-paxos\nuntil_violation: true", 2, snapshot("needs `expect: violation`")),
     ("systems: multi-paxos\nseeds: [1, x]", 2, "seed 'x'"),
-    ("systems: multi-paxos\nworkloads: regster", 2, "did you mean 'register'?"),
-    ("systems: multi-paxos\nmachine: vk", 2, "did you mean 'kv'?"),
-    ("systems: multi-paxos\nclients: {concurency: 3}", 2, "did you mean 'concurrency'?"),
-    ("systems: multi-paxos\nclients: {mode: leadr}", 2, "unknown mode of clients: 'leadr': did you mean 'leader'?"),
+    ("systems: multi-paxos\nworkloads: regster", 2, snapshot("did you mean 'register'?")),
+    ("systems: multi-paxos\nmachine: vk", 2, snapshot("did you mean 'kv'?")),
+    ("systems: multi-paxos\nclients: {concurency: 3}", 2, snapshot("did you mean 'concurrency'?")),
+    (
+        "systems: multi-paxos\nclients: {mode: leadr}",
+        2,
+        snapshot("unknown mode of clients: 'leadr': did you mean 'leader'?"),
+    ),
     ("systems: multi-paxos\nclients: {mode: n6}", 2, "unknown replica 'n6'"),
-    ("systems: multi-paxos\nclients: {mode: 2}", 2, "mode 2: input should be a valid string"),
-    ("systems: multi-paxos\nchecks: {checkers: [linearisable]}", 2, "did you mean 'linearizable'?"),
-    ("systems: multi-paxos\ncases:\n  - {expct: valid}", 3, "did you mean 'expect'?"),
+    ("systems: multi-paxos\nclients: {mode: 2}", 2, snapshot("mode 2: input should be a valid string")),
+    ("systems: multi-paxos\nchecks: {checkers: [linearisable]}", 2, snapshot("did you mean 'linearizable'?")),
+    ("systems: multi-paxos\ncases:\n  - {expct: valid}", 3, snapshot("did you mean 'expect'?")),
     ("systems: multi-paxos\nsystems: multi-paxos", 2, "given twice"),
     ("systems: []", 1, "no systems"),
     ("faults: kill", 1, "no systems"),
-    ("- just\n- a list", 1, "a campaign is a mapping"),
-    ("", 1, "a campaign is a mapping"),
-    ("systems: [multi-paxos\nfaults: kill", 2, "not valid YAML"),
-    ("systems: !!python/object:os.system x", 1, "not valid YAML"),
-    ("systems: multi-paxos\nname: a\0b", 2, "not valid YAML: special characters"),
-    ("systems: multi-paxos\nduration_seconds: 2001-13-01", 2, "can't be read: month"),
-    ("systems: multi-paxos\nreplicas: " + "9" * 5000, 2, "can't be read"),
-    ("systems: multi-paxos\n3: x", 2, "a key must be a plain word"),
-    ("systems: multi-paxos\nname: latest", 2, "give the campaign another `name`"),
+    ("- just\n- a list", 1, snapshot("a campaign is a mapping")),
+    ("", 1, snapshot("a campaign is a mapping")),
+    ("systems: [multi-paxos\nfaults: kill", 2, snapshot("not valid YAML")),
+    ("systems: !!python/object:os.system x", 1, snapshot("not valid YAML")),
+    ("systems: multi-paxos\nname: a\0b", 2, snapshot("not valid YAML: special characters")),
+    ("systems: multi-paxos\nduration_seconds: 2001-13-01", 2, snapshot("can't be read: month")),
+    ("systems: multi-paxos\nreplicas: " + "9" * 5000, 2, snapshot("can't be read")),
+    ("systems: multi-paxos\n3: x", 2, snapshot("a key must be a plain word")),
+    ("systems: multi-paxos\nname: latest", 2, snapshot("give the campaign another `name`")),
     ("systems: multi-paxos\nduration_seconds: .nan", 2, "duration_seconds nan"),
     ("systems: multi-paxos\nfaults:\n  - kill: {for_seconds: .inf}", 3, "for_seconds inf"),
     ("systems: multi-paxos\nfaults:\n  - kill: {at_seconds: [1, .nan]}", 3, "item 2 nan"),
     ("systems: multi-paxos\nfaults:\n  - kill: {at_seconds: [-1]}", 3, "item 1 -1"),
     ("systems: multi-paxos\nfaults:\n  - kill: {at_seconds: []}", 3, "needs a schedule"),
-    ("systems: multi-paxos\nduration: 5", 2, "unknown key 'duration': did you mean 'duration_seconds'?"),
+    ("systems: multi-paxos\nduration: 5", 2, snapshot("unknown key 'duration': did you mean 'duration_seconds'?")),
     ("systems: multi-paxos\nfaults:\n  - kill: {every_seconds: 0.000000001}", 3, "every_seconds 1e-09"),
     ("systems: multi-paxos\nclients: {rate_per_second: .inf}", 2, "rate_per_second inf"),
-    ("systems: multi-paxos\nclients: 3", 2, "should be a mapping"),
-    ("systems: multi-paxos\nreplicas: 10\ncluster: docker", 2, "the docker cluster has 9 replicas, not 10"),
-    ("systems: paxos", 1, "paxos can't replicate 'kv', only 'write-once': each key is one decision"),
-    ("systems: paxos", 1, "try the workload 'write-once'"),
-    ("workloads: queue\nsystems:\n  - raft\n  - quorum", 4, "quorum can't replicate 'queue', only 'kv'"),
-    ("systems: quorum", 1, "quorum has no 'cas' of 'kv', only 'read' and 'write': whatever depends on what is there"),
-    ("systems: multi-paxos\nmachine: kvv", 2, "unknown machine 'kvv': did you mean 'kv'?"),
-    ("systems: raft\nworkloads: pathlib:Path", 2, "derive the class from rashomon.Workload"),
-    ("systems: raft\nchecks: {checkers: [pathlib:Path]}", 2, "derive the class from rashomon.Checker"),
-    ("systems: raft\nmachine: pathlib:Path", 2, "derive the class from rashomon.Machine"),
-    ("systems: raft\nchecks: {checkers: ['rashomon:Checker']}", 2, "'rashomon:Checker' can't be used: it lacks check"),
+    ("systems: multi-paxos\nclients: 3", 2, snapshot("should be a mapping")),
+    ("systems: multi-paxos\nreplicas: 10\ncluster: docker", 2, snapshot("the docker cluster has 9 replicas, not 10")),
+    ("systems: paxos", 1, snapshot("paxos can't replicate 'kv', only 'write-once': each key is one decision")),
+    ("systems: paxos", 1, snapshot("try the workload 'write-once'")),
+    ("workloads: queue\nsystems:\n  - raft\n  - quorum", 4, snapshot("quorum can't replicate 'queue', only 'kv'")),
+    (
+        "systems: quorum",
+        1,
+        snapshot("quorum has no 'cas' of 'kv', only 'read' and 'write': whatever depends on what is there"),
+    ),
+    ("systems: multi-paxos\nmachine: kvv", 2, snapshot("unknown machine 'kvv': did you mean 'kv'?")),
+    ("systems: raft\nworkloads: pathlib:Path", 2, snapshot("derive the class from rashomon.Workload")),
+    ("systems: raft\nchecks: {checkers: [pathlib:Path]}", 2, snapshot("derive the class from rashomon.Checker")),
+    ("systems: raft\nmachine: pathlib:Path", 2, snapshot("derive the class from rashomon.Machine")),
+    (
+        "systems: raft\nchecks: {checkers: ['rashomon:Checker']}",
+        2,
+        snapshot("'rashomon:Checker' can't be used: it lacks check"),
+    ),
 ]
 
 
@@ -323,7 +349,7 @@ def test_a_mistake_is_one_sentence_with_its_line(tmp_path: Path, text: str, line
         load_campaign(file)
     sentence = str(raised.value)
     assert sentence.startswith(f"{file}:{line}: "), sentence
-    assert part in sentence
+    assert part in wording(sentence)
     assert "\n" not in sentence
     assert raised.value.exit_code == 3
 
@@ -341,7 +367,7 @@ def test_a_mistake_is_one_sentence_with_its_line(tmp_path: Path, text: str, line
 def test_too_many_cases_are_refused_at_once(tmp_path: Path, text: str) -> None:
     (tmp_path / "many.yaml").write_text(f"systems: raft\n{text}\n")
     before = time.process_time()
-    with pytest.raises(BadInput, match=r"many.yaml:\d: .*more than 10,000"):
+    with pytest.raises(BadInput, check=message_matches(snapshot(r"many.yaml:\d: .*more than 10,000"))):
         load_campaign(tmp_path / "many.yaml")
     print(f"{time.process_time() - before:.1f} s")
 
@@ -351,12 +377,12 @@ def test_the_system_of_many_cases_is_made_once(tmp_path: Path, monkeypatch: pyte
     monkeypatch.setattr(judge_case, "make_system", lambda name: made.append(name) or make_system(name))
     specs = load(tmp_path, f"{{systems: raft, faults: [none, kill], seeds: {list(range(1000))}}}")
     assert len(specs) == 2000
-    assert [specs[999].seed, specs[1000].seed, specs[1000].case] == [999, 0, "raft, register, kill, seed 0"]
+    assert [specs[999].seed, specs[1000].seed, specs[1000].case] == [999, 0, snapshot("raft, register, kill, seed 0")]
     assert made == ["raft"]
 
 
 def test_a_description_is_recognized_by_any_of_its_keys(tmp_path: Path) -> None:
-    with pytest.raises(BadInput, match=r"trial.yaml:2: this file describes a system"):
+    with pytest.raises(BadInput, check=message_matches(snapshot(r"trial.yaml:2: this file describes a system"))):
         load(tmp_path, "leader_role: leader\nrun: exec store")
 
 
@@ -368,11 +394,11 @@ def test_a_system_is_no_campaign() -> None:
 
 
 def test_files_that_cannot_be_read(tmp_path: Path) -> None:
-    with pytest.raises(BadInput, match="there is no such file"):
+    with pytest.raises(BadInput, check=message_contains(snapshot("there is no such file"))):
         load_campaign(tmp_path / "none.yaml")
     with pytest.raises(BadInput, match="is a folder"):
         load_campaign(tmp_path)
     binary = tmp_path / "binary.yaml"
     binary.write_bytes(b"\xff\xfe\x00")
-    with pytest.raises(BadInput, match="not text in UTF-8"):
+    with pytest.raises(BadInput, check=message_contains(snapshot("not text in UTF-8"))):
         load_campaign(binary)

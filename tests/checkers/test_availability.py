@@ -4,9 +4,12 @@ from __future__ import annotations
 
 from typing import Any
 
+from inline_snapshot import snapshot
+
 from rashomon.harness.checkers.availability import Availability
 from rashomon.harness.checkers.checker import CheckOptions
 from rashomon.harness.history.events import Event
+from tests.support.snapshots import wording
 
 
 def history(*events: tuple[float, str, Any]) -> list[Event]:
@@ -48,7 +51,7 @@ def test_it_counts_what_succeeded() -> None:
 def test_nothing_to_measure_is_unknown() -> None:
     result = Availability().check(history((0.0, "invoke", ("inject", 1))), CheckOptions())
     assert result.verdict == "unknown"
-    assert "nothing to measure" in result.sentence
+    assert snapshot("nothing to measure") in wording(result.sentence)
 
 
 def test_the_longest_window_reaches_from_one_success_to_the_next() -> None:
@@ -102,7 +105,7 @@ def test_a_service_that_never_recovers_is_told() -> None:
     )
     result = Availability().check(events, CheckOptions())
     assert result.statistics["recoveries"][0]["seconds"] is None
-    assert "after 1 of 1 healings none did" in result.sentence
+    assert snapshot("after 1 of 1 healings none did") in wording(result.sentence)
 
 
 def test_progress_during_a_fault_counts_successes_until_healing_begins() -> None:

@@ -8,6 +8,7 @@ from collections.abc import Iterable, Sequence
 from typing import Any, NamedTuple
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import CheckOptions
@@ -88,7 +89,7 @@ def test_replicas_that_disagree_keep_causality(name: str) -> None:
 @pytest.mark.parametrize("name", BROKEN)
 def test_broken_causality(name: str) -> None:
     result = check("causal", events_of(parse(BROKEN[name])))
-    assert [one.anomaly for one in result.findings] == ["overwritten in its past"]
+    assert [one.anomaly for one in result.findings] == [snapshot("overwritten in its past")]
     assert verdict("convergent", BROKEN[name]) == "violation"
 
 
@@ -96,8 +97,10 @@ def test_a_finding_tells_the_chain_of_causes() -> None:
     result = check("causal", events_of(parse("1wx1 9wv7 2rx1 2rv7 2rw- 2wy2 3ry2 3rv- 3rx-")))
     finding = next(one for one in result.findings if one.key == "x")
     assert finding.sentence == (
-        "p1 wrote 1 to x; p2 read 1 in x and then wrote 2 to y; p3 read 2 in y, and so knew of 1 when it found nothing in x "
-        "at 0.016 s"
+        snapshot(
+            "p1 wrote 1 to x; p2 read 1 in x and then wrote 2 to y; p3 read 2 in y, and so knew of 1 when it found nothing in x "
+            "at 0.016 s"
+        )
     )
     assert [(one["process"], one["f"]) for one in finding.operations] == [
         (1, "write"),
@@ -123,9 +126,9 @@ def test_what_a_compare_and_set_found_counts_as_read() -> None:
 @pytest.mark.parametrize(
     ("operations", "anomaly"),
     [
-        (parse("2rx5"), "value from nowhere"),
-        ([Op(1, "w", "x", 5, "fail"), Op(2, "r", "x", 5)], "failed write seen"),
-        (parse("2rx5 1wx5"), "value from the future"),
+        (parse("2rx5"), snapshot("value from nowhere")),
+        ([Op(1, "w", "x", 5, "fail"), Op(2, "r", "x", 5)], snapshot("failed write seen")),
+        (parse("2rx5 1wx5"), snapshot("value from the future")),
     ],
 )
 def test_what_nobody_had_written(operations: list[Op], anomaly: str) -> None:

@@ -17,6 +17,7 @@ from typing import Any
 
 import pytest
 from click.testing import CliRunner, Result
+from inline_snapshot import snapshot
 from rich.console import Console
 
 from rashomon import check
@@ -31,6 +32,7 @@ from rashomon.harness.cli.main import main
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.operations import HistoryOperation
 from tests.support import ROOT, models
+from tests.support.snapshots import message_contains, message_matches, wording
 
 STALE = [
     {"process": 0, "f": "write", "value": 1, "call": 0, "return": 10},
@@ -69,18 +71,18 @@ def test_the_example_of_the_manual_does_what_it_says(capsys: pytest.CaptureFixtu
         code = text[text.rindex("\n", 0, start) + 1 :]
         code = textwrap.dedent(re.split(r"\n```|\Z", code, maxsplit=1)[0].rstrip().removesuffix('"""'))
         exec(compile(code, "example", "exec"), {})
-        assert capsys.readouterr().out.startswith("violation\nstale read p0 "), code
+        assert wording(capsys.readouterr().out).startswith(snapshot("violation\nstale read p0 ")), code
 
 
 def test_an_empty_history_is_valid_with_a_warning(tmp_path: Path) -> None:
     result = check([], "queue")
     assert result.verdict == "valid"
-    assert "nothing to judge" in result.statistics["warning"]
+    assert snapshot("nothing to judge") in wording(result.statistics["warning"])
     (tmp_path / "empty.edn").write_text("; nothing\n")
     told = rashomon("check", tmp_path / "empty.edn")
     assert (told.exit_code, told.stdout.split()[0]) == (2, "unknown")
     assert "warning" in told.stderr
-    assert "empty.edn holds no operation" in told.stderr
+    assert snapshot("empty.edn holds no operation") in wording(told.stderr)
 
 
 def test_a_result_is_true_only_if_something_was_judged_and_is_valid() -> None:
@@ -88,14 +90,14 @@ def test_a_result_is_true_only_if_something_was_judged_and_is_valid() -> None:
     assert check(FRESH)
     check(FRESH).assert_valid()
     for result, said in [
-        (check(STALE), "^stale read: p0 began to read at 40.000 s"),
-        (check([], "register"), "^there is nothing to judge"),
-        (check([timeout]), "^there is nothing to judge"),
-        (check([{**FRESH[0], "type": "fail"}]), "^there is nothing to judge"),
-        (check(FRESH, limits=Limits(time_seconds=0)), "undecided: the time limit"),
+        (check(STALE), snapshot("^stale read: p0 began to read at 40.000 s")),
+        (check([], "register"), snapshot("^there is nothing to judge")),
+        (check([timeout]), snapshot("^there is nothing to judge")),
+        (check([{**FRESH[0], "type": "fail"}]), snapshot("^there is nothing to judge")),
+        (check(FRESH, limits=Limits(time_seconds=0)), snapshot("undecided: the time limit")),
     ]:
         assert not result
-        with pytest.raises(AssertionError, match=said):
+        with pytest.raises(AssertionError, check=message_matches(said)):
             result.assert_valid()
 
 
@@ -173,32 +175,48 @@ def test_the_model_is_found_by_the_functions(model: str, good: list[Any], bad: l
 @pytest.mark.parametrize(
     ("history", "model", "said"),
     [
-        (operations(("add", 1, None)), "auto", "functions add are those of the models counter and set"),
-        (operations(("barter", 1, None)), "auto", "event 0 of the history: no model knows the function barter"),
-        (operations(("enqueue", 1, None), ("push", 1, None)), "auto", "no model knows all the functions enqueue, push"),
-        ([*FRESH, {"f": "barter", "call": 60, "return": 70}], "auto", "event 6 of the history: no model knows"),
-        (FRESH, "stack", "event 0 of the history: the model stack has no function 'write': it knows push, pop"),
+        (operations(("add", 1, None)), "auto", snapshot("functions add are those of the models counter and set")),
+        (
+            operations(("barter", 1, None)),
+            "auto",
+            snapshot("event 0 of the history: no model knows the function barter"),
+        ),
+        (
+            operations(("enqueue", 1, None), ("push", 1, None)),
+            "auto",
+            snapshot("no model knows all the functions enqueue, push"),
+        ),
+        (
+            [*FRESH, {"f": "barter", "call": 60, "return": 70}],
+            "auto",
+            snapshot("event 6 of the history: no model knows"),
+        ),
+        (
+            FRESH,
+            "stack",
+            snapshot("event 0 of the history: the model stack has no function 'write': it knows push, pop"),
+        ),
         (
             operations(("cas", 1, True)),
             "register",
-            r"event 0 of the history: a cas takes the value \[from, to\], not 1",
+            snapshot(r"event 0 of the history: a cas takes the value \[from, to\], not 1"),
         ),
-        (FRESH, "registr", "unknown model 'registr': did you mean 'register'"),
-        (FRESH, "os:path", "os:path is not a model: derive the class"),
-        (FRESH, "os.nothing:Model", "cannot import model 'os.nothing:Model'"),
-        (FRESH, "tests.support.models:Demanding", "can't be made without arguments"),
-        (FRESH, "tests.support.models:ExitsWhenMade", r"can't be made without arguments \(SystemExit: 5\)"),
-        (FRESH, models.Demanding, "the model Demanding can't be made without arguments"),
-        (FRESH, dict, "dict is not a model: derive the class"),
-        (FRESH, 5, "a model is a name, an object or its class, not 5"),
-        (None, "register", "a history is the path of a file, or a list of operations or events, not None"),
-        (5, "register", "a list of operations or events, not 5"),
-        ([{"f": "read", "result": 1}], "register", "operation 0 of the history: it has no `call`"),
-        ([*FRESH, {"f": "read", "return": 90}], "register", "operation 3 of the history: it has no `call`"),
+        (FRESH, "registr", snapshot("unknown model 'registr': did you mean 'register'")),
+        (FRESH, "os:path", snapshot("os:path is not a model: derive the class")),
+        (FRESH, "os.nothing:Model", snapshot("cannot import model 'os.nothing:Model'")),
+        (FRESH, "tests.support.models:Demanding", snapshot("can't be made without arguments")),
+        (FRESH, "tests.support.models:ExitsWhenMade", snapshot(r"can't be made without arguments \(SystemExit: 5\)")),
+        (FRESH, models.Demanding, snapshot("the model Demanding can't be made without arguments")),
+        (FRESH, dict, snapshot("dict is not a model: derive the class")),
+        (FRESH, 5, snapshot("a model is a name, an object or its class, not 5")),
+        (None, "register", snapshot("a history is the path of a file, or a list of operations or events, not None")),
+        (5, "register", snapshot("a list of operations or events, not 5")),
+        ([{"f": "read", "result": 1}], "register", snapshot("operation 0 of the history: it has no `call`")),
+        ([*FRESH, {"f": "read", "return": 90}], "register", snapshot("operation 3 of the history: it has no `call`")),
     ],
 )
 def test_what_does_not_fit_is_told(history: Any, model: Any, said: str) -> None:
-    with pytest.raises(BadInput, match=said):
+    with pytest.raises(BadInput, check=message_matches(said)):
         check(history, model)
 
 
@@ -213,7 +231,7 @@ def test_an_initial_value() -> None:
     assert check(history).verdict == "violation"
     assert check(history, initial=0).verdict == "valid"
     assert check(history, "register", initial=0).verdict == "valid"
-    with pytest.raises(BadInput, match="the model counter takes no initial value"):
+    with pytest.raises(BadInput, check=message_contains(snapshot("the model counter takes no initial value"))):
         check(operations(("add", 1, None)), "counter", initial=0)
 
 
@@ -244,7 +262,7 @@ def test_a_model_of_ones_own(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) ->
     (tmp_path / "broken_models.py").write_text("1 / 0\n")
     told = rashomon("check", "bids.csv", "--model", "broken_models:Auction")
     assert told.exit_code == 3
-    assert "cannot import model 'broken_models:Auction' (ZeroDivisionError" in told.stderr
+    assert snapshot("cannot import model 'broken_models:Auction' (ZeroDivisionError") in wording(told.stderr)
 
 
 def test_a_model_in_a_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -256,11 +274,14 @@ def test_a_model_in_a_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> N
     (tmp_path / "bids.csv").write_text("f,value,result,call,return\nbid,3,true,0,1\nbid,2,true,2,3\n")
     told = rashomon("check", "bids.csv", "--model", "mine/my_bidding.py:Auction")
     assert told.exit_code == 1, told.output
-    assert "row 3  bid 2 -> true" in told.stdout
-    for name, said in (("mine/queue.py", "rename the file"), ("mine/nothing.py", "there is no such file")):
+    assert snapshot("row 3  bid 2 -> true") in wording(told.stdout)
+    for name, said in (
+        ("mine/queue.py", snapshot("rename the file")),
+        ("mine/nothing.py", snapshot("there is no such file")),
+    ):
         told = rashomon("check", "bids.csv", "--model", f"{name}:Auction")
         assert told.exit_code == 3
-        assert said in told.stderr
+        assert said in wording(told.stderr)
 
 
 def test_the_command_shows_the_order_of_a_valid_history(tmp_path: Path) -> None:
@@ -268,9 +289,9 @@ def test_the_command_shows_the_order_of_a_valid_history(tmp_path: Path) -> None:
     (tmp_path / "writes.csv").write_text(f"f,value,key,result,call,return\n{rows}read,,k,59,70,71\n")
     told = rashomon("check", tmp_path / "writes.csv", "--linearization")
     assert told.exit_code == 0
-    assert "an order that explains key k:" in told.stdout
+    assert snapshot("an order that explains key k:") in wording(told.stdout)
     assert "    50       49.000 - 49.500 s  row 51  write k 49" in told.stdout
-    assert "and 11 more operations: --json prints all" in told.stdout
+    assert snapshot("and 11 more operations: --json prints all") in wording(told.stdout)
     told = rashomon("check", tmp_path / "writes.csv", "--linearization", "--json", "--jobs", "2")
     (order,) = json.loads(told.stdout)[0]["linearization"].values()
     assert [one["value"] for one in order] == [*range(60), None]
@@ -301,7 +322,7 @@ def test_a_check_is_called_off_while_it_reads(tmp_path: Path) -> None:
 
     result = check(tmp_path / "writes.csv", "register", progress=look_on)
     assert (result.verdict, [one.phase for one in told]) == ("unknown", ["reading"])
-    assert "called off while" in result.sentence
+    assert snapshot("called off while") in wording(result.sentence)
 
 
 @pytest.mark.slow
@@ -310,22 +331,25 @@ def test_a_check_is_called_off_while_it_reads(tmp_path: Path) -> None:
     [
         (
             models.RaisesInStep(),
-            r"its step\(\) of bid\(3\) = true \(event 0\) in the state 0 raises KeyError: 'highest'",
+            snapshot(r"its step\(\) of bid\(3\) = true \(event 0\) in the state 0 raises KeyError: 'highest'"),
         ),
-        (models.ExitsInStep(), r"its step\(\) of bid\(3\) = true \(event 0\) in the state 0 raises SystemExit: 5"),
-        (models.GivesNothing(), "gives None, neither a list of states nor a sentence"),
-        (models.GivesEmptyList(), r"gives \[\], neither a list of states nor a sentence"),
-        (models.GivesLists(), "which can't be hashed: use tuples"),
-        (models.BeginsWithList(), r"its initial\(\) gives the state \[\]"),
-        (models.RaisesInPure(), r"its pure\(\) of bid\(3\) = true \(event 0\) raises"),
-        (models.RaisesInPartition(), r"its partition\(\) of bid"),
-        (models.PartitionsByNumber(), "gives 3, which is no string"),
-        (models.RaisesInProblem(), r"its problem\(\) of bid"),
+        (
+            models.ExitsInStep(),
+            snapshot(r"its step\(\) of bid\(3\) = true \(event 0\) in the state 0 raises SystemExit: 5"),
+        ),
+        (models.GivesNothing(), snapshot("gives None, neither a list of states nor a sentence")),
+        (models.GivesEmptyList(), snapshot(r"gives \[\], neither a list of states nor a sentence")),
+        (models.GivesLists(), snapshot("which can't be hashed: use tuples")),
+        (models.BeginsWithList(), snapshot(r"its initial\(\) gives the state \[\]")),
+        (models.RaisesInPure(), snapshot(r"its pure\(\) of bid\(3\) = true \(event 0\) raises")),
+        (models.RaisesInPartition(), snapshot(r"its partition\(\) of bid")),
+        (models.PartitionsByNumber(), snapshot("gives 3, which is no string")),
+        (models.RaisesInProblem(), snapshot(r"its problem\(\) of bid")),
     ],
     ids=lambda value: type(value).__name__,
 )
 def test_a_broken_model_gives_a_sentence_and_no_verdict(model: Model, said: str) -> None:
-    with pytest.raises(ModelError, match=said) as caught:
+    with pytest.raises(ModelError, check=message_matches(said)) as caught:
         check(operations(("bid", 3, True), ("bid", 4, True)), model)
     assert "\n" not in str(caught.value)
 
@@ -336,7 +360,7 @@ def test_a_slow_step_is_stopped_in_time() -> None:
         one["process"] = number
     result = check(history, models.Slow(), limits=Limits(time_seconds=0.2))
     assert result.verdict == "unknown"
-    assert "time limit of 0.2 s" in result.sentence
+    assert snapshot("time limit of 0.2 s") in wording(result.sentence)
 
 
 def test_our_own_models_are_not_guarded() -> None:
@@ -357,11 +381,11 @@ def test_a_crash_of_the_checker_is_unknown(monkeypatch: pytest.MonkeyPatch) -> N
 def test_operations_are_placed_in_their_file(tmp_path: Path) -> None:
     log = tmp_path / "etcd.log"
     log.write_text("something else\n" + ETCD.format(0, "invoke", "read", "nil") + ETCD.format(1, "invoke", "cas", "5"))
-    with pytest.raises(BadInput, match=r"etcd.log:3: a cas takes the value"):
+    with pytest.raises(BadInput, check=message_matches(snapshot(r"etcd.log:3: a cas takes the value"))):
         check(log, "register")
     table = tmp_path / "operations.csv"
     table.write_text("f,value,result,call,return\nread,,1,5,6\n\ncas,7,true,1,2\n")
-    with pytest.raises(BadInput, match=r"operations.csv:4: a cas takes the value"):
+    with pytest.raises(BadInput, check=message_matches(snapshot(r"operations.csv:4: a cas takes the value"))):
         check(table, "register")
 
 
@@ -370,7 +394,7 @@ def test_the_command_on_a_table_of_three_lines(tmp_path: Path) -> None:
     table.write_text("f,value,result,call,return\nwrite,5,,0,1\nread,,4,2,3\n")
     told = rashomon("check", table)
     assert told.exit_code == 1
-    assert "value from nowhere" in told.stdout
+    assert snapshot("value from nowhere") in wording(told.stdout)
     assert "read -> 4" in told.stdout
     assert rashomon("check", table, "--initial", "4").exit_code == 1
     table.write_text("f,value,result,call,return\nwrite,5,,0,1\nread,,5,2,3\n")
@@ -431,13 +455,13 @@ def test_the_command_on_edn_and_with_json(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("arguments", "said"),
     [
-        (["--format", "xml"], "unknown format 'xml'"),
-        (["--initial", "{"], "--initial '{' is not JSON"),
-        (["--initial", "NaN"], "--initial 'NaN' is not JSON"),
-        (["--initial", "[1e400]"], "--initial '[1e400]' is not JSON"),
-        (["--model", "nothing"], "unknown model 'nothing'"),
-        (["--model", "queue"], "operations.csv:2: the model queue has no function 'write'"),
-        (["--format", "edn"], "operations.csv:1: \"f\" is not an operation map"),
+        (["--format", "xml"], snapshot("unknown format 'xml'")),
+        (["--initial", "{"], snapshot("--initial '{' is not JSON")),
+        (["--initial", "NaN"], snapshot("--initial 'NaN' is not JSON")),
+        (["--initial", "[1e400]"], snapshot("--initial '[1e400]' is not JSON")),
+        (["--model", "nothing"], snapshot("unknown model 'nothing'")),
+        (["--model", "queue"], snapshot("operations.csv:2: the model queue has no function 'write'")),
+        (["--format", "edn"], snapshot("operations.csv:1: \"f\" is not an operation map")),
     ],
 )  # fmt: skip
 def test_bad_input_is_one_sentence_and_code_3(tmp_path: Path, arguments: list[str], said: str) -> None:
@@ -445,7 +469,7 @@ def test_bad_input_is_one_sentence_and_code_3(tmp_path: Path, arguments: list[st
     table.write_text("f,value,result,call,return\nwrite,5,,0,1\n")
     told = rashomon("check", table, *arguments)
     assert told.exit_code == 3
-    assert said in told.stderr
+    assert said in wording(told.stderr)
     assert told.output.count("\n") == 1
 
 
@@ -491,7 +515,7 @@ def test_a_dash_is_standard_input(tmp_path: Path) -> None:
 def test_dev_null_is_an_empty_history() -> None:
     told = rashomon("check", "/dev/null")
     assert told.exit_code == 2
-    assert "/dev/null holds no operation that was answered" in told.stderr
+    assert snapshot("/dev/null holds no operation that was answered") in wording(told.stderr)
 
 
 def test_a_check_is_called_off_while_nothing_comes_through_the_pipe() -> None:
@@ -501,7 +525,7 @@ def test_a_check_is_called_off_while_nothing_comes_through_the_pipe() -> None:
     finally:
         os.close(out)
         os.close(into)
-    assert (result.verdict, "was being read" in result.sentence) == ("unknown", True)
+    assert (result.verdict, snapshot("was being read") in wording(result.sentence)) == ("unknown", True)
 
 
 def test_a_function_that_no_model_knows_is_told_with_its_line(tmp_path: Path) -> None:
@@ -509,7 +533,9 @@ def test_a_function_that_no_model_knows_is_told_with_its_line(tmp_path: Path) ->
     table.write_text("f,value,result,call,return\nwrite,5,,0,1\nflub,,4,2,3\nflub,,4,4,5\n")
     told = rashomon("check", table)
     assert told.exit_code == 3
-    assert "operations.csv:3: no model knows the function flub (register: read, write, cas; " in told.stderr
+    assert snapshot("operations.csv:3: no model knows the function flub (register: read, write, cas; ") in wording(
+        told.stderr
+    )
 
 
 def test_models_are_listed() -> None:
@@ -538,39 +564,43 @@ def test_the_model_of_the_manual_judges() -> None:
 @pytest.mark.parametrize(
     ("name", "text", "said"),
     [
-        ("torn.jsonl", '{"process": 0, "type"', r"torn.jsonl:1: not JSON"),
+        ("torn.jsonl", '{"process": 0, "type"', snapshot(r"torn.jsonl:1: not JSON")),
         (
             "early.csv",
             "f,value,call,return\nwrite,1,-0.5,2\n",
-            "early.csv:2: the time of the call, -0.5 s, is negative",
+            snapshot("early.csv:2: the time of the call, -0.5 s, is negative"),
         ),
         (
             "back.csv",
             "f,value,call,return\nwrite,1,5,2\n",
-            "back.csv:2: the operation returns at 2 s, before its call at 5 s",
+            snapshot("back.csv:2: the operation returns at 2 s, before its call at 5 s"),
         ),
         (
             "late.csv",
             "f,value,call,return\nwrite,1,5,1e400\n",
-            "late.csv:2: return '1e400' is not a time",
+            snapshot("late.csv:2: return '1e400' is not a time"),
         ),
         (
             "late.csv",
             "time_ns,process,type,f,value\n1e10332563,0,invoke,read,\n",
-            "late.csv:2: time '1e10332563' is not a time",
+            snapshot("late.csv:2: time '1e10332563' is not a time"),
         ),
         (
             "process.edn",
             "{:process [], :type :invoke, :f :write, :value 1}\n",
-            r"process \[\] is neither a number nor a name",
+            snapshot(r"process \[\] is neither a number nor a name"),
         ),
-        ("f.edn", "{:process 0, :type :ok, :f [], :value 1}\n", "which it did not invoke"),
-        ("late.jsonl", f'{{"process":0,"type":"invoke","f":"read","time":1{"0" * 400}}}\n', "is too late to be one"),
+        ("f.edn", "{:process 0, :type :ok, :f [], :value 1}\n", snapshot("which it did not invoke")),
+        (
+            "late.jsonl",
+            f'{{"process":0,"type":"invoke","f":"read","time":1{"0" * 400}}}\n',
+            snapshot("is too late to be one"),
+        ),
     ],
 )
 def test_files_that_hold_nothing_to_judge_are_refused(tmp_path: Path, name: str, text: str, said: str) -> None:
     (tmp_path / name).write_text(text)
-    with pytest.raises(BadInput, match=said):
+    with pytest.raises(BadInput, check=message_matches(said)):
         check(tmp_path / name, "register")
 
 
@@ -603,7 +633,7 @@ def test_a_violation_before_the_cut_is_certain(tmp_path: Path) -> None:
     file.write_text(stale.removesuffix("\n"))
     result = check(file)
     assert result.verdict == "unknown"
-    assert "add a line break if the file is complete" in result.sentence
+    assert snapshot("add a line break if the file is complete") in wording(result.sentence)
 
 
 def test_nothing_in_a_file_controls_the_terminal(tmp_path: Path) -> None:
@@ -624,13 +654,13 @@ def test_nothing_in_a_file_controls_the_terminal(tmp_path: Path) -> None:
 
 def test_a_log_without_a_single_operation_is_no_history(tmp_path: Path) -> None:
     (tmp_path / "jepsen.log").write_text("INFO something began\nINFO something ended\n")
-    with pytest.raises(BadInput, match="neither this line nor any other is an operation"):
+    with pytest.raises(BadInput, check=message_contains(snapshot("neither this line nor any other is an operation"))):
         check(tmp_path / "jepsen.log", "register", format="jepsen-log")
 
 
 def test_times_that_are_no_times_are_refused_in_a_list_too() -> None:
     for call in (1e301, 1e25, float("nan")):
-        with pytest.raises(BadInput, match="operation 0 of the history"):
+        with pytest.raises(BadInput, check=message_contains(snapshot("operation 0 of the history"))):
             check([{"f": "write", "value": 1, "call": call, "return": call}], "register")
 
 
@@ -670,7 +700,10 @@ def test_numbers_that_are_too_large_never_become_infinite(tmp_path: Path) -> Non
     assert rashomon("check", tmp_path / "history.edn").exit_code == 1
     (tmp_path / "history.jsonl").write_text('{"process":0,"type":"invoke","f":"write","value":1e400}\n')
     told = rashomon("check", tmp_path / "history.jsonl")
-    assert (told.exit_code, "history.jsonl:1: not JSON (the number 1e400 is too large)" in told.stderr) == (3, True)
+    assert (
+        told.exit_code,
+        snapshot("history.jsonl:1: not JSON (the number 1e400 is too large)") in wording(told.stderr),
+    ) == (3, True)
     assert json.loads(_json_text([math.inf, {"x": -math.inf}])) == ["Infinity", {"x": "-Infinity"}]
 
 
@@ -680,11 +713,11 @@ def test_reads_of_nil_are_reads_of_null_unless_they_are_said_to_be_unknown(tmp_p
     assert rashomon("check", log).exit_code == 0
     told = rashomon("check", log, "--initial", "0")
     assert told.exit_code == 1
-    assert "nil in 2 reads is taken for null" in told.stderr
+    assert snapshot("nil in 2 reads is taken for null") in wording(told.stderr)
     assert "--nil-is-unknown" in told.stderr
     told = rashomon("check", log, "--initial", "0", "--nil-is-unknown")
     assert told.exit_code == 2  # no other operation is left
-    assert "2 reads of nil left out" in " ".join(told.stdout.split())
+    assert snapshot("2 reads of nil left out") in wording(" ".join(told.stdout.split()))
     log.write_text(log.read_text() + "".join(ETCD.format(0, kind, "read", "7") for kind in ("invoke", "ok")))
     told = rashomon("check", log, "--initial", "0", "--nil-is-unknown")
     assert (told.exit_code, told.stderr) == (1, "")

@@ -7,11 +7,13 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from inline_snapshot import snapshot
 from rich.console import Console
 
 from rashomon import BadInput, check
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.cli.check import _print_result
+from tests.support.snapshots import message_contains, wording
 from tests.support.typed_transactions import SKEW, events, rashomon, write
 
 SECONDS = re.compile(r"\d\.\d+ s\b|\d\.000")
@@ -53,7 +55,7 @@ def test_a_value_that_was_written_with_another_type_is_shown(
     write_f: str, written: Any, read_f: str, read: Any
 ) -> None:
     (finding,) = check(serial((write_f, written, None), (read_f, None, read))).findings
-    assert "differs only in its type" in finding.sentence
+    assert snapshot("differs only in its type") in wording(finding.sentence)
     assert [operation["f"] for operation in finding.operations] == [write_f, read_f]
 
 
@@ -77,7 +79,7 @@ def test_no_other_output_has_made_up_seconds(tmp_path: Path) -> None:
     assert "|--" in drawn
     assert not SECONDS.search(ordered + drawn)
     history += [{"process": 0, "type": kind, "f": "read", "result": "7.000 s"} for kind in ("invoke", "ok")]
-    assert 'read "7.000 s" by event 3' in check(history).findings[0].sentence
+    assert snapshot('read "7.000 s" by event 3') in wording(check(history).findings[0].sentence)
 
 
 @pytest.mark.parametrize("name", ["rw-register", "list-append", "txn-list-append"])
@@ -93,9 +95,9 @@ def test_a_name_in_the_wrong_option_leads_to_the_right_one(tmp_path: Path) -> No
     with pytest.raises(BadInput, match="strict-serializable"):
         check(events(SKEW), "linearizable")
     (tmp_path / "table.csv").write_text("client,transaction\nann,w x 1\n")
-    with pytest.raises(BadInput, match="did you mean 'snapshot-isolation'"):
+    with pytest.raises(BadInput, check=message_contains(snapshot("did you mean 'snapshot-isolation'"))):
         check(tmp_path / "table.csv", "snapshot")
-    with pytest.raises(BadInput, match="this is a table of transactions"):
+    with pytest.raises(BadInput, check=message_contains(snapshot("this is a table of transactions"))):
         check(tmp_path / "table.csv", "register")
 
 
@@ -107,6 +109,6 @@ def test_an_allowed_anomaly_is_printed_once(is_also_a_finding: bool) -> None:
     with out.capture() as capture:
         _print_result(out, result, explain=False)
     verdict, allowed, *operations = capture.get().splitlines()
-    assert verdict == "valid (isolation): it fits"
-    assert allowed.startswith("  allowed: write skew: T1")
+    assert verdict == snapshot("valid (isolation): it fits")
+    assert wording(allowed).startswith(snapshot("  allowed: write skew: T1"))
     assert len(operations) == 2

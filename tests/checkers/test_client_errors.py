@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from inline_snapshot import snapshot
 from rich.console import Console
 
 from rashomon.harness.campaign.checks import run_checkers
@@ -40,6 +41,7 @@ from rashomon.harness.systems.described import SHIPPED_SYSTEMS
 from rashomon.harness.systems.programs import clients
 from rashomon.harness.systems.programs.clients import Session, arguments, load_class
 from rashomon.node.machine import Operation
+from tests.support.snapshots import wording
 from tests.support.waiting import wait_for
 
 CLIENT = """
@@ -89,34 +91,37 @@ def answer(folder: Path, read: str, not_done: str = "()", timeout: float = 1.0, 
 @pytest.mark.parametrize(
     ("read", "text"),
     [
-        ("return [][0]", "IndexError (mistake in client.py:13): list index out of range"),
+        ("return [][0]", snapshot("IndexError (mistake in client.py:13): list index out of range")),
         (
             "found = {'balance': 5}; return found['balanse']",
-            "KeyError (mistake in client.py:13): 'balanse' in {'balance': 5}",
+            snapshot("KeyError (mistake in client.py:13): 'balanse' in {'balance': 5}"),
         ),
-        ("return json.loads('<p>')", "JSONDecodeError (mistake in client.py:13): Expecting value: line 1 column 1"),
-        ("return library.look(key)", "KeyError (mistake in client.py:13): 'x'"),
-        ("return nothing", "NameError (mistake in client.py:13): name 'nothing' is not defined"),
-        ("return b'5'", "TypeError (mistake in client.py): Object of type bytes is not JSON serializable"),
+        (
+            "return json.loads('<p>')",
+            snapshot("JSONDecodeError (mistake in client.py:13): Expecting value: line 1 column 1"),
+        ),
+        ("return library.look(key)", snapshot("KeyError (mistake in client.py:13): 'x'")),
+        ("return nothing", snapshot("NameError (mistake in client.py:13): name 'nothing' is not defined")),
+        ("return b'5'", snapshot("TypeError (mistake in client.py): Object of type bytes is not JSON serializable")),
     ],
 )
 def test_a_mistake_is_an_unknown_outcome_also_if_not_done_lists_it(tmp_path: Path, read: str, text: str) -> None:
     listed = "()" if "look" in read else "(Exception,)"
     (found,) = answer(tmp_path, read, listed).items()
     assert found[0] == "info"
-    assert found[1].startswith(text)
+    assert wording(found[1]).startswith(text)
 
 
 @pytest.mark.parametrize(
     ("read", "text"),
     [
-        ("raise Refused('too late')", "Refused (client.py:13): too late"),
-        ("raise Refused('no row') from StopIteration()", "Refused (client.py:13): no row"),
-        ("raise KeyError('no such key')", "KeyError (client.py:13): 'no such key'"),
+        ("raise Refused('too late')", snapshot("Refused (client.py:13): too late")),
+        ("raise Refused('no row') from StopIteration()", snapshot("Refused (client.py:13): no row")),
+        ("raise KeyError('no such key')", snapshot("KeyError (client.py:13): 'no such key'")),
         ("return library.look(key)", "KeyError (client.py:13): 'x'"),
         ("return library.find(key)", "KeyNotFound (client.py:13): 'x'"),
         ("raise ConnectionRefusedError('nobody')", "ConnectionRefusedError: nobody"),
-        ("raise SystemExit('no such key')", "SystemExit (client.py:13): no such key"),
+        ("raise SystemExit('no such key')", snapshot("SystemExit (client.py:13): no such key")),
     ],
 )
 def test_not_done_holds_for_errors_that_are_raised_on_purpose(tmp_path: Path, read: str, text: str) -> None:
@@ -175,13 +180,15 @@ def test_not_done_may_name_a_single_error(tmp_path: Path) -> None:
 
 def test_a_call_that_the_class_does_not_take_and_an_end_of_a_coroutine_are_mistakes(tmp_path: Path) -> None:
     wrong = answer(tmp_path, "pass", f="write", value=5)
-    assert wrong["info"].startswith("TypeError (mistake in client.py): Store.write() takes 2 positional arguments")
+    assert wording(wrong["info"]).startswith(
+        snapshot("TypeError (mistake in client.py): Store.write() takes 2 positional arguments")
+    )
     session = Session(load_class(f"{tmp_path / 'client.py'}:Store"), {})
     session.answer({"connect": ["n1", 1.0]})
     found = json.loads(session.answer({"f": "contains", "key": "x", "value": 5}))
-    assert found["info"].startswith("TypeError (mistake in client.py): ")
+    assert wording(found["info"]).startswith(snapshot("TypeError (mistake in client.py): "))
     found = json.loads(session.answer({"f": "contains", "key": "x"}))
-    assert found == {"info": "StopIteration (mistake in client.py:19)"}
+    assert found == {"info": snapshot("StopIteration (mistake in client.py:19)")}
     session.close()
 
 
@@ -223,7 +230,7 @@ def test_a_description_whose_result_is_not_in_the_answer_is_a_mistake_with_that_
         finally:
             session.close()
             server.shutdown()
-    assert answer == {"info": "KeyError (mistake in the description): 'balanse' in {'balance': 5}"}
+    assert answer == {"info": snapshot("KeyError (mistake in the description): 'balanse' in {'balance': 5}")}
 
 
 def test_the_line_of_a_client_in_python_is_named_too() -> None:
@@ -241,7 +248,7 @@ def test_the_line_of_a_client_in_python_is_named_too() -> None:
         "n1", Operation(f="read", key="x", value=None), RequestId("p", 1)
     )
     assert outcome.type == "info"
-    assert (outcome.error or "").startswith("IndexError (mistake in test_client_errors.py:")
+    assert (wording(outcome.error or "")).startswith(snapshot("IndexError (mistake in test_client_errors.py:"))
 
 
 # The checker
@@ -266,7 +273,10 @@ CALM = [*operation("read", "new"), *WRITTEN]
 @pytest.mark.parametrize(
     ("history", "reason"),
     [
-        ([*CALM, *operation("read", "x", MISTAKE)], "client.py:14: IndexError: list index out of range, in 1 read op"),
+        (
+            [*CALM, *operation("read", "x", MISTAKE)],
+            snapshot("client.py:14: IndexError: list index out of range, in 1 read op"),
+        ),
         ([*CALM, *operation("read", "x", MISTAKE, "fail")], "client.py:14: IndexError"),
         ([*CALM, *operation("read", "x", f"cannot connect: ConnectionError: {MISTAKE}", "fail")], "client.py:14: Ind"),
         ([*CALM, *operation("read", "x", "RuntimeError (client.py:9): status 500")], None),
@@ -293,18 +303,24 @@ CALM = [*operation("read", "new"), *WRITTEN]
         ),
         (
             [*WRITTEN, *operation("read", "new", "RuntimeError: status 404")],
-            "`read` always fails for a key to which nothing",
+            snapshot("`read` always fails for a key to which nothing"),
         ),
-        ([*WRITTEN, *operation("read", "new", "RuntimeError: status 404", "fail")], "`read` always fails for a key"),
+        (
+            [*WRITTEN, *operation("read", "new", "RuntimeError: status 404", "fail")],
+            snapshot("`read` always fails for a key"),
+        ),
         ([*WRITTEN, *operation("read", "new", "TimeoutError: timed out")], None),
         ([*operation("read", "new"), *operation("read", "other", "RuntimeError: status 404")], None),
-        ([*operation("enqueue", "q"), *operation("dequeue", "p", "Empty (client.py:9)")], "`dequeue` always fails"),
+        (
+            [*operation("enqueue", "q"), *operation("dequeue", "p", "Empty (client.py:9)")],
+            snapshot("`dequeue` always fails"),
+        ),
     ],
 )
 def test_errors_without_a_fault_make_a_verdict_doubtful(history: list[Event], reason: str | None) -> None:
     result = ClientErrors().check(history, CheckOptions())
     assert result.verdict == ("valid" if reason is None else "unknown"), result.sentence
-    assert reason is None or result.sentence.startswith(reason)
+    assert reason is None or wording(result.sentence).startswith(reason)
 
 
 def cut(replica: str, number: int, from_time: int, until: int, fault: str = "partition") -> list[Event]:
@@ -383,9 +399,13 @@ def test_operations_without_a_request_to_their_replica_are_noted(n1: int, n2: in
 @pytest.mark.parametrize(
     ("n2", "replicas", "noted"),
     [
-        (400, ["n1"], "read operations meant for n2 were sent to n1, so nobody sees if n2 lacks a value. "),
-        (0, ["n1"], "at least 400 operations meant for n2 succeeded without a request there: "),
-        (0, ["n1", "n3"], "read operations meant for n2 were sent to n1, n3, so nobody sees if n2 lacks a value. "),
+        (400, ["n1"], snapshot("read operations meant for n2 were sent to n1, so nobody sees if n2 lacks a value. ")),
+        (0, ["n1"], snapshot("at least 400 operations meant for n2 succeeded without a request there: ")),
+        (
+            0,
+            ["n1", "n3"],
+            snapshot("read operations meant for n2 were sent to n1, n3, so nobody sees if n2 lacks a value. "),
+        ),
     ],
     ids=["only reads", "all operations", "several"],
 )
@@ -393,7 +413,7 @@ def test_one_note_says_which_replicas_a_client_asks(n2: int, replicas: Sequence[
     history = [*CALM, *operation("read", "x", replica="n2") * 400]
     events = [requests_sent({"n1": 400, "n2": n2}), asked_replicas("read", "n2", replicas)]
     (note,) = ClientErrors().check([*history, *events], CheckOptions()).statistics["note"]
-    assert note.startswith(noted)
+    assert wording(note).startswith(noted)
 
 
 @pytest.mark.parametrize(
@@ -433,9 +453,15 @@ def test_a_write_that_returns_false_may_not_be_done_so_it_accuses_nobody(
 def test_every_violation_has_a_question_about_the_client() -> None:
     known = {*ANOMALIES, "no progress", "replica crashed"}
     assert {anomaly for question in _QUESTIONS for anomaly in question.anomalies.split(", ")} <= known
-    assert "though it was refused" in question_of_client({"anomaly": "lost write", "operations": [{"f": "cas"}]})
-    assert "(its status, its error fields)" in question_of_client({"anomaly": "lost write", "operations": []})
-    assert question_of_client({"anomaly": "of another checker"}).startswith("does each method return")
+    assert snapshot("though it was refused") in wording(
+        question_of_client({"anomaly": "lost write", "operations": [{"f": "cas"}]})
+    )
+    assert snapshot("(its status, its error fields)") in wording(
+        question_of_client({"anomaly": "lost write", "operations": []})
+    )
+    assert wording(question_of_client({"anomaly": "of another checker"})).startswith(
+        snapshot("does each method return")
+    )
     assert not question_of_client({"anomaly": "replica crashed"})
 
 
@@ -472,20 +498,28 @@ def test_who_reads_nothing_is_first_asked_about_error_answers(operations: Sequen
     passed = question_of_client({"anomaly": "stale read", "operations": operations}, has_passed=True)
     assert passed.startswith("can an error answer read as") == question.startswith("can")
     assert _REMOVED not in passed, "the check would have shown it"
-    assert passed.endswith("does a read ask for the newest value, or may it be old by the system's own manual?")
+    assert wording(passed).endswith(
+        snapshot("does a read ask for the newest value, or may it be old by the system's own manual?")
+    )
 
 
 def test_what_the_check_of_a_client_has_excluded_is_not_asked_again() -> None:
     lost, stale, twice = ({"anomaly": anomaly} for anomaly in ("lost write", "stale read", "appended twice"))
-    assert "a redirect, a referral or an error field" in question_of_client(lost, has_passed=True)
+    assert snapshot("a redirect, a referral or an error field") in wording(question_of_client(lost, has_passed=True))
     assert "transaction" in question_of_client(stale)
     for how in ({"has_passed": True}, {"is_http": True}):
-        assert question_of_client(stale, **how).startswith("does a read ask for the newest value")
-    assert "after an error answer of a follower" in question_of_client(twice, has_passed=True), "a single one is none"
+        assert wording(question_of_client(stale, **how)).startswith(snapshot("does a read ask for the newest value"))
+    assert snapshot("after an error answer of a follower") in wording(question_of_client(twice, has_passed=True)), (
+        "a single one is none"
+    )
     assert not question_of_client(twice, is_http=True), "Rashomon sends nothing twice"
-    assert "never for an error answer" in question_of_client({"anomaly": "cas refused wrongly"}, has_passed=True)
+    assert snapshot("never for an error answer") in wording(
+        question_of_client({"anomaly": "cas refused wrongly"}, has_passed=True)
+    )
     assert "a status below 300" in question_of_client(lost, has_passed=True, is_http=True)
-    assert question_of_client(stale, followers=["n2", "n3"]).startswith("n2 and n3 acknowledged all that is lost")
+    assert wording(question_of_client(stale, followers=["n2", "n3"])).startswith(
+        snapshot("n2 and n3 acknowledged all that is lost")
+    )
 
 
 class Accusing(Checker):
@@ -504,7 +538,9 @@ def test_a_client_that_leaves_answers_unread_accuses_nobody(error: str, verdict:
     checkers = [Accusing("linearizable"), Accusing("liveness"), ClientErrors()]
     results = run_checkers(checkers, history, CheckOptions())
     assert [result.verdict for result in results] == [verdict, "violation", "unknown"]
-    assert results[0].sentence.startswith("client.py:9: CannotSendRequest: no" if verdict == "unknown" else "5 is lost")
+    assert wording(results[0].sentence).startswith(
+        snapshot("client.py:9: CannotSendRequest: no") if verdict == "unknown" else "5 is lost"
+    )
 
 
 def test_errors_are_counted_by_kind() -> None:
@@ -519,10 +555,10 @@ def test_errors_are_counted_by_kind() -> None:
         *fault("inject"),
     ]
     assert [(error.count, error.f, error.text) for error in count_errors(history)] == [
-        (2, "read", "RuntimeError (client.py:9): status 500"),
-        (2, "write", "cannot connect: TimeoutError: timed out"),
-        (1, "read", "RuntimeError (client.py:11): status 500"),
-        (1, "write", "no answer within 2 s"),
+        (2, "read", snapshot("RuntimeError (client.py:9): status 500")),
+        (2, "write", snapshot("cannot connect: TimeoutError: timed out")),
+        (1, "read", snapshot("RuntimeError (client.py:11): status 500")),
+        (1, "write", snapshot("no answer within 2 s")),
         (1, "cas", "status 421"),
     ]
 
@@ -589,22 +625,22 @@ DOUBT = {
 @pytest.mark.parametrize(
     ("result", "code", "names", "output"),
     [
-        (checked(), 0, [], "valid, as expected"),
+        (checked(), 0, [], snapshot("valid, as expected")),
         (
             checked("KeyError (client.py:9): 'balanse'", True),
             3,
             [],
-            "`write` never succeeds: KeyError (client.py:9): 'ba",
+            snapshot("`write` never succeeds: KeyError (client.py:9): 'ba"),
         ),
-        (checked("RuntimeError: status 405"), 3, [], "`write` never succeeds: RuntimeError: status 405"),
-        (checked("RuntimeError: status 503"), 0, [], "unknown, NOT as expected (valid): its reason"),
-        (checked("TimeoutError: timed out"), 0, [], "unknown, NOT as expected (valid): its reason"),
-        (checked(checks=[DOUBT]), 0, ["mine"], "the client has failed its check: client.py:9: KeyError"),
+        (checked("RuntimeError: status 405"), 3, [], snapshot("`write` never succeeds: RuntimeError: status 405")),
+        (checked("RuntimeError: status 503"), 0, [], snapshot("unknown, NOT as expected (valid): its reason")),
+        (checked("TimeoutError: timed out"), 0, [], snapshot("unknown, NOT as expected (valid): its reason")),
+        (checked(checks=[DOUBT]), 0, ["mine"], snapshot("the client has failed its check: client.py:9: KeyError")),
         (
             {**checked(), "client_errors": checked(f"Timeout: {TOO_EARLY} 1 s", True)["client_errors"]},
             0,
             ["mine"],
-            "the client has failed its check: write: Timeout: though `timeout` is 1 s, which is in seconds",
+            snapshot("the client has failed its check: write: Timeout: though `timeout` is 1 s, which is in seconds"),
         ),
         (
             checked(
@@ -612,7 +648,9 @@ DOUBT = {
             ),
             0,
             ["mine"],
-            "the client has failed its check: the result of a method is of the wrong type: a cas returns true, not 1",
+            snapshot(
+                "the client has failed its check: the result of a method is of the wrong type: a cas returns true, not 1"
+            ),
         ),
         (
             checked(
@@ -622,21 +660,31 @@ DOUBT = {
             ),
             0,
             ["mine"],
-            "a read of a counter returns. For a set, write `workloads: set` into a campaign",
+            snapshot("a read of a counter returns. For a set, write `workloads: set` into a campaign"),
         ),
-        (found("linearizable", type="ok"), 0, ["mine"], "look at the client first"),
+        (found("linearizable", type="ok"), 0, ["mine"], snapshot("look at the client first")),
         (
             found("linearizable", type="fail", error="Late: 504"),
             0,
             ["mine"],
-            "says that nothing happened after `Late: 504`",
+            snapshot("says that nothing happened after `Late: 504`"),
         ),
-        (found("liveness", type="ok"), 0, [], "violation, NOT as expected (valid): 1 finding"),
-        (stuck(f"ConnectionError: {ENDED}"), 0, ["mine"], "it has ended its process, as `os._exit` or a crash in its"),
-        (stuck("BrokenPipeError: [Errno 32] Broken pipe"), 0, ["mine"], "let `close` end the connection"),
-        (stuck("BrokenPipeError: [Errno 32] Broken pipe", "fail"), 0, ["mine"], "take this error out of `not_done`"),
-        (stuck("TimeoutError: timed out"), 0, [], "violation, NOT as expected (valid): 1 finding"),
-        (stuck("ConnectionRefusedError: n1"), 0, [], "violation, NOT as expected (valid): 1 finding"),
+        (found("liveness", type="ok"), 0, [], snapshot("violation, NOT as expected (valid): 1 finding")),
+        (
+            stuck(f"ConnectionError: {ENDED}"),
+            0,
+            ["mine"],
+            snapshot("it has ended its process, as `os._exit` or a crash in its"),
+        ),
+        (stuck("BrokenPipeError: [Errno 32] Broken pipe"), 0, ["mine"], snapshot("let `close` end the connection")),
+        (
+            stuck("BrokenPipeError: [Errno 32] Broken pipe", "fail"),
+            0,
+            ["mine"],
+            snapshot("take this error out of `not_done`"),
+        ),
+        (stuck("TimeoutError: timed out"), 0, [], snapshot("violation, NOT as expected (valid): 1 finding")),
+        (stuck("ConnectionRefusedError: n1"), 0, [], snapshot("violation, NOT as expected (valid): 1 finding")),
     ],
 )
 def test_a_client_that_can_not_carry_out_an_operation_begins_no_run_and_only_its_own_mistakes_are_blamed_on_it(
@@ -658,7 +706,7 @@ def test_a_client_that_can_not_carry_out_an_operation_begins_no_run_and_only_its
     (tmp_path / "campaign.yaml").write_text("systems: mine.yaml\n")
     cases = load_campaign(tmp_path / "campaign.yaml")
     assert check_client.check_new_clients(console(), cases, tmp_path, threading.Event()) == (code, names)
-    assert output in " ".join(capsys.readouterr().out.split())
+    assert output in wording(" ".join(capsys.readouterr().out.split()))
     assert len(list((tmp_path / checked_clients.PASSED).iterdir())) == (
         result["verdict"] == "valid" and not names and not code
     )
@@ -689,7 +737,7 @@ def test_a_mistake_that_a_check_has_found_is_named_at_once_until_the_files_chang
     assert check_client.check_client(console(), str(mine), tmp_path, threading.Event()) == 1
     assert check_before_run() == (0, ["mine"])
     told = capsys.readouterr().out
-    assert "the client of mine has failed its check: client.py:9: KeyError" in told
+    assert snapshot("the client of mine has failed its check: client.py:9: KeyError") in wording(told)
     assert f"`rashomon check-client {mine}` checks it again" in told
     assert check_before_run("systems: mine.yaml\nworkloads: {register: {cas: 0}}\n") == (1, ["mine"]), (
         "not the same check"
@@ -817,7 +865,7 @@ def test_a_check_without_a_single_success_stops_the_run(
     assert run.run_campaign(load_campaign(tmp_path / "campaign.yaml"), tmp_path, threading.Event()) == 3
     output = " ".join(capsys.readouterr().out.split())
     assert f"none of its 5 operations succeeded: {result['client_errors'][0]['text']}" in output
-    assert hint in output and "No run of the campaign was begun" in output
+    assert hint in output and snapshot("No run of the campaign was begun") in wording(output)
     assert ("$COUNT" in output) == ("$COUNT" in hint)
     assert tried == timeouts
 
@@ -830,12 +878,17 @@ def guarded(statement: str, clause: str) -> str:
 @pytest.mark.parametrize(
     ("read", "not_done", "outcome", "text"),
     [
-        (guarded("[][0]", "except Exception"), "Refused", "info", "IndexError (mistake in client.py:14)"),
-        (guarded("[][0]", "except"), "Refused", "info", "IndexError (mistake in client.py:14)"),
-        (guarded("assert key == 5", "except Exception"), "Refused", "info", "Refused (client.py:16): no"),
-        (guarded("{}['value']", "except KeyError"), "Refused", "fail", "Refused (client.py:16): no"),
-        (guarded("library.look(key)", "except Exception"), "Refused", "fail", "Refused (client.py:16): no"),
-        (guarded("raise ConnectionRefusedError", "except Exception"), "Refused", "fail", "Refused (client.py:16): no"),
+        (guarded("[][0]", "except Exception"), "Refused", "info", snapshot("IndexError (mistake in client.py:14)")),
+        (guarded("[][0]", "except"), "Refused", "info", snapshot("IndexError (mistake in client.py:14)")),
+        (guarded("assert key == 5", "except Exception"), "Refused", "info", snapshot("Refused (client.py:16): no")),
+        (guarded("{}['value']", "except KeyError"), "Refused", "fail", snapshot("Refused (client.py:16): no")),
+        (guarded("library.look(key)", "except Exception"), "Refused", "fail", snapshot("Refused (client.py:16): no")),
+        (
+            guarded("raise ConnectionRefusedError", "except Exception"),
+            "Refused",
+            "fail",
+            snapshot("Refused (client.py:16): no"),
+        ),
         ("assert key == 5", "Exception", "info", "AssertionError (client.py:13)"),
         ("assert key == 5", "AssertionError", "fail", "AssertionError (client.py:13)"),
     ],
@@ -843,7 +896,7 @@ def guarded(statement: str, clause: str) -> str:
 def test_a_catch_all_does_not_turn_a_bug_of_the_client_into_a_refusal(
     tmp_path: Path, read: str, not_done: str, outcome: str, text: str
 ) -> None:
-    assert answer(tmp_path, read, not_done).get(outcome, "").startswith(text)
+    assert wording(answer(tmp_path, read, not_done).get(outcome, "")).startswith(text)
 
 
 def test_the_summary_has_the_text_of_errors(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
@@ -852,7 +905,9 @@ def test_the_summary_has_the_text_of_errors(capsys: pytest.CaptureFixture[str], 
     errors = count_errors({"type": "info", "process": 0, "f": "write", "error": text} for text in texts)
     run.print_verdict(console(), checked(client_errors=[error.as_json() for error in errors]), tmp_path)
     output = " ".join(capsys.readouterr().out.split())
-    assert "3 OperationalError (client.py:7): deadlock; 1 cannot connect: TimeoutError: timed out" in output
+    assert snapshot("3 OperationalError (client.py:7): deadlock; 1 cannot connect: TimeoutError: timed out") in wording(
+        output
+    )
 
 
 def test_a_system_that_ignores_the_expected_value_does_not_fail_the_check_of_its_client() -> None:
@@ -865,7 +920,9 @@ def test_a_system_that_ignores_the_expected_value_does_not_fail_the_check_of_its
 def test_a_lost_transaction_raises_no_question_about_the_isolation_level() -> None:
     operations = [{"f": "transaction", "type": "ok"}]
     assert "isolation" in question_of_client({"anomaly": "write skew", "operations": operations})
-    assert "COMMIT has succeeded" in question_of_client({"anomaly": "lost write", "operations": operations})
+    assert snapshot("COMMIT has succeeded") in wording(
+        question_of_client({"anomaly": "lost write", "operations": operations})
+    )
 
 
 def test_the_summary_of_a_violation_says_which_level_was_demanded(
@@ -874,4 +931,4 @@ def test_the_summary_of_a_violation_says_which_level_was_demanded(
     result = found("isolation", "write skew")
     result["checks"][0]["statistics"]["demand"] = "demanded: serializable, because the campaign says so"
     run.print_verdict(console(), result, tmp_path)
-    assert "demanded: serializable, because the campaign says so" in capsys.readouterr().out
+    assert snapshot("demanded: serializable, because the campaign says so") in wording(capsys.readouterr().out)

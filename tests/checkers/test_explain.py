@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from itertools import islice
 
 import pytest
+from inline_snapshot import snapshot
 from msgspec.structs import replace
 
 from rashomon.harness.checkers.checker import Limits
@@ -31,6 +32,7 @@ from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations, set_positions_by_time
 from tests.support.brute import linearizable, operation
 from tests.support.histories import MAKERS, history_with_one_error, linearizable_history
+from tests.support.snapshots import wording
 from tests.support.soundness import history_count, report
 
 
@@ -60,15 +62,17 @@ ANOMALIES: dict[str, tuple[Model, list[HistoryOperation], str, int, str]] = {
         [at(5, "write", 2, None, 0, 0.5), W2, W1, at(3, "read", None, 2, 5, 6)],
         "stale read",
         3,
-        "p3 began to read at 5.000 s and got 2 (n3), but p2's write of 1 (n2) had been acknowledged at 4.000 s, and 2 was "
-        "last written before that, by p1 (n1), acknowledged at 2.000 s",
+        snapshot(
+            "p3 began to read at 5.000 s and got 2 (n3), but p2's write of 1 (n2) had been acknowledged at 4.000 s, and 2 was "
+            "last written before that, by p1 (n1), acknowledged at 2.000 s"
+        ),
     ),
     "a first value that isn't null": (
         Register(0),
         [W1, at(3, "read", None, 0, 5, 6), at(4, "read", None, 0, 7, 8)],
         "lost write",
         2,
-        "1 was never seen by anybody",
+        snapshot("1 was never seen by anybody"),
     ),
     "lost append": (
         KeyValue(),
@@ -80,8 +84,10 @@ ANOMALIES: dict[str, tuple[Model, list[HistoryOperation], str, int, str]] = {
         ],
         "lost write",
         3,
-        'p3 began to read at 5.000 s and got "a." (n3), which lacks "b.", but p2\'s append of "b." (n2) had been '
-        "acknowledged at 4.000 s",
+        snapshot(
+            'p3 began to read at 5.000 s and got "a." (n3), which lacks "b.", but p2\'s append of "b." (n2) had been '
+            "acknowledged at 4.000 s"
+        ),
     ),
     "append skipped": (
         KeyValue(),
@@ -92,8 +98,10 @@ ANOMALIES: dict[str, tuple[Model, list[HistoryOperation], str, int, str]] = {
         ],
         "lost write",
         3,
-        'p3 read "b." (n3) by 6.000 s, which lacks "a.", but p1\'s append of "a." (n1) had been acknowledged at 2.000 s, '
-        'before p2\'s append of "b." (n2), which is in it, began at 3.000 s',
+        snapshot(
+            'p3 read "b." (n3) by 6.000 s, which lacks "a.", but p1\'s append of "a." (n1) had been acknowledged at 2.000 s, '
+            'before p2\'s append of "b." (n2), which is in it, began at 3.000 s'
+        ),
     ),
     "append with equal values": (
         KeyValue(),
@@ -105,14 +113,14 @@ ANOMALIES: dict[str, tuple[Model, list[HistoryOperation], str, int, str]] = {
         ],
         "stale read",
         3,
-        'but p4 had read "aa" (n4) by 6.000 s',
+        snapshot('but p4 had read "aa" (n4) by 6.000 s'),
     ),
     "key deleted": (
         KeyValue(),
         [at(1, "put", "a", None, 1, 2), at(2, "delete", None, None, 3, 4), at(3, "get", None, "a", 5, 6)],
         "stale read",
         3,
-        "but p2's delete (n2) had been acknowledged at 4.000 s",
+        snapshot("but p2's delete (n2) had been acknowledged at 4.000 s"),
     ),
     "written twice": (
         WriteOnce(),
@@ -126,22 +134,24 @@ ANOMALIES: dict[str, tuple[Model, list[HistoryOperation], str, int, str]] = {
         [ADD, at(3, "contains", 5, False, 5, 6), at(4, "remove", 5, False, 7, 8)],
         "lost element",
         2,
-        "p3 did not find 5 in the set (n3) (5.000 s to 6.000 s), but p1 added 5 (n1) by 2.000 s, and nobody can have "
-        "removed it since",
+        snapshot(
+            "p3 did not find 5 in the set (n3) (5.000 s to 6.000 s), but p1 added 5 (n1) by 2.000 s, and nobody can have "
+            "removed it since"
+        ),
     ),
     "set: removed": (
         Set(),
         [ADD, at(2, "remove", 5, True, 3, 4), at(3, "contains", 5, True, 5, 6)],
         "resurrected element",
         3,
-        "nobody can have added it again since",
+        snapshot("nobody can have added it again since"),
     ),
     "set: from nowhere": (
         Set(),
         [at(3, "contains", 5, True, 5, 6)],
-        "value from nowhere",
+        snapshot("value from nowhere"),
         1,
-        "but nobody ever added 5",
+        snapshot("but nobody ever added 5"),
     ),
     "queue: equal values, taken too often": (
         Queue(),
@@ -152,7 +162,7 @@ ANOMALIES: dict[str, tuple[Model, list[HistoryOperation], str, int, str]] = {
         ],
         "dequeued twice",
         4,
-        "but it was put in only 2 times",
+        snapshot("but it was put in only 2 times"),
     ),
     "queue: out of order": (
         Queue(),
@@ -164,9 +174,9 @@ ANOMALIES: dict[str, tuple[Model, list[HistoryOperation], str, int, str]] = {
             at(2, "dequeue", None, 5, 7, 8),
             at(2, "dequeue", None, 5, 9, 10),
         ],
-        "out of order",
+        snapshot("out of order"),
         3,
-        "p2 dequeued 6 (n2) by 6.000 s, but it was the turn of 5: p1 enqueued 5 (n1) by 2.000 s",
+        snapshot("p2 dequeued 6 (n2) by 6.000 s, but it was the turn of 5: p1 enqueued 5 (n1) by 2.000 s"),
     ),
     "stack: out of order": (
         Stack(),
@@ -177,9 +187,9 @@ ANOMALIES: dict[str, tuple[Model, list[HistoryOperation], str, int, str]] = {
             at(2, "pop", None, 5, 5, 6),
             at(2, "pop", None, 6, 7, 8),
         ],
-        "out of order",
+        snapshot("out of order"),
         3,
-        "p2 popped 5 (n2) by 6.000 s, but it was the turn of 6: p1 pushed 6 (n1) by 4.000 s",
+        snapshot("p2 popped 5 (n2) by 6.000 s, but it was the turn of 6: p1 pushed 6 (n1) by 4.000 s"),
     ),
     "stack: equal values, empty": (
         Stack(),
@@ -191,7 +201,7 @@ ANOMALIES: dict[str, tuple[Model, list[HistoryOperation], str, int, str]] = {
         ],
         "lost element",
         2,
-        "p2 found the stack empty (n2) (5.000 s to 6.000 s)",
+        snapshot("p2 found the stack empty (n2) (5.000 s to 6.000 s)"),
     ),
     "stack: equal values, empty and then not": (
         Stack(),
@@ -201,23 +211,23 @@ ANOMALIES: dict[str, tuple[Model, list[HistoryOperation], str, int, str]] = {
             at(2, "pop", None, None, 5, 6),
             at(2, "pop", None, 5, 7, 8),
         ],
-        "empty although it was not",
+        snapshot("empty although it was not"),
         2,
-        "p2 found the stack empty (n2) (5.000 s to 6.000 s)",
+        snapshot("p2 found the stack empty (n2) (5.000 s to 6.000 s)"),
     ),
     "set: stale": (
         Set(),
         [ADD, at(3, "contains", 5, False, 5, 6), at(3, "contains", 5, True, 7, 8)],
         "stale read",
         2,
-        "p3 did not find 5 in the set (n3) (5.000 s to 6.000 s)",
+        snapshot("p3 did not find 5 in the set (n3) (5.000 s to 6.000 s)"),
     ),
     "set: from the future": (
         Set(),
         [at(3, "contains", 5, True, 0, 0.5), ADD],
-        "value from the future",
+        snapshot("value from the future"),
         2,
-        "but p1 began to add 5 only at 1.000 s",
+        snapshot("but p1 began to add 5 only at 1.000 s"),
     ),
     "set: phantom": (
         Set(),
@@ -259,9 +269,9 @@ ANOMALIES: dict[str, tuple[Model, list[HistoryOperation], str, int, str]] = {
     "log: no such place": (
         Log(),
         [at(1, "append", 5, None, 1, 2), at(1, "append", 5, 7, 3, 4)],
-        "no such place",
+        snapshot("no such place"),
         1,
-        "but only 1 other append had begun by then",
+        snapshot("but only 1 other append had begun by then"),
     ),
     "log: a value that is called like a state of the search": (
         Log(),
@@ -273,14 +283,16 @@ ANOMALIES: dict[str, tuple[Model, list[HistoryOperation], str, int, str]] = {
         ],
         "lost entry",
         3,
-        "leaves no room for",
+        snapshot("leaves no room for"),
     ),
     "mail: lost": (
         Mailbox(),
         [at(1, "send", "m", None, 1, 2), at(2, "list", None, [], 5, 6), at(2, "mark", "m", False, 7, 8)],
         "lost mail",
         2,
-        'p2 did not find "m" (n2) (5.000 s to 6.000 s), but p1\'s send of it had been acknowledged at 2.000 s',
+        snapshot(
+            'p2 did not find "m" (n2) (5.000 s to 6.000 s), but p1\'s send of it had been acknowledged at 2.000 s'
+        ),
     ),
     "mail: late": (
         Mailbox(),
@@ -299,7 +311,7 @@ ANOMALIES: dict[str, tuple[Model, list[HistoryOperation], str, int, str]] = {
         ],
         "lost mail",
         3,
-        'p2 did not find "m" (n2) (5.000 s to 6.000 s), but p2 marked "m" (n2) by 3.000 s',
+        snapshot('p2 did not find "m" (n2) (5.000 s to 6.000 s), but p2 marked "m" (n2) by 3.000 s'),
     ),
     "mail: gone, as a send tells that isn't needed": (
         Mailbox(),
@@ -311,29 +323,31 @@ ANOMALIES: dict[str, tuple[Model, list[HistoryOperation], str, int, str]] = {
         ],
         "stale read",
         2,
-        "had been acknowledged at",
+        snapshot("had been acknowledged at"),
     ),
     "mail: skipped": (
         Mailbox(),
         [at(1, "send", "a", None, 1, 3), at(2, "send", "b", None, 4, 5), at(3, "list", None, [["b", False]], 2, 6)],
         "lost mail",
         2,
-        'p3 was shown "b", but not "a" (n3) (2.000 s to 6.000 s), though p1\'s send of "a" (n1) had been acknowledged at '
-        '3.000 s, before p2 began to send "b" (n2) at 4.000 s',
+        snapshot(
+            'p3 was shown "b", but not "a" (n3) (2.000 s to 6.000 s), though p1\'s send of "a" (n1) had been acknowledged at '
+            '3.000 s, before p2 began to send "b" (n2) at 4.000 s'
+        ),
     ),
     "mail: from nowhere": (
         Mailbox(),
         [at(2, "list", None, [["m", False]], 5, 6)],
-        "value from nowhere",
+        snapshot("value from nowhere"),
         1,
-        'p2 was shown "m" (n2) by 6.000 s, but nobody ever sent "m"',
+        snapshot('p2 was shown "m" (n2) by 6.000 s, but nobody ever sent "m"'),
     ),
     "mail: from the future": (
         Mailbox(),
         [at(2, "mark", "m", True, 1, 2), at(1, "send", "m", None, 3, 4)],
-        "value from the future",
+        snapshot("value from the future"),
         2,
-        'p2 marked "m" (n2) by 2.000 s, but p1 began to send "m" only at 3.000 s (n1)',
+        snapshot('p2 marked "m" (n2) by 2.000 s, but p1 began to send "m" only at 3.000 s (n1)'),
     ),
     "mail: in two orders": (
         Mailbox(),
@@ -345,22 +359,26 @@ ANOMALIES: dict[str, tuple[Model, list[HistoryOperation], str, int, str]] = {
         ],
         "order reversed",
         2,
-        'p3 was shown "a" behind 0 messages (n3) (2.000 s to 3.000 s), and p4 "b" (n4)',
+        snapshot('p3 was shown "a" behind 0 messages (n3) (2.000 s to 3.000 s), and p4 "b" (n4)'),
     ),
     "counter: too few adds by far": (
         Counter(),
         [at(1, "add", 2, None, 1, 2), at(2, "read", None, 8, 3, 4)],
-        "counter too high",
+        snapshot("counter too high"),
         1,
-        "p2 read 8 (n2), asked at 3.000 s and answered at 4.000 s, but the sum was at most 2 by then: only 1 add can have been "
-        "done",
+        snapshot(
+            "p2 read 8 (n2), asked at 3.000 s and answered at 4.000 s, but the sum was at most 2 by then: only 1 add can have been "
+            "done"
+        ),
     ),
     "counter: adds that returned greater sums": (
         Counter(),
         [at(1, "add", 2, 6, 1, 3), at(2, "add", 2, 8, 1, 3), at(3, "add", 2, None, 1, 3), at(4, "read", None, 4, 5, 6)],
-        "counter too high",
+        snapshot("counter too high"),
         1,
-        "but the sum was at most 4 by then: only 1 add can have been done, as the sums that other adds returned show",
+        snapshot(
+            "but the sum was at most 4 by then: only 1 add can have been done, as the sums that other adds returned show"
+        ),
     ),
     "counter: adds that returned other sums": (
         Counter(),
@@ -370,23 +388,25 @@ ANOMALIES: dict[str, tuple[Model, list[HistoryOperation], str, int, str]] = {
             at(3, "add", 2, None, 1, 5),
             at(4, "read", None, 6, 2, 3),
         ],
-        "counter too high",
+        snapshot("counter too high"),
         1,
-        "but the sum was at most 2 by then: only 1 add can have been done, as the sums that other adds returned show",
+        snapshot(
+            "but the sum was at most 2 by then: only 1 add can have been done, as the sums that other adds returned show"
+        ),
     ),
     "counter too low": (
         Counter(),
         [at(1, "add", 1, None, 1, 2), at(2, "add", 3, None, 3, 4), at(3, "read", None, 1, 5, 6)],
-        "counter too low",
+        snapshot("counter too low"),
         2,
-        "p3 read 1 (n3), asked at 5.000 s and answered at 6.000 s, but the sum was at least 3 by then",
+        snapshot("p3 read 1 (n3), asked at 5.000 s and answered at 6.000 s, but the sum was at least 3 by then"),
     ),
     "counter too high": (
         Counter(),
         [at(1, "add", 1, None, 1, 2), at(2, "add", 3, None, 1, None), at(3, "read", None, 5, 5, 6)],
-        "counter too high",
+        snapshot("counter too high"),
         1,
-        "but the sum was at most 4 by then",
+        snapshot("but the sum was at most 4 by then"),
     ),
 }
 """By name: the model, the history, and what is said of it: the anomaly, how many operations are shown, and some words."""
@@ -397,7 +417,7 @@ def test_an_anomaly_has_its_name(name: str) -> None:
     model, history, anomaly, shown, words = ANOMALIES[name]
     finding = finding_of(model, *history)
     assert finding.anomaly == anomaly, finding.sentence
-    assert words in finding.sentence, finding.sentence
+    assert words in wording(finding.sentence), finding.sentence
     assert len(finding.operations) == shown, finding.operations
 
 
@@ -436,7 +456,7 @@ def test_a_long_history_of_a_lock_without_owners_is_told_as_if_each_released_its
     twice = at(9, "acquire", None, None, 102, 107)
     finding = finding_of(Lock(), *holds_in_turn(12), twice)
     assert finding.anomaly == "two holders"
-    assert finding.sentence.endswith("if each process releases only its own")
+    assert wording(finding.sentence).endswith(snapshot("if each process releases only its own"))
     assert len(finding.operations) == 2
 
 
@@ -445,7 +465,7 @@ def test_a_lock_that_others_release_is_told_without_that_assumption() -> None:
     for history in (holds, holds_in_turn(3)):
         finding = finding_of(Lock(), *history, at(99, "release", None, None, 500, 501))
         assert "its own" not in finding.sentence
-        assert "nobody can have held it then" in finding.sentence
+        assert snapshot("nobody can have held it then") in wording(finding.sentence)
 
 
 class Ticket(Model):
@@ -471,8 +491,10 @@ def test_a_users_own_model_has_small_findings_with_its_own_reasons() -> None:
     finding = finding_of(Ticket(), *takes, at(2, "take", None, 20, 30, 31))
     assert [one["result"] for one in finding.operations] == [20, 20]
     assert finding.sentence == (
-        "no order explains what these saw: p1 was answered 20 to take (n1) (20.000 s to 20.500 s); p2 was answered 20 to "
-        "take (n2) (30.000 s to 31.000 s) (the next number is 21)"
+        snapshot(
+            "no order explains what these saw: p1 was answered 20 to take (n1) (20.000 s to 20.500 s); p2 was answered 20 to "
+            "take (n2) (30.000 s to 31.000 s) (the next number is 21)"
+        )
     )
 
 
@@ -623,9 +645,11 @@ def test_what_was_seen_of_a_refused_cas_is_told(model: Model) -> None:
         at(3, read, None, 5, 5, 6),
         at(4, "cas", [1, 5], False, 7, 8),
     ]
-    told = "p3 read 5 (n3) by 6.000 s, but nobody wrote 5: p2's cas 1 -> 5 (n2) was refused (3.000 s to 4.000 s)"
+    told = snapshot(
+        "p3 read 5 (n3) by 6.000 s, but nobody wrote 5: p2's cas 1 -> 5 (n2) was refused (3.000 s to 4.000 s)"
+    )
     finding = finding_of(model, *history)
-    assert finding.anomaly == "value from nowhere"
+    assert finding.anomaly == snapshot("value from nowhere")
     assert finding.sentence == told
 
 
@@ -655,8 +679,10 @@ def test_a_set_read_that_overlaps_with_what_it_lacks_says_what_it_found() -> Non
     ]
     finding = finding_of(Set(), *history)
     assert finding.sentence == (
-        "p3 did not find 5 in the set (n3) (2.000 s to 7.000 s), but p1 added 5 (n1) by 3.000 s, before p2 began to add 6 at "
-        "4.000 s (n2), which it did find"
+        snapshot(
+            "p3 did not find 5 in the set (n3) (2.000 s to 7.000 s), but p1 added 5 (n1) by 3.000 s, before p2 began to add 6 at "
+            "4.000 s (n2), which it did find"
+        )
     )
 
 
@@ -665,15 +691,17 @@ def test_two_set_reads_in_the_wrong_order_name_what_the_second_one_lacks() -> No
     finding = finding_of(Set(), *adds, at(3, "read", None, [5, 6], 2, 3), at(4, "read", None, [6], 4, 5))
     assert finding.anomaly == "stale read"
     assert finding.sentence == (
-        "p4 did not find 5 in the set (n4) (4.000 s to 5.000 s), but p3 found 5 in the set (n3) by 3.000 s, and nobody can "
-        "have removed it since"
+        snapshot(
+            "p4 did not find 5 in the set (n4) (4.000 s to 5.000 s), but p3 found 5 in the set (n3) by 3.000 s, and nobody can "
+            "have removed it since"
+        )
     )
 
 
 def test_two_appends_on_one_place_need_no_reader() -> None:
     history = [at(1, "append", "a", 0, 1, 2), at(2, "append", "b", 0, 3, 4), at(3, "read", None, ["a"], 1, 2)]
     finding = finding_of(Log(), *history)
-    assert finding.anomaly == "log position taken twice"
+    assert finding.anomaly == snapshot("log position taken twice")
     assert len(finding.operations) == 2
 
 
@@ -687,11 +715,11 @@ def test_of_two_that_found_nothing_the_right_one_is_told() -> None:
         at(2, "push", 6, None, 13, 15),
         at(5, "pop", None, None, 25, 27),
     ]
-    told = (
+    told = snapshot(
         "p5 found the stack empty (n5) (25.000 s to 27.000 s), but p3 pushed 1 (n3) by 10.000 s, and nobody took 1 out"
     )
     findings = judge(Stack(), set_positions_by_time(history)).findings
-    assert told in [finding.sentence for finding in findings]
+    assert told in wording([finding.sentence for finding in findings])
     for finding in findings:
         assert not (finding.anomaly == "lost element" and "(7.000 s" in finding.sentence)
 

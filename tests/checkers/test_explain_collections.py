@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from typing import Any
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon import check
 from rashomon.harness.checkers import CHECKERS
@@ -17,6 +18,7 @@ from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.checkers.result import Finding
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations, end_of, set_positions_by_time
 from tests.support.brute import linearizable
+from tests.support.snapshots import wording
 from tests.support.soundness import history_count
 
 FAILS = "fail"
@@ -51,10 +53,10 @@ TOLD: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]]
         "set",
         [row("add", 2, None, 0, 1), row("read", None, [3], 2, 3), row("read", None, [2, 3], 4, 5)],
         [
-            ("value from nowhere", "p2 read 3 by 3.000 s, but nobody ever added 3", {2}),
+            ("value from nowhere", snapshot("p2 read 3 by 3.000 s, but nobody ever added 3"), {2}),
             (
                 "stale read",
-                "p2 did not find 2 in the set (2.000 s to 3.000 s), but p1 added 2 by 1.000 s",
+                snapshot("p2 did not find 2 in the set (2.000 s to 3.000 s), but p1 added 2 by 1.000 s"),
                 {1, 2},
             ),
         ],
@@ -63,8 +65,12 @@ TOLD: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]]
         "set",
         [row("add", 2, None, 0, 1), row("read", None, [3], 2, 3), row("read", None, [3], 4, 5)],
         [
-            ("lost element", "p2 did not find 2 in the set (2.000 s to 3.000 s), but p1 added 2 by 1.000 s", {1, 2}),
-            ("value from nowhere", "nobody ever added 3", {2}),
+            (
+                "lost element",
+                snapshot("p2 did not find 2 in the set (2.000 s to 3.000 s), but p1 added 2 by 1.000 s"),
+                {1, 2},
+            ),
+            ("value from nowhere", snapshot("nobody ever added 3"), {2}),
         ],
     ),
     "set: two reads that differ by what nobody added": (
@@ -76,8 +82,12 @@ TOLD: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]]
             row("read", None, [2, 3], 6, 7),
         ],
         [
-            ("value from nowhere", "p3 read 3 by 5.000 s, but nobody ever added 3", {3}),
-            ("stale read", "p3 did not find 2 in the set (4.000 s to 5.000 s), but p1 added 2 by 1.000 s", {1, 3}),
+            ("value from nowhere", snapshot("p3 read 3 by 5.000 s, but nobody ever added 3"), {3}),
+            (
+                "stale read",
+                snapshot("p3 did not find 2 in the set (4.000 s to 5.000 s), but p1 added 2 by 1.000 s"),
+                {1, 3},
+            ),
         ],
     ),
     "log: one other append": (
@@ -86,7 +96,7 @@ TOLD: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]]
         [
             (
                 "no such place",
-                'p1\'s append of "a" was given place 2 by 1.000 s, but only 1 other append had begun by then',
+                snapshot('p1\'s append of "a" was given place 2 by 1.000 s, but only 1 other append had begun by then'),
                 {1},
             )
         ],
@@ -94,7 +104,7 @@ TOLD: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]]
     "log: no other append": (
         "log",
         [row("append", "a", 2, 0, 1)],
-        [("no such place", "but no other append had begun by then", {1})],
+        [("no such place", snapshot("but no other append had begun by then"), {1})],
     ),
     "log: a place that was read": (
         "log",
@@ -102,7 +112,7 @@ TOLD: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]]
         [
             (
                 "log position taken twice",
-                'p2\'s append of "b" was given place 0 by 1.000 s, but p3 read "a" there by 3.000 s',
+                snapshot('p2\'s append of "b" was given place 0 by 1.000 s, but p3 read "a" there by 3.000 s'),
                 {1, 2, 3},
             )
         ],
@@ -113,7 +123,7 @@ TOLD: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]]
         [
             (
                 "value from the future",
-                'p1 read "a" by 1.000 s, but p2 began to append "a" only at 2.000 s',
+                snapshot('p1 read "a" by 1.000 s, but p2 began to append "a" only at 2.000 s'),
                 {1, 2},
             )
         ],
@@ -124,8 +134,10 @@ TOLD: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]]
         [
             (
                 "lost entry",
-                'p2\'s append of "b" was given place 0 by 3.000 s, which leaves no room for p1\'s append of "a", acknowledged '
-                "before p2 began at 2.000 s",
+                snapshot(
+                    'p2\'s append of "b" was given place 0 by 3.000 s, which leaves no room for p1\'s append of "a", acknowledged '
+                    "before p2 began at 2.000 s"
+                ),
                 {1, 2},
             )
         ],
@@ -136,7 +148,7 @@ TOLD: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]]
         [
             (
                 "lost entry",
-                'which leaves no room for p1\'s append of "a", acknowledged before p2 began at 2.000 s',
+                snapshot('which leaves no room for p1\'s append of "a", acknowledged before p2 began at 2.000 s'),
                 {1, 2},
             )
         ],
@@ -145,14 +157,20 @@ TOLD: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]]
         "set",
         [row("add", 1, False, 0, 4), row("contains", 1, True, 2, 5)],
         [
-            ("value from nowhere", "but nobody ever added 1", {1}),
-            ("value from nowhere", "nobody ever added 1: p1's add of 1 found it there already", {1, 2}),
+            ("value from nowhere", snapshot("but nobody ever added 1"), {1}),
+            ("value from nowhere", snapshot("nobody ever added 1: p1's add of 1 found it there already"), {1, 2}),
         ],
     ),
     "set: an add that was told nothing found nothing missing": (
         "set",
         [row("add", 2, None, 0, 1), row("remove", 2, None, 2, 3), row("contains", 2, True, 4, 5)],
-        [("resurrected element", "but p2 removed 2 by 3.000 s, and nobody can have added it again since", {1, 2, 3})],
+        [
+            (
+                "resurrected element",
+                snapshot("but p2 removed 2 by 3.000 s, and nobody can have added it again since"),
+                {1, 2, 3},
+            )
+        ],
     ),
     "log: equal values, told and read": (
         "log",
@@ -165,7 +183,7 @@ TOLD: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]]
         [
             (
                 "log position taken twice",
-                "p3's append of 2 was given place 0 by 1.000 s, but p4 read 1 there by 3.000 s",
+                snapshot("p3's append of 2 was given place 0 by 1.000 s, but p4 read 1 there by 3.000 s"),
                 {3, 4},
             )
         ],
@@ -181,7 +199,7 @@ TOLD: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]]
         [
             (
                 "no order",
-                "p4 read [1, 1, 2] (2.000 s to 3.000 s), but no order of these gives that: p1 appended",
+                snapshot("p4 read [1, 1, 2] (2.000 s to 3.000 s), but no order of these gives that: p1 appended"),
                 {1, 2, 3, 4},
             )
         ],
@@ -194,7 +212,13 @@ TOLD: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]]
             row("dequeue", None, None, 2, 3),
             row("dequeue", None, 1, 4, 5),
         ],
-        [("empty although it was not", "p3 found the queue empty (2.000 s to 3.000 s), but all that time", {2, 3})],
+        [
+            (
+                "empty although it was not",
+                snapshot("p3 found the queue empty (2.000 s to 3.000 s), but all that time"),
+                {2, 3},
+            )
+        ],
     ),
     "set: what was added only after it was read": (
         "set",
@@ -205,16 +229,20 @@ TOLD: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]]
             row("add", 2, None, 19, 23),
         ],
         [
-            ("value from the future", "p1 read 2 by 5.000 s, but p4 began to add 2 only at 19.000 s", {1, 4}),
-            ("stale read", "p3 did not find 3 in the set (6.000 s to 10.000 s), but p2 added 3 by 3.000 s", {2, 3}),
+            ("value from the future", snapshot("p1 read 2 by 5.000 s, but p4 began to add 2 only at 19.000 s"), {1, 4}),
+            (
+                "stale read",
+                snapshot("p3 did not find 3 in the set (6.000 s to 10.000 s), but p2 added 3 by 3.000 s"),
+                {2, 3},
+            ),
         ],
     ),
     "counter: nobody had begun to add": (
         "counter",
         [row("read", None, -1, 0, 1), row("read", None, 1, 2, 3), row("add", -1, None, 4, 5)],
         [
-            ("counter too low", "the sum was at least 0 by then: nothing below 0 can have been added", {1}),
-            ("counter too high", "the sum was at most 0 by then: nobody had begun to add anything", {2}),
+            ("counter too low", snapshot("the sum was at least 0 by then: nothing below 0 can have been added"), {1}),
+            ("counter too high", snapshot("the sum was at most 0 by then: nobody had begun to add anything"), {2}),
         ],
     ),
     "counter: an add counts itself": (
@@ -223,7 +251,7 @@ TOLD: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]]
         [
             (
                 "counter too low",
-                "p1 added 2 and was told the sum 0, asked at 0.000 s and answered at 1.000 s, but the sum",
+                snapshot("p1 added 2 and was told the sum 0, asked at 0.000 s and answered at 1.000 s, but the sum"),
                 {1},
             )
         ],
@@ -234,8 +262,10 @@ TOLD: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]]
         [
             (
                 "counter too low",
-                "p2 added 2 and was told the sum 2, asked at 4.000 s and answered at 7.000 s, but the sum was at least 4 by "
-                "then: p1 added 2 by 2.000 s",
+                snapshot(
+                    "p2 added 2 and was told the sum 2, asked at 4.000 s and answered at 7.000 s, but the sum was at least 4 by "
+                    "then: p1 added 2 by 2.000 s"
+                ),
                 {1, 2},
             )
         ],
@@ -246,7 +276,7 @@ TOLD: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]]
         [
             (
                 "empty although it was not",
-                "but p1 enqueued 1 by 1.000 s, and nobody is known to have taken 1 out",
+                snapshot("but p1 enqueued 1 by 1.000 s, and nobody is known to have taken 1 out"),
                 {1, 2},
             )
         ],
@@ -254,7 +284,13 @@ TOLD: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]]
     "stack: nobody is known to have taken it": (
         "stack",
         [row("push", 1, None, 0, 1), row("pop", None, None, 2, 3), row("pop", None, None, 4, None)],
-        [("empty although it was not", "but p1 pushed 1 by 1.000 s, and nobody is known to have taken 1 out", {1, 2})],
+        [
+            (
+                "empty although it was not",
+                snapshot("but p1 pushed 1 by 1.000 s, and nobody is known to have taken 1 out"),
+                {1, 2},
+            )
+        ],
     ),
     "queue: a failed enqueue": (
         "queue",
@@ -262,7 +298,7 @@ TOLD: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]]
         [
             (
                 "failed write seen",
-                "p2 dequeued 1 by 3.000 s, but p1's enqueue of 1 had been answered with a failure",
+                snapshot("p2 dequeued 1 by 3.000 s, but p1's enqueue of 1 had been answered with a failure"),
                 {1, 2},
             )
         ],
@@ -275,32 +311,56 @@ TOLD: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]]
             row("dequeue", None, 1, 4, 5),
             row("dequeue", None, 1, 6, 7),
         ],
-        [("failed write seen", "not counting p2's enqueue of 1, which was answered with a failure", {1, 2, 3, 4})],
+        [
+            (
+                "failed write seen",
+                snapshot("not counting p2's enqueue of 1, which was answered with a failure"),
+                {1, 2, 3, 4},
+            )
+        ],
     ),
     "stack: a failed push": (
         "stack",
         [row("push", 1, None, 0, 1, FAILS), row("pop", None, 1, 2, 3)],
-        [("failed write seen", "p2 popped 1 by 3.000 s, but p1's push of 1 had been answered with a failure", {1, 2})],
+        [
+            (
+                "failed write seen",
+                snapshot("p2 popped 1 by 3.000 s, but p1's push of 1 had been answered with a failure"),
+                {1, 2},
+            )
+        ],
     ),
     "set: a failed add": (
         "set",
         [row("add", 1, None, 0, 1, FAILS), row("read", None, [1], 2, 3)],
-        [("failed write seen", "p2 read 1 by 3.000 s, but p1's add of 1 had been answered with a failure", {1, 2})],
+        [
+            (
+                "failed write seen",
+                snapshot("p2 read 1 by 3.000 s, but p1's add of 1 had been answered with a failure"),
+                {1, 2},
+            )
+        ],
     ),
     "set: an add that failed only later": (
         "set",
         [row("contains", 1, True, 0, 1), row("add", 1, None, 2, 3, FAILS)],
-        [("value from the future", "but p2 began to add 1 only at 2.000 s, and that failed", {1, 2})],
+        [("value from the future", snapshot("but p2 began to add 1 only at 2.000 s, and that failed"), {1, 2})],
     ),
     "log: a failed append": (
         "log",
         [row("append", 1, None, 0, 1, FAILS), row("read", None, [1], 2, 3)],
-        [("failed write seen", "p2 read 1 by 3.000 s, but p1's append of 1 had been answered with a failure", {1, 2})],
+        [
+            (
+                "failed write seen",
+                snapshot("p2 read 1 by 3.000 s, but p1's append of 1 had been answered with a failure"),
+                {1, 2},
+            )
+        ],
     ),
     "log: a failed append that took a place": (
         "log",
         [row("append", 1, None, 0, 1, FAILS), row("append", 2, 1, 2, 3)],
-        [("failed write seen", "no other append had begun by then, not counting p1's append of 1", {1, 2})],
+        [("failed write seen", snapshot("no other append had begun by then, not counting p1's append of 1"), {1, 2})],
     ),
     "counter: a failed add": (
         "counter",
@@ -308,7 +368,9 @@ TOLD: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]]
         [
             (
                 "failed write seen",
-                "nobody had begun to add anything, not counting p1's add of 1, which was answered with a failure",
+                snapshot(
+                    "nobody had begun to add anything, not counting p1's add of 1, which was answered with a failure"
+                ),
                 {1, 2},
             )
         ],
@@ -319,7 +381,9 @@ TOLD: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]]
         [
             (
                 "counter too high",
-                "nobody had begun to add anything, not counting p1's add of 1, which was answered with a failure",
+                snapshot(
+                    "nobody had begun to add anything, not counting p1's add of 1, which was answered with a failure"
+                ),
                 {1, 2},
             )
         ],
@@ -334,7 +398,7 @@ def test_a_finding_says_what_is_true(name: str) -> None:
     told = findings(model, *rows)
     assert [finding.anomaly for finding in told] == [anomaly for anomaly, _, _ in wanted], told
     for finding, (_, words, processes) in zip(told, wanted, strict=True):
-        assert words in finding.sentence
+        assert words in wording(finding.sentence)
         assert shown(finding) == processes, finding.sentence
 
 
@@ -421,28 +485,30 @@ FAILED_AND_SEEN = {
     [
         (
             "RuntimeError: status 504",
-            '; the client calls "RuntimeError: status 504" a failure that did nothing (not_done): is that certain?',
+            snapshot(
+                '; the client calls "RuntimeError: status 504" a failure that did nothing (not_done): is that certain?'
+            ),
         ),
-        ("", "; the history says that nothing happened then (fail): is that certain?"),
+        ("", snapshot("; the history says that nothing happened then (fail): is that certain?")),
     ],
 )
 def test_a_failed_write_that_was_seen_comes_with_its_error_and_the_question(model: str, error: str, doubt: str) -> None:
     write, read = FAILED_AND_SEEN[model]
     events = events_of((*write, None, error), (*read, None))
     finding = check(events, model).findings[0]
-    assert finding.anomaly == "failed write seen"
-    assert finding.sentence.endswith(doubt)
+    assert finding.anomaly == snapshot("failed write seen")
+    assert wording(finding.sentence).endswith(doubt)
     if model == "queue":
         (finding,) = CHECKERS["queue"]().check(events, CheckOptions()).findings
-        assert finding.anomaly == "failed write seen"
-        assert finding.sentence.endswith(doubt)
+        assert finding.anomaly == snapshot("failed write seen")
+        assert wording(finding.sentence).endswith(doubt)
 
 
 def test_the_errors_of_several_failed_writes_are_each_named_once() -> None:
     adds = [("add", 1, None, error) for error in ("timeout", "status 504", "timeout")]
     (finding,) = check(events_of(*adds, ("read", None, 3, None)), "counter").findings
-    assert finding.sentence.endswith(
-        '; the client calls "timeout" and "status 504" failures that did nothing (not_done): is that certain?'
+    assert wording(finding.sentence).endswith(
+        snapshot('; the client calls "timeout" and "status 504" failures that did nothing (not_done): is that certain?')
     )
 
 
@@ -451,7 +517,7 @@ def test_a_sum_that_is_too_high_names_the_add_that_may_have_been_counted_twice(t
     (finding,) = findings(
         "counter", row("add", 1, None, 0, 1), row("add", 1, None, 0, None), row("read", None, total, 5, 6)
     )
-    assert finding.anomaly == "counter too high"
+    assert finding.anomaly == snapshot("counter too high")
     told = "; p2's add of 1 (from 0.000 s, outcome unknown) may have been counted twice"
     assert finding.sentence.endswith(told) is named
 

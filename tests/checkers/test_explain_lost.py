@@ -6,6 +6,7 @@ import random
 from typing import Any
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon import check
 from rashomon.harness.checkers.checker import CheckOptions
@@ -15,6 +16,7 @@ from rashomon.harness.checkers.result import Finding, sort_findings
 from rashomon.harness.history.events import FINAL_READS, HARNESS, Event
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations, precedes, set_positions_by_time
 from rashomon.harness.history.values import canonical
+from tests.support.snapshots import wording
 from tests.support.soundness import history_count
 
 Row = tuple[str, object, object]
@@ -225,7 +227,7 @@ def test_no_lost_write_was_seen_later_nor_anything_that_came_after_it() -> None:
             written = [one for one in history if one.index in shown and one.f == "write" and precedes(one, read)]
             write = max(written, key=lambda one: one.began)
             where = f"seed {seed}, history {number}: {finding.sentence}"
-            assert "was never seen" in finding.sentence, where
+            assert snapshot("was never seen") in wording(finding.sentence), where
             for other in history:
                 seen = writer_of.get(canonical(other.result)) if other.f == "read" and other.type == "ok" else None
                 if seen is write or (seen is not None and precedes(write, seen)):

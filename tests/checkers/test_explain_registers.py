@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon import check
 from rashomon.harness.checkers import CHECKERS
@@ -12,6 +13,7 @@ from rashomon.harness.checkers.checker import CheckOptions
 from rashomon.harness.checkers.models.lock import ReentrantLock
 from rashomon.harness.checkers.result import Finding
 from rashomon.harness.errors import BadInput
+from tests.support.snapshots import message_contains, wording
 
 Row = tuple[str, object, object, float, float | None]
 """f, value, result, call, return: the processes are `row 0`, `row 1` and so on."""
@@ -35,8 +37,10 @@ HISTORIES: dict[str, tuple[str, list[Row], str, str]] = {
         "kv",
         [("append", "b", None, 1, 5), ("put", "a", None, 8, 10), ("get", None, "ab", 11, 12)],
         "order reversed",
-        'row 2 read "ab" by 12.000 s, "b" behind "a", but row 0\'s append of "b" had been acknowledged at 5.000 s, and '
-        'row 1\'s put of "a" began only at 8.000 s',
+        snapshot(
+            'row 2 read "ab" by 12.000 s, "b" behind "a", but row 0\'s append of "b" had been acknowledged at 5.000 s, and '
+            'row 1\'s put of "a" began only at 8.000 s'
+        ),
     ),
     "an append behind what was put later, known by what was appended to it": (
         "kv",
@@ -47,53 +51,63 @@ HISTORIES: dict[str, tuple[str, list[Row], str, str]] = {
             ("get", None, "abc", 11, 12),
         ],
         "order reversed",
-        'row 3 read "abc" by 12.000 s, "b" behind "a", but row 1 appended "c" behind "b" by 5.000 s, and row 2\'s put of "a" '
-        "began only at 8.000 s",
+        snapshot(
+            'row 3 read "abc" by 12.000 s, "b" behind "a", but row 1 appended "c" behind "b" by 5.000 s, and row 2\'s put of "a" '
+            "began only at 8.000 s"
+        ),
     ),
     "an append read too early behind another one": (
         "kv",
         [("append", "a", None, 0, 5), ("get", None, "ba", 6, 7), ("append", "b", None, 8, 9)],
-        "value from the future",
-        'row 1 read "ba" by 7.000 s, but row 2\'s append of "b" began only at 8.000 s',
+        snapshot("value from the future"),
+        snapshot('row 1 read "ba" by 7.000 s, but row 2\'s append of "b" began only at 8.000 s'),
     ),
     "a read of what was written later": (
         "register",
         [("read", None, 1, 0, 1), ("write", 1, None, 2, 3)],
-        "value from the future",
-        "row 0 read 1 by 1.000 s, but row 1's write of 1 began only at 2.000 s",
+        snapshot("value from the future"),
+        snapshot("row 0 read 1 by 1.000 s, but row 1's write of 1 began only at 2.000 s"),
     ),
     "a read of what was refused": (
         "register",
         [("cas", [3, 1], False, 0, 4), ("read", None, 1, 2, 5)],
-        "value from nowhere",
-        "row 1 read 1 by 5.000 s, but nobody wrote 1: row 0's cas 3 -> 1 was refused (0.000 s to 4.000 s)",
+        snapshot("value from nowhere"),
+        snapshot("row 1 read 1 by 5.000 s, but nobody wrote 1: row 0's cas 3 -> 1 was refused (0.000 s to 4.000 s)"),
     ),
     "two in a circle": (
         "register",
         [("cas", [1, 2], True, 0, 10), ("cas", [2, 1], True, 0, 10)],
-        "cas in a circle",
-        "row 0 replaced 1 -> 2 by cas by 10.000 s, and row 1 replaced 2 -> 1 by cas by 10.000 s: each needs the other to have "
-        "come first",
+        snapshot("cas in a circle"),
+        snapshot(
+            "row 0 replaced 1 -> 2 by cas by 10.000 s, and row 1 replaced 2 -> 1 by cas by 10.000 s: each needs the other to have "
+            "come first"
+        ),
     ),
     "three in a circle, two without an answer": (
         "register",
         [("cas", [1, 2], None, 0, None), ("cas", [2, 3], None, 0, None), ("cas", [3, 1], True, 0, 10)],
-        "cas in a circle",
-        "row 0 replaced 1 -> 2 by cas, and row 1 replaced 2 -> 3 by cas, and row 2 replaced 3 -> 1 by cas by 10.000 s: each "
-        "needs another of them to have come first",
+        snapshot("cas in a circle"),
+        snapshot(
+            "row 0 replaced 1 -> 2 by cas, and row 1 replaced 2 -> 3 by cas, and row 2 replaced 3 -> 1 by cas by 10.000 s: each "
+            "needs another of them to have come first"
+        ),
     ),
     "a circle that only a read shows": (
         "register",
         [("cas", [1, 2], None, 0, None), ("cas", [2, 1], None, 0, None), ("read", None, 2, 5, 6)],
-        "cas in a circle",
-        "row 0 replaced 1 -> 2 by cas, and row 1 replaced 2 -> 1 by cas (for row 2 read 2 by 6.000 s): each needs the other",
+        snapshot("cas in a circle"),
+        snapshot(
+            "row 0 replaced 1 -> 2 by cas, and row 1 replaced 2 -> 1 by cas (for row 2 read 2 by 6.000 s): each needs the other"
+        ),
     ),
     "a token that came back late": (
         "lock",
         [("acquire", "a", 5, 0, 10), ("release", "a", True, 2, 3), ("acquire", "b", 4, 4, 5)],
-        "fencing token went back",
-        "row 2 was given the lock with the token 4 by 5.000 s, but row 0 had been given the greater one 5 before: row 1 "
-        "released it by 3.000 s, before row 2 asked at 4.000 s",
+        snapshot("fencing token went back"),
+        snapshot(
+            "row 2 was given the lock with the token 4 by 5.000 s, but row 0 had been given the greater one 5 before: row 1 "
+            "released it by 3.000 s, before row 2 asked at 4.000 s"
+        ),
     ),
     "tokens of two that may have held it": (
         "lock",
@@ -105,14 +119,16 @@ HISTORIES: dict[str, tuple[str, list[Row], str, str]] = {
             ("acquire", "b", 4, 4, 5),
         ],
         "no order",
-        "row 3 released the lock (2.000 s to 3.000 s); row 4 was given the lock with the token 4",
+        snapshot("row 3 released the lock (2.000 s to 3.000 s); row 4 was given the lock with the token 4"),
     ),
     "refused beside an acquire without an answer": (
         "lock",
         [("acquire", "a", None, 0, None), ("acquire", "b", False, 2, 3), ("acquire", "b", True, 4, 5)],
-        "acquire refused wrongly",
-        "row 1 was refused the lock, asked at 2.000 s and answered at 3.000 s, but nobody can have held it then, whatever "
-        'became of row 0\'s acquire of "a" (from 0.000 s, outcome unknown): row 2 was given the lock by 5.000 s',
+        snapshot("acquire refused wrongly"),
+        snapshot(
+            "row 1 was refused the lock, asked at 2.000 s and answered at 3.000 s, but nobody can have held it then, whatever "
+            'became of row 0\'s acquire of "a" (from 0.000 s, outcome unknown): row 2 was given the lock by 5.000 s'
+        ),
     ),
     "refused beside an acquire without an answer, and a release": (
         "lock",
@@ -122,27 +138,29 @@ HISTORIES: dict[str, tuple[str, list[Row], str, str]] = {
             ("acquire", "b", True, 4, 5),
             ("release", "a", None, 6, None),
         ],
-        "acquire refused wrongly",
-        'but nobody can have held it then, whatever became of row 0\'s acquire of "a" (from 0.000 s, outcome unknown): row 2 '
-        "was given the lock by 5.000 s",
+        snapshot("acquire refused wrongly"),
+        snapshot(
+            'but nobody can have held it then, whatever became of row 0\'s acquire of "a" (from 0.000 s, outcome unknown): row 2 '
+            "was given the lock by 5.000 s"
+        ),
     ),
     "write-once: found before the write that succeeded": (
         "write-once",
         [("write", 1, None, 0, None), ("read", None, 1, 1, 2), ("write", 1, True, 4, 6)],
-        "value from the future",
-        "row 1 read 1 by 2.000 s, but row 2's write of 1, which succeeded, began only at 4.000 s",
+        snapshot("value from the future"),
+        snapshot("row 1 read 1 by 2.000 s, but row 2's write of 1, which succeeded, began only at 4.000 s"),
     ),
     "write-once: two values": (
         "write-once",
         [("write", 1, None, 0, None), ("write", 2, None, 0, None), ("read", None, 2, 2, 3), ("read", None, 1, 4, 5)],
         "value changed",
-        "row 2 read 2 by 3.000 s, and row 3 read 1 by 5.000 s, but only one write can have been carried out",
+        snapshot("row 2 read 2 by 3.000 s, and row 3 read 1 by 5.000 s, but only one write can have been carried out"),
     ),
     "write-once: forgotten": (
         "write-once",
         [("write", 1, True, 0, 1), ("read", None, None, 2, 3), ("read", None, None, 4, 5)],
         "lost write",
-        "row 0's write of 1 was acknowledged at 1.000 s, but row 1 found nothing (2.000 s to 3.000 s)",
+        snapshot("row 0's write of 1 was acknowledged at 1.000 s, but row 1 found nothing (2.000 s to 3.000 s)"),
     ),
     "an append read behind two values": (
         "kv",
@@ -154,25 +172,27 @@ HISTORIES: dict[str, tuple[str, list[Row], str, str]] = {
             ("get", None, "bc", 4, 5),
         ],
         "appended twice",
-        'row 3 read "ac" by 3.000 s, and row 4 read "bc" by 5.000 s, but "c" was written only once',
+        snapshot('row 3 read "ac" by 3.000 s, and row 4 read "bc" by 5.000 s, but "c" was written only once'),
     ),
     "a put with something before it": (
         "kv",
         [("append", "a", None, 0, 1), ("put", "b", None, 2, 3), ("get", None, "ab", 4, 5)],
-        "value from nowhere",
-        'row 2 read "ab" by 5.000 s, but "b" in it was put, which leaves nothing before it',
+        snapshot("value from nowhere"),
+        snapshot('row 2 read "ab" by 5.000 s, but "b" in it was put, which leaves nothing before it'),
     ),
     "a read with an append that came later": (
         "kv",
         [("append", "a", None, 0, 1), ("get", None, "ab", 2, 3), ("append", "b", None, 4, 5)],
-        "value from the future",
-        'row 1 read "ab" by 3.000 s, but row 2\'s append of "b" began only at 4.000 s',
+        snapshot("value from the future"),
+        snapshot('row 1 read "ab" by 3.000 s, but row 2\'s append of "b" began only at 4.000 s'),
     ),
     "refused although there was nobody": (
         "lock",
         [("acquire", "a", False, 2, 3), ("acquire", "b", None, 5, None)],
-        "acquire refused wrongly",
-        "row 0 was refused the lock, asked at 2.000 s and answered at 3.000 s, but nobody can have held it then",
+        snapshot("acquire refused wrongly"),
+        snapshot(
+            "row 0 was refused the lock, asked at 2.000 s and answered at 3.000 s, but nobody can have held it then"
+        ),
     ),
 }
 """By name: the model, the history, the anomaly and what is said of it."""
@@ -183,7 +203,7 @@ def test_a_finding_says_why_and_shows_whom_it_names(name: str) -> None:
     model, rows, anomaly, words = HISTORIES[name]
     finding = findings(model, *rows)[0]
     assert finding.anomaly == anomaly, finding.sentence
-    assert words in finding.sentence, finding.sentence
+    assert words in wording(finding.sentence), finding.sentence
 
 
 def test_what_refutes_a_refused_lock_is_told_with_who_released_it() -> None:
@@ -196,7 +216,7 @@ def test_what_refutes_a_refused_lock_is_told_with_who_released_it() -> None:
         ("release", "b", None, 8, None),
     ]
     (finding, *_) = findings("lock", *rows)
-    assert finding.anomaly == "acquire refused wrongly"
+    assert finding.anomaly == snapshot("acquire refused wrongly")
 
 
 def test_the_same_sentence_is_not_told_twice() -> None:
@@ -226,7 +246,7 @@ def test_a_failed_write_of_a_key_is_named_and_shown_where_it_is_seen(f: str) -> 
     failed = {"process": "row 0", "f": f, "value": "b", "call": 2, "return": 7, "type": "fail"}
     result = check([failed, {"process": "row 1", "f": "get", "result": "b", "call": 5, "return": 10}], "kv")
     (finding,) = result.findings
-    assert finding.anomaly == "failed write seen"
+    assert finding.anomaly == snapshot("failed write seen")
     assert finding.sentence.startswith(
         f'row 1 read "b" by 10.000 s, but row 0\'s {f} of "b" had been answered with a failure'
     )
@@ -246,7 +266,9 @@ def test_a_lock_that_its_holder_took_twice_had_one_holder(owner: str | None) -> 
     for finding in told:
         remedy = finding.sentence.rpartition(" ")[2]
         if owner is None:
-            with pytest.raises(BadInput, match="a re-entrant lock needs the owner as the value"):
+            with pytest.raises(
+                BadInput, check=message_contains(snapshot("a re-entrant lock needs the owner as the value"))
+            ):
                 check(events, remedy)
         else:
             assert check(events, remedy).verdict == "valid"

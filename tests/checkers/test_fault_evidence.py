@@ -4,10 +4,13 @@ from __future__ import annotations
 
 from typing import Any
 
+from inline_snapshot import snapshot
+
 from rashomon.harness.checkers.checker import CheckOptions
 from rashomon.harness.checkers.fault_evidence import FaultsChecker
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.history.events import Event
+from tests.support.snapshots import wording
 
 
 def check(*events: Event, asked: bool = True) -> CheckResult:
@@ -41,20 +44,20 @@ def test_no_fault_asked_for_is_valid() -> None:
 def test_faults_asked_for_and_none_injected_is_unknown() -> None:
     result = check()
     assert result.verdict == "unknown"
-    assert result.sentence.startswith("no fault took effect")
+    assert wording(result.sentence).startswith(snapshot("no fault took effect"))
 
 
 def test_one_verified_is_enough() -> None:
     result = check(*injected(1, effective=False), *injected(2), *injected(3, effective=None))
     assert result.verdict == "valid"
-    assert result.sentence == "1 of 3 faults are verified (1 ineffective, 1 unverified)"
+    assert result.sentence == snapshot("1 of 3 faults are verified (1 ineffective, 1 unverified)")
     assert [result.statistics[proof] for proof in ("verified", "ineffective", "unverified")] == [1, 1, 1]
 
 
 def test_none_verified_is_unknown_and_says_why() -> None:
     result = check(*injected(1, effective=False), *injected(2, effective=None))
     assert result.verdict == "unknown"
-    assert result.sentence == "no fault took effect: none of the 2 injected is verified (kill 1: detail 1)"
+    assert result.sentence == snapshot("no fault took effect: none of the 2 injected is verified (kill 1: detail 1)")
 
 
 def test_roles_and_kinds_are_counted() -> None:
@@ -77,7 +80,7 @@ def test_an_injection_that_failed_proves_nothing() -> None:
     events.append(events[0] | {"type": "fail", "error": "the engine is gone"})
     result = check(*events)
     assert result.verdict == "unknown"
-    assert "the engine is gone" in result.sentence
+    assert snapshot("the engine is gone") in wording(result.sentence)
     assert result.statistics["failed"] == 1
 
 
@@ -90,7 +93,7 @@ def test_an_injection_that_never_came_back_is_unfinished() -> None:
 def test_a_healing_that_failed_is_named() -> None:
     result = check(*injected(1), *injected(2, healed=False))
     assert result.verdict == "valid"
-    assert result.sentence == "all 2 faults are verified; healing kill 2 failed: still down"
+    assert result.sentence == snapshot("all 2 faults are verified; healing kill 2 failed: still down")
     assert result.statistics["healing_failed"] == 1
 
 
@@ -102,5 +105,5 @@ def test_packets_that_only_one_fault_can_have_hit_prove_it_without_pings() -> No
 
     alone = check(*slow(1, "n1->n2", 0, 5), *slow(2, "n1->n2", 6, 9), *slow(3, "n2->n3", 0, 9))
     assert alone.statistics["verified"] == 3
-    assert alone.statistics["injections"][0]["detail"] == "1 packet delayed (n1->n2 1); detail 1"
+    assert alone.statistics["injections"][0]["detail"] == snapshot("1 packet delayed (n1->n2 1); detail 1")
     assert check(*slow(1, "n1->n2", 0, 5), *slow(2, "n1->n2", 4, 9)).statistics["unverified"] == 2

@@ -8,6 +8,7 @@ from itertools import combinations, permutations
 from typing import Any
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.harness.checkers.checker import CheckOptions
 from rashomon.harness.checkers.linearizable import Linearizable
@@ -202,7 +203,9 @@ def test_a_result_says_how_many_operations_are_gone_and_when_they_were_acknowled
         append(seconds, "read", "y", None, 2)
     history.sort(key=lambda event: event["time"])
     result = Linearizable().check(history, CheckOptions(model=MODELS["register"]()))
-    assert result.gone == "at least 3 acknowledged writes are gone (keys x, y; acknowledged between 2.1 s and 3.1 s)"
+    assert result.gone == snapshot(
+        "at least 3 acknowledged writes are gone (keys x, y; acknowledged between 2.1 s and 3.1 s)"
+    )
     assert result.statistics["gone"] == {
         "operations": 3,
         "first_acknowledged": 2.1,

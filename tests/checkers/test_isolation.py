@@ -5,10 +5,12 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon import check
 from rashomon.harness.checkers.isolation.models import LEVELS, MODEL_OF, MODELS, strongest, weakest
 from rashomon.harness.errors import BadInput
+from tests.support.snapshots import message_contains, message_matches, wording
 from tests.support.typed_transactions import SKEW, events, rashomon, write
 
 CASES = {
@@ -74,8 +76,10 @@ def test_a_stale_read_breaks_only_the_order_of_time() -> None:
     (finding,) = result.findings
     assert finding.anomaly == "stale read"
     assert finding.sentence == (
-        "T1 (event 4) must come before T2 (event 2), because T1 read x without the 1 that T2 wrote there; but T2 must come "
-        "before T1, because T2 had returned when T1 was called"
+        snapshot(
+            "T1 (event 4) must come before T2 (event 2), because T1 read x without the 1 that T2 wrote there; but T2 must come "
+            "before T1, because T2 had returned when T1 was called"
+        )
     )
 
 
@@ -84,13 +88,17 @@ def test_a_stale_read_breaks_only_the_order_of_time() -> None:
     [
         (
             "+x1 | x=",
-            "T1 (event 4) must come before T2 (event 2), because T1 read x without the 1 that T2 wrote there, and nobody ever "
-            "read that; but T2 must come before T1, because T2 had returned when T1 was called",
+            snapshot(
+                "T1 (event 4) must come before T2 (event 2), because T1 read x without the 1 that T2 wrote there, and nobody ever "
+                "read that; but T2 must come before T1, because T2 had returned when T1 was called"
+            ),
         ),
         (
             "+x1 | +x2 | x=2",
-            "T1 (event 6) must come before T2 (event 2), because T1 read x without the 1 that T2 wrote there, and nobody ever "
-            "read that; but T2 must come before T1, because T2 had returned when T1 was called",
+            snapshot(
+                "T1 (event 6) must come before T2 (event 2), because T1 read x without the 1 that T2 wrote there, and nobody ever "
+                "read that; but T2 must come before T1, because T2 had returned when T1 was called"
+            ),
         ),
     ],
 )
@@ -103,10 +111,12 @@ def test_an_acknowledged_append_that_nobody_ever_reads_is_lost(text: str, senten
 def test_an_order_that_nobody_saw_gets_its_reason() -> None:
     (finding,) = check(events("x:1 y:1 | x:2 y:2 | x~1 y~2")).findings
     assert finding.sentence == (
-        "T1 (event 4) wrote y before T2 (event 5) did, because T3 (event 6) read the 1 that T1 wrote to x and T3 still read 2 "
-        "in y. T2 wrote x before T1 did, because T3 read the 2 that T2 wrote to y and T3 still read 1 in x. So T1 must come "
-        "before T2, because T2 wrote 2 to y after the 1 of T1; but T2 must come before T1, because T1 wrote 1 to x after the 2 "
-        "of T2"
+        snapshot(
+            "T1 (event 4) wrote y before T2 (event 5) did, because T3 (event 6) read the 1 that T1 wrote to x and T3 still read 2 "
+            "in y. T2 wrote x before T1 did, because T3 read the 2 that T2 wrote to y and T3 still read 1 in x. So T1 must come "
+            "before T2, because T2 wrote 2 to y after the 1 of T1; but T2 must come before T1, because T1 wrote 1 to x after the 2 "
+            "of T2"
+        )
     )
     assert len(finding.operations) == 3
 
@@ -130,45 +140,48 @@ def test_a_limit_ends_with_2(tmp_path: Path) -> None:
     file = write(tmp_path, "jsonl", events(SKEW))
     told = rashomon("check", file, "--model", "parallel-snapshot-isolation", "--time-limit", "0.000001")
     assert told.exit_code == 2, told.output
-    assert "raise the time limit" in " ".join(told.stdout.split())
+    assert snapshot("raise the time limit") in wording(" ".join(told.stdout.split()))
 
 
 def test_the_well_known_level_comes_first_and_the_demand_is_named() -> None:
     assert check(events(SKEW)).sentence == (
-        "snapshot isolation, not serializable: all 2 transactions fit strong-snapshot-isolation (PostgreSQL's REPEATABLE READ, "
-        "Oracle's SERIALIZABLE); demanded: read-committed and no lost write, because no level was named"
+        snapshot(
+            "snapshot isolation, not serializable: all 2 transactions fit strong-snapshot-isolation (PostgreSQL's REPEATABLE READ, "
+            "Oracle's SERIALIZABLE); demanded: read-committed and no lost write, because no level was named"
+        )
     )
-    assert check(events("+x1 | x= | x=1", overlapping=False)).sentence.startswith(
-        "serializable, not strict serializable: all 3 transactions fit strong-session-serializable and strong-read-committed, "
-        "not strong-read-atomic; "
+    assert wording(check(events("+x1 | x= | x=1", overlapping=False)).sentence).startswith(
+        snapshot(
+            "serializable, not strict serializable: all 3 transactions fit strong-session-serializable and strong-read-committed, "
+            "not strong-read-atomic; "
+        )
     )
 
 
 def test_other_names_of_a_level_follow_that_level() -> None:
     history = events("x= +y1 | y= +x2") + [{**event, "process": 2} for event in events("x=")]
-    assert (
-        "snapshot-isolation (PostgreSQL's REPEATABLE READ, Oracle's SERIALIZABLE) and strong-"
-        in check(history).sentence
+    assert snapshot("snapshot-isolation (PostgreSQL's REPEATABLE READ, Oracle's SERIALIZABLE) and strong-") in wording(
+        check(history).sentence
     )
 
 
 @pytest.mark.parametrize(
     ("name", "text", "verdict", "interpretation"),
     [
-        ("repeatable-read", SKEW, "violation", "repeatable-read is taken as serializable"),
-        ("repeatable-read", "+x1 | x=1", "valid", "repeatable-read is taken as serializable"),
-        ("strong-serializable", "+x1 | x=1", "valid", "strong-serializable is taken as strict-serializable"),
-        ("monotonic-atomic-view", SKEW, "valid", "it holds if read-atomic does"),
-        ("monotonic-atomic-view", "x= y=1 | +x1 +y1", "unknown", "is not checked directly"),
-        ("monotonic-atomic-view", "! +x1 | x=1", "violation", "is violated if read-committed is"),
-        ("cursor-stability", "x~ x:1 | x~ x:2", "unknown", "is not checked directly"),
+        ("repeatable-read", SKEW, "violation", snapshot("repeatable-read is taken as serializable")),
+        ("repeatable-read", "+x1 | x=1", "valid", snapshot("repeatable-read is taken as serializable")),
+        ("strong-serializable", "+x1 | x=1", "valid", snapshot("strong-serializable is taken as strict-serializable")),
+        ("monotonic-atomic-view", SKEW, "valid", snapshot("it holds if read-atomic does")),
+        ("monotonic-atomic-view", "x= y=1 | +x1 +y1", "unknown", snapshot("is not checked directly")),
+        ("monotonic-atomic-view", "! +x1 | x=1", "violation", snapshot("is violated if read-committed is")),
+        ("cursor-stability", "x~ x:1 | x~ x:2", "unknown", snapshot("is not checked directly")),
     ],
 )
 def test_the_output_says_how_the_name_of_a_level_was_taken(name, text, verdict, interpretation) -> None:
     result = check(events(text), name)
     assert result.verdict == verdict
     assert f"demanded: {name}, because" in result.sentence
-    assert interpretation in result.sentence
+    assert interpretation in wording(result.sentence)
     assert name in rashomon("list", "models").stdout or name == "strong-serializable"
 
 
@@ -177,7 +190,7 @@ def test_no_level_is_named_if_no_transaction_succeeded(tmp_path: Path, text: str
     told = rashomon("check", write(tmp_path, "jsonl", events(text)))
     assert told.exit_code == 2
     assert "serializable" not in told.output
-    assert "no transaction succeeded" in told.stdout
+    assert snapshot("no transaction succeeded") in wording(told.stdout)
 
 
 def test_too_many_choices_are_undecided_and_the_remedy_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -185,10 +198,9 @@ def test_too_many_choices_are_undecided_and_the_remedy_is_named(monkeypatch: pyt
     result = check(events("x:1 | x:2 | x:3 | x~2"))
     assert result.verdict == "valid", "only read committed was demanded"
     assert result.statistics["strongest"] == ["strong-causal"]
-    assert (
+    assert snapshot(
         "parallel-snapshot-isolation undecided, since too many writes have no known order: read a key before"
-        in result.sentence
-    )
+    ) in wording(result.sentence)
     assert check(events("x:1 | x:2 | x:3 | x~2"), "serializable").verdict == "unknown"
 
 
@@ -196,7 +208,9 @@ def test_registers_may_hold_a_value_at_first() -> None:
     history = events("x~0 x:1 | x~1")
     assert "`rashomon check --initial 0`" in check(history).findings[0].sentence
     assert check(history, initial=0).statistics["strongest"] == ["strict-serializable"]
-    with pytest.raises(BadInput, match=r'0 is written to "x" \(event 3\), which holds it at first'):
+    with pytest.raises(
+        BadInput, check=message_matches(snapshot(r'0 is written to "x" \(event 3\), which holds it at first'))
+    ):
         check(events("x~0 x:0 | x~0"), initial=0)
 
 
@@ -219,5 +233,5 @@ def test_versions_of_the_store_settle_the_order_of_writes() -> None:
 
 
 def test_an_unknown_level_is_corrected() -> None:
-    with pytest.raises(BadInput, match="did you mean 'serializable'"):
+    with pytest.raises(BadInput, check=message_contains(snapshot("did you mean 'serializable'"))):
         check(events(SKEW), "serialisable")

@@ -5,12 +5,14 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon import check
 from rashomon.harness.checkers.isolation import judge, search
 from rashomon.harness.checkers.result import Finding
 from tests.checkers.test_isolation import events
 from tests.support.register_transactions import register_history
+from tests.support.snapshots import wording
 
 
 def only_finding(history: list[dict[str, Any]], model: str) -> Finding:
@@ -41,7 +43,7 @@ def test_a_proof_shows_the_transactions_that_fix_an_order(text: str, model: str,
 
 def test_a_witness_is_introduced_with_what_it_did() -> None:
     finding = only_finding(events("+x1 +x2 | x=2,1"), "read-committed")
-    assert finding.sentence.endswith(". This also depends on T2 (event 4), which read [2, 1] in x")
+    assert wording(finding.sentence).endswith(snapshot(". This also depends on T2 (event 4), which read [2, 1] in x"))
 
 
 def test_a_few_unneeded_writers_are_shown_but_not_many() -> None:
@@ -92,7 +94,9 @@ def test_versions_that_fix_an_order_are_shown() -> None:
 def test_a_cycle_that_assumes_an_order_of_writes_says_so(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(search, "_MAX_NODES_TO_SETTLE", -1)
     finding = only_finding(events("x:1 y:1 | x:2 y:2 | x~1 y~2"), "serializable")
-    assert finding.sentence.startswith("Every order of the writes leads to a cycle. In one order, T1")
+    assert wording(finding.sentence).startswith(
+        snapshot("Every order of the writes leads to a cycle. In one order, T1")
+    )
     assert processes(finding) == [0, 1, 2]
 
 

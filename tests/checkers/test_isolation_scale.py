@@ -7,6 +7,7 @@ import tracemalloc
 from typing import Any
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon import check
 from rashomon.harness.checkers.checker import Limits
@@ -17,6 +18,7 @@ from rashomon.harness.checkers.isolation.versions import VersionOrders
 from rashomon.harness.checkers.limits import Budget, Stopped
 from tests.support.isolation_thresholds import randomize_thresholds
 from tests.support.register_transactions import Database, register_history, with_stale_read, with_write_skew
+from tests.support.snapshots import message_contains
 from tests.support.soundness import history_count, report
 
 History = list[dict[str, Any]]
@@ -77,7 +79,10 @@ def test_too_many_unordered_writes_stop_the_check_before_the_memory_is_used(seri
     tracemalloc.start()
     try:
         with pytest.raises(
-            Stopped, match="pairs of writes have no known order, too many for the memory limit of 100 MB"
+            Stopped,
+            check=message_contains(
+                snapshot("pairs of writes have no known order, too many for the memory limit of 100 MB")
+            ),
         ):
             judge.fits(MODEL_OF["serializable"])
         assert tracemalloc.get_traced_memory()[1] < 100 * 2**20
@@ -94,7 +99,10 @@ def test_read_committed_is_decided_after_the_time_is_up(serial: History) -> None
 
 def test_a_share_of_the_time_limit_ends_only_the_enclosed_work() -> None:
     budget = Budget(Limits(time_seconds=600))
-    with pytest.raises(Stopped, match="its share of the time limit of 600 s was used up"), budget.share(0.5, -1):
+    with (
+        pytest.raises(Stopped, check=message_contains(snapshot("its share of the time limit of 600 s was used up"))),
+        budget.share(0.5, -1),
+    ):
         budget.check()
     budget.check()
 

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon import check
 from tests.checkers.test_isolation import events
+from tests.support.snapshots import wording
 
 
 @pytest.mark.parametrize(
@@ -14,7 +16,7 @@ from tests.checkers.test_isolation import events
 )
 def test_missing_an_own_write_violates_read_committed(text: str) -> None:
     (finding,) = check(events(text), "read-committed").findings
-    assert finding.anomaly == "own write missed"
+    assert finding.anomaly == snapshot("own write missed")
     assert check(events(text), "read-uncommitted").verdict == "valid"
 
 
@@ -28,12 +30,12 @@ def test_read_committed_allows_a_second_read_to_see_another_commit(text: str) ->
 @pytest.mark.parametrize("text", ["x~7", "x=7", "+x1 | +x2 | x=1,2 | x=2,7", "+x1 | y=1", "+x1 | ! +x2 | x=1 | x=2,7"])
 def test_an_unwritten_value_violates_read_uncommitted(text: str) -> None:
     (finding,) = check(events(text), "read-uncommitted").findings
-    assert finding.anomaly == "value from nowhere"
+    assert finding.anomaly == snapshot("value from nowhere")
 
 
 def test_read_uncommitted_is_unknown_if_contradictory_lists_were_not_kept() -> None:
     history = events(" | ".join(["+x1 | +x2 | x=1,2", *["x=2"] * 1000, "x=2,7"]))
     result = check(history, "read-uncommitted")
     assert result.verdict == "unknown"
-    assert "were not searched for unwritten values" in result.sentence
+    assert snapshot("were not searched for unwritten values") in wording(result.sentence)
     assert check(history, "read-committed").verdict == "violation"

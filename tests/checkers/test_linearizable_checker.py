@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from typing import Any
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.harness.checkers.checker import CheckOptions, Limits, run_checker
 from rashomon.harness.checkers.linearizable import Linearizable
@@ -17,6 +18,7 @@ from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations
 from tests.support.brute import linearizable_register_history, operation, random_register_history
+from tests.support.snapshots import wording
 
 OPTIONS = CheckOptions(model=Register())
 
@@ -55,7 +57,7 @@ def test_events_are_judged_by_the_model() -> None:
     assert result.verdict == "valid"
     assert result.statistics["algorithms"] == {"near-linear": 1}
     assert result.statistics["operations"] == 200
-    assert result.sentence.startswith("one order explains all 200 operations on 1 key")
+    assert wording(result.sentence).startswith(snapshot("one order explains all 200 operations on 1 key"))
 
 
 def test_failed_operations_are_named_beside_those_that_the_order_has() -> None:
@@ -64,7 +66,7 @@ def test_failed_operations_are_named_beside_those_that_the_order_has() -> None:
 
     history = [event(0, "invoke", 1), event(1, "ok", 1), event(2, "invoke", 2), event(3, "fail", 2)]
     assert run_checker(Linearizable(), history, OPTIONS).sentence == (
-        "one order explains the one operation on 1 key; 1 more failed"
+        snapshot("one order explains the one operation on 1 key; 1 more failed")
     )
 
 
@@ -92,20 +94,20 @@ def test_keys_are_judged_apart() -> None:
 def test_an_empty_history_is_valid_and_says_so() -> None:
     result = run_checker(Linearizable(), [], OPTIONS)
     assert result.verdict == "valid"
-    assert "nothing to judge" in result.sentence
+    assert snapshot("nothing to judge") in wording(result.sentence)
 
 
 def test_a_history_that_cannot_be_is_unknown() -> None:
     events = [{"index": 0, "time": 0, "type": "ok", "process": 1, "f": "read", "key": "x", "value": None}]
     result = run_checker(Linearizable(), events, OPTIONS)
     assert result.verdict == "unknown"
-    assert "did not invoke" in result.sentence
+    assert snapshot("did not invoke") in wording(result.sentence)
 
 
 def test_operations_that_the_model_does_not_know_are_unknown() -> None:
     result = check([operation(1, "append", 5, None, 0, 1)])
     assert result.verdict == "unknown"
-    assert "no function 'append'" in result.sentence
+    assert snapshot("no function 'append'") in wording(result.sentence)
 
 
 def test_without_a_model_the_verdict_is_unknown() -> None:
@@ -118,10 +120,14 @@ def test_without_a_model_the_verdict_is_unknown() -> None:
 def test_the_time_limit_ends_a_search_and_says_where() -> None:
     result = check(hard_history(), Limits(time_seconds=0.3))
     assert result.verdict == "unknown"
-    assert "key x is undecided: the time limit of 0.3 s was reached" in result.sentence
-    assert "was reached at p4's cas 3 -> 4 (" in result.sentence
-    assert "while p5's write of 5, p6's cas 5 -> 6, p7's write of 7 and 53 more were open" in result.sentence
-    assert result.sentence.endswith("write every value once, use fewer processes per key or raise the time limit")
+    assert snapshot("key x is undecided: the time limit of 0.3 s was reached") in wording(result.sentence)
+    assert snapshot("was reached at p4's cas 3 -> 4 (") in wording(result.sentence)
+    assert snapshot("while p5's write of 5, p6's cas 5 -> 6, p7's write of 7 and 53 more were open") in wording(
+        result.sentence
+    )
+    assert wording(result.sentence).endswith(
+        snapshot("write every value once, use fewer processes per key or raise the time limit")
+    )
     assert result.statistics["undecided_keys"] == ["x"]
     assert result.statistics["configurations"] > 0
 
@@ -133,15 +139,17 @@ def test_operations_of_unknown_outcome_are_named_where_a_search_ends() -> None:
         if one.f == "write":
             one.type, one.return_ns, one.ended = "info", None, None
     sentence = check(history, Limits(time_seconds=0.3)).sentence
-    assert "and 31 operations of unknown outcome (since p1's write of 1 at 0.000 s) were open" in sentence
-    assert "rotate keys sooner" in sentence
+    assert snapshot("and 31 operations of unknown outcome (since p1's write of 1 at 0.000 s) were open") in wording(
+        sentence
+    )
+    assert snapshot("rotate keys sooner") in wording(sentence)
 
 
 @pytest.mark.slow
 def test_the_memory_limit_ends_a_search() -> None:
     result = check(hard_history(), Limits(time_seconds=60, memory_mb=16))
     assert result.verdict == "unknown"
-    assert "the memory limit of 16 MB was reached" in result.sentence
+    assert snapshot("the memory limit of 16 MB was reached") in wording(result.sentence)
 
 
 def test_a_check_can_be_called_off() -> None:
@@ -163,8 +171,8 @@ def test_a_violation_counts_although_another_key_is_undecided() -> None:
     bad.index, bad.began, bad.ended = 1_000_000, 1_000_000, 1_000_001
     result = check([*hard_history(), bad], Limits(time_seconds=0.2))
     assert result.verdict == "violation"
-    assert "key bad; key x is undecided" in result.sentence
-    assert [finding.anomaly for finding in result.findings] == ["value from nowhere"]
+    assert snapshot("key bad; key x is undecided") in wording(result.sentence)
+    assert [finding.anomaly for finding in result.findings] == [snapshot("value from nowhere")]
 
 
 def test_a_model_that_crashes_is_unknown() -> None:

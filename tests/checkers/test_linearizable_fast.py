@@ -7,6 +7,7 @@ from collections import Counter
 from collections.abc import Callable
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.harness.checkers.checker import Limits
 from rashomon.harness.checkers.limits import Budget
@@ -341,17 +342,17 @@ ENQUEUE_1, ENQUEUE_2 = at(1, "enqueue", 1, None, 1, 2), at(1, "enqueue", 2, None
 @pytest.mark.parametrize(
     ("anomaly", "history"),
     [
-        ("value from nowhere", [at(2, "dequeue", None, 9, 5, 6)]),
+        (snapshot("value from nowhere"), [at(2, "dequeue", None, 9, 5, 6)]),
         ("dequeued twice", [ENQUEUE_1, at(2, "dequeue", None, 1, 5, 6), at(3, "dequeue", None, 1, 5, 7)]),
-        ("value from the future", [at(2, "dequeue", None, 1, 0, 1), at(1, "enqueue", 1, None, 2, 3)]),
+        (snapshot("value from the future"), [at(2, "dequeue", None, 1, 0, 1), at(1, "enqueue", 1, None, 2, 3)]),
         (
-            "out of order",
+            snapshot("out of order"),
             [ENQUEUE_1, ENQUEUE_2, at(2, "dequeue", None, 2, 5, 6), at(2, "dequeue", None, 1, 7, 8)],
         ),
-        ("out of order", [ENQUEUE_1, ENQUEUE_2, at(2, "dequeue", None, 2, 5, 6)]),
-        ("empty although it was not", [ENQUEUE_1, at(2, "dequeue", None, None, 5, 6)]),
+        (snapshot("out of order"), [ENQUEUE_1, ENQUEUE_2, at(2, "dequeue", None, 2, 5, 6)]),
+        (snapshot("empty although it was not"), [ENQUEUE_1, at(2, "dequeue", None, None, 5, 6)]),
         (
-            "empty although it was not",
+            snapshot("empty although it was not"),
             [ENQUEUE_1, at(2, "dequeue", None, None, 5, 6), at(2, "dequeue", None, 1, 7, 8)],
         ),
     ],
@@ -364,13 +365,13 @@ def test_anomalies_of_a_queue(anomaly: str, history: list[HistoryOperation]) -> 
     ("anomaly", "history"),
     [
         ("stale read", [at(1, "put", "a", None, 1, 2), at(1, "put", "b", None, 3, 4), at(2, "get", None, "a", 5, 6)]),
-        ("value from nowhere", [at(1, "put", "a", None, 1, 2), at(2, "get", None, "ax", 5, 6)]),
+        (snapshot("value from nowhere"), [at(1, "put", "a", None, 1, 2), at(2, "get", None, "ax", 5, 6)]),
         (
             "appended twice",
             [at(1, "append", "a", None, 1, 2), at(1, "append", "b", None, 1, 4), at(2, "get", None, "aba", 5, 6)],
         ),
         (
-            "value from nowhere",
+            snapshot("value from nowhere"),
             [at(1, "append", "a", None, 1, 2), at(1, "put", "b", None, 1, 4), at(2, "get", None, "ab", 5, 6)],
         ),
     ],
@@ -382,13 +383,13 @@ def test_anomalies_of_a_key(anomaly: str, history: list[HistoryOperation]) -> No
 @pytest.mark.parametrize(
     ("anomaly", "history"),
     [
-        ("value from nowhere", [at(2, "read", None, [3], 5, 6)]),
+        (snapshot("value from nowhere"), [at(2, "read", None, [3], 5, 6)]),
         ("stale read", [at(1, "add", 1, None, 1, 2), at(2, "read", None, [], 5, 6)]),
         (
             "stale read",
             [at(1, "add", 1, None, 1, 2), at(2, "read", None, [], 5, 6), at(2, "read", None, [1], 7, 8)],
         ),
-        ("value from the future", [at(2, "read", None, [1], 1, 2), at(1, "add", 1, None, 3, 4)]),
+        (snapshot("value from the future"), [at(2, "read", None, [1], 1, 2), at(1, "add", 1, None, 3, 4)]),
         (
             "order reversed",
             [
@@ -411,13 +412,13 @@ PUSH_1, PUSH_2 = at(1, "push", 1, None, 1, 2), at(1, "push", 2, None, 3, 4)
 @pytest.mark.parametrize(
     ("anomaly", "history"),
     [
-        ("value from nowhere", [at(2, "pop", None, 9, 5, 6)]),
+        (snapshot("value from nowhere"), [at(2, "pop", None, 9, 5, 6)]),
         ("popped twice", [PUSH_1, at(2, "pop", None, 1, 5, 6), at(3, "pop", None, 1, 5, 7)]),
-        ("value from the future", [at(2, "pop", None, 1, 0, 1), at(1, "push", 1, None, 2, 3)]),
-        ("out of order", [PUSH_1, PUSH_2, at(2, "pop", None, 1, 5, 6), at(2, "pop", None, 2, 7, 8)]),
-        ("out of order", [PUSH_1, PUSH_2, at(2, "pop", None, 1, 5, 6)]),
-        ("empty although it was not", [PUSH_1, at(2, "pop", None, None, 5, 6)]),
-        ("empty although it was not", [PUSH_1, at(2, "pop", None, None, 5, 6), at(2, "pop", None, 1, 7, 8)]),
+        (snapshot("value from the future"), [at(2, "pop", None, 1, 0, 1), at(1, "push", 1, None, 2, 3)]),
+        (snapshot("out of order"), [PUSH_1, PUSH_2, at(2, "pop", None, 1, 5, 6), at(2, "pop", None, 2, 7, 8)]),
+        (snapshot("out of order"), [PUSH_1, PUSH_2, at(2, "pop", None, 1, 5, 6)]),
+        (snapshot("empty although it was not"), [PUSH_1, at(2, "pop", None, None, 5, 6)]),
+        (snapshot("empty although it was not"), [PUSH_1, at(2, "pop", None, None, 5, 6), at(2, "pop", None, 1, 7, 8)]),
     ],
 )
 def test_anomalies_of_a_stack(anomaly: str, history: list[HistoryOperation]) -> None:
@@ -427,13 +428,16 @@ def test_anomalies_of_a_stack(anomaly: str, history: list[HistoryOperation]) -> 
 @pytest.mark.parametrize(
     ("anomaly", "history"),
     [
-        ("no such sum", [at(1, "add", 2, None, 1, 2), at(2, "read", None, 3, 3, 4)]),
-        ("counter too high", [at(1, "add", 2, None, 1, 2), at(2, "read", None, 4, 3, 4)]),
-        ("counter too low", [at(1, "add", 2, None, 1, 2), at(2, "read", None, 0, 3, 4)]),
-        ("counter too low", [at(1, "add", 2, 2, 1, 3), at(2, "add", 2, 2, 2, 4)]),
-        ("counter too low", [at(1, "add", 2, None, 1, 9), at(2, "read", None, 2, 3, 4), at(2, "read", None, 0, 5, 6)]),
-        ("counter too high", [at(2, "read", None, 2, 1, 2), at(1, "add", 2, 2, 3, 4)]),
-        ("counter too high", [at(1, "add", 1, None, 1, 2), at(2, "read", None, 10**15, 3, 4)]),
+        (snapshot("no such sum"), [at(1, "add", 2, None, 1, 2), at(2, "read", None, 3, 3, 4)]),
+        (snapshot("counter too high"), [at(1, "add", 2, None, 1, 2), at(2, "read", None, 4, 3, 4)]),
+        (snapshot("counter too low"), [at(1, "add", 2, None, 1, 2), at(2, "read", None, 0, 3, 4)]),
+        (snapshot("counter too low"), [at(1, "add", 2, 2, 1, 3), at(2, "add", 2, 2, 2, 4)]),
+        (
+            snapshot("counter too low"),
+            [at(1, "add", 2, None, 1, 9), at(2, "read", None, 2, 3, 4), at(2, "read", None, 0, 5, 6)],
+        ),
+        (snapshot("counter too high"), [at(2, "read", None, 2, 1, 2), at(1, "add", 2, 2, 3, 4)]),
+        (snapshot("counter too high"), [at(1, "add", 1, None, 1, 2), at(2, "read", None, 10**15, 3, 4)]),
     ],
 )
 def test_anomalies_of_a_counter(anomaly: str, history: list[HistoryOperation]) -> None:
@@ -444,15 +448,15 @@ def test_anomalies_of_a_counter(anomaly: str, history: list[HistoryOperation]) -
     ("anomaly", "history"),
     [
         ("two holders", [at(1, "acquire", "a", 1, 1, 2), at(2, "acquire", "b", 2, 3, 4)]),
-        ("released without holding", [at(1, "release", "a", True, 1, 2)]),
-        ("acquire refused wrongly", [at(1, "acquire", "a", False, 1, 2)]),
-        ("release refused wrongly", [at(1, "acquire", "a", 1, 1, 2), at(1, "release", "a", False, 3, 4)]),
+        (snapshot("released without holding"), [at(1, "release", "a", True, 1, 2)]),
+        (snapshot("acquire refused wrongly"), [at(1, "acquire", "a", False, 1, 2)]),
+        (snapshot("release refused wrongly"), [at(1, "acquire", "a", 1, 1, 2), at(1, "release", "a", False, 3, 4)]),
         (
-            "fencing token went back",
+            snapshot("fencing token went back"),
             [at(1, "acquire", "a", 2, 1, 2), at(1, "release", "a", True, 3, 4), at(2, "acquire", "b", 1, 5, 6)],
         ),
         (
-            "fencing token given twice",
+            snapshot("fencing token given twice"),
             [at(1, "acquire", "a", 2, 1, 2), at(1, "release", "a", True, 3, 4), at(2, "acquire", "b", 2, 5, 6)],
         ),
     ],
@@ -464,14 +468,14 @@ def test_anomalies_of_a_lock(anomaly: str, history: list[HistoryOperation]) -> N
 @pytest.mark.parametrize(
     ("anomaly", "history"),
     [
-        ("value from nowhere", [at(2, "read", None, [3], 5, 6)]),
+        (snapshot("value from nowhere"), [at(2, "read", None, [3], 5, 6)]),
         ("appended twice", [at(1, "append", 1, None, 1, 2), at(2, "read", None, [1, 1], 5, 6)]),
         ("stale read", [at(1, "append", 1, None, 1, 2), at(2, "read", None, [], 5, 6)]),
         (
             "stale read",
             [at(1, "append", 1, None, 1, 2), at(2, "read", None, [], 5, 6), at(2, "read", None, [1], 7, 8)],
         ),
-        ("no such place", [at(1, "append", 1, 3, 1, 2)]),
+        (snapshot("no such place"), [at(1, "append", 1, 3, 1, 2)]),
         (
             "logs differ",
             [at(1, "append", 1, 1, 1, 2), at(2, "append", 2, None, 1, 2), at(3, "read", None, [1, 2], 3, 4)],
@@ -485,12 +489,12 @@ def test_anomalies_of_a_lock(anomaly: str, history: list[HistoryOperation]) -> N
                 at(3, "read", None, [2, 1], 4, 5),
             ],
         ),
-        ("no such place", [at(1, "append", 1, 1, 1, 2), at(2, "append", 2, 0, 3, 4)]),
+        (snapshot("no such place"), [at(1, "append", 1, 1, 1, 2), at(2, "append", 2, 0, 3, 4)]),
         (
-            "out of order",
+            snapshot("out of order"),
             [at(3, "append", 3, None, 1, None), at(1, "append", 1, 1, 1, 2), at(2, "append", 2, 0, 3, 4)],
         ),
-        ("log position taken twice", [at(1, "append", 1, 0, 1, 3), at(2, "append", 2, 0, 1, 4)]),
+        (snapshot("log position taken twice"), [at(1, "append", 1, 0, 1, 3), at(2, "append", 2, 0, 1, 4)]),
         (
             "stale read",
             [
@@ -510,15 +514,15 @@ def test_anomalies_of_a_log(anomaly: str, history: list[HistoryOperation]) -> No
     ("anomaly", "history"),
     [
         ("written twice", [at(1, "write", 1, True, 1, 2), at(2, "write", 2, True, 3, 4)]),
-        ("write refused wrongly", [at(1, "write", 1, False, 1, 2)]),
-        ("value from nowhere", [at(1, "read", None, 1, 1, 2)]),
+        (snapshot("write refused wrongly"), [at(1, "write", 1, False, 1, 2)]),
+        (snapshot("value from nowhere"), [at(1, "read", None, 1, 1, 2)]),
         (
             "value changed",
             [at(1, "write", 1, True, 1, 2), at(3, "write", 2, None, 1, None), at(2, "read", None, 2, 3, 4)],
         ),
-        ("value from nowhere", [at(1, "write", 1, True, 1, 2), at(2, "read", None, 2, 3, 4)]),
+        (snapshot("value from nowhere"), [at(1, "write", 1, True, 1, 2), at(2, "read", None, 2, 3, 4)]),
         ("stale read", [at(1, "write", 1, True, 1, 2), at(2, "read", None, None, 3, 4)]),
-        ("value from the future", [at(2, "read", None, 1, 1, 2), at(1, "write", 1, True, 3, 4)]),
+        (snapshot("value from the future"), [at(2, "read", None, 1, 1, 2), at(1, "write", 1, True, 3, 4)]),
     ],
 )
 def test_anomalies_of_a_write_once_register(anomaly: str, history: list[HistoryOperation]) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import random
 
 import pytest
+from inline_snapshot import snapshot
 from msgspec.structs import replace
 
 from rashomon.harness.checkers.checker import Limits
@@ -17,6 +18,7 @@ from rashomon.harness.history.operations import HistoryOperation, set_positions_
 from tests.checkers.test_linearizable_fast import CASES, Make
 from tests.support.brute import linearizable, linearizable_register_history, operation, random_register_history
 from tests.support.references import REFERENCES, random_history
+from tests.support.snapshots import message_contains
 from tests.support.soundness import history_count, report
 
 
@@ -97,12 +99,15 @@ WRITE_1, WRITE_2, READ_2 = short = set_positions_by_time(
 @pytest.mark.parametrize(
     ("order", "problem"),
     [
-        ([WRITE_1, WRITE_2], "the read of event 4 happened, but is not in the order"),
-        ([WRITE_1, WRITE_2, READ_2, READ_2], "an operation is in the order twice"),
-        ([WRITE_1, WRITE_2, READ_2, replace(READ_2)], "the read of event 4 is in the order, but not in the history"),
+        ([WRITE_1, WRITE_2], snapshot("the read of event 4 happened, but is not in the order")),
+        ([WRITE_1, WRITE_2, READ_2, READ_2], snapshot("an operation is in the order twice")),
+        (
+            [WRITE_1, WRITE_2, READ_2, replace(READ_2)],
+            snapshot("the read of event 4 is in the order, but not in the history"),
+        ),
         (
             [WRITE_2, WRITE_1, READ_2],
-            "the write of event 2 comes before the write of event 0, which had returned before it was called",
+            snapshot("the write of event 2 comes before the write of event 0, which had returned before it was called"),
         ),
     ],
 )
@@ -113,12 +118,14 @@ def test_wrong_orders_are_refused(order: list[HistoryOperation], problem: str) -
 def test_the_model_is_asked_for_every_step() -> None:
     wrong = set_positions_by_time([operation(1, "write", 1, None, 0, 5), operation(2, "read", None, 2, 0, 5)])
     assert verify_linearization(wrong, wrong, Register()) == (
-        "place 1 of the order, the read of event 1: the register held another value than the one that was read"
+        snapshot(
+            "place 1 of the order, the read of event 1: the register held another value than the one that was read"
+        )
     )
     assert verify_linearization([], [operation(1, "write", 1)], Register()) is None
 
 
 def test_the_search_for_a_linearization_stops_at_its_limits() -> None:
     busy = linearizable_register_history(random.Random(54), 2000, 20, 0.05, 5)
-    with pytest.raises(Stopped, match="the time limit of 0 s"):
+    with pytest.raises(Stopped, check=message_contains(snapshot("the time limit of 0 s"))):
         find_linearization(busy, Register(), Budget(Limits(time_seconds=0)))

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon import check
 from rashomon.harness.checkers.checker import CheckProgress, Limits
@@ -25,6 +26,7 @@ from rashomon.harness.history.operations import HistoryOperation, PairedOperatio
 from tests.checkers.test_linearizable_checker import hard_history
 from tests.support import ROOT, models
 from tests.support.long_histories import RegisterMachine, long_history, with_wrong_end
+from tests.support.snapshots import wording
 
 CHECK = [sys.executable, "-m", "rashomon.harness.cli.main", "check"]
 
@@ -143,7 +145,7 @@ def test_a_step_that_never_returns_is_killed() -> None:
     result = check(history, models.NeverReturns(), limits=Limits(time_seconds=4), jobs=1)
     assert result.verdict == "unknown"
     assert result.statistics["undecided_keys"] == ["a"]
-    assert "the time limit of 4 s was reached" in result.sentence
+    assert snapshot("the time limit of 4 s was reached") in wording(result.sentence)
     assert time.monotonic() - began < 30  # not for ever, that is
 
 
@@ -157,7 +159,7 @@ def test_a_step_that_asks_for_too_much_memory(monkeypatch: pytest.MonkeyPatch) -
     monkeypatch.setattr(processes.ProcessPool, "run", counted)
     result = check(bids(1, 2), models.Greedy(), limits=Limits(memory_mb=100, jobs=2))
     assert result.verdict == "unknown"
-    assert "the memory limit of 100 MB was reached" in result.sentence
+    assert snapshot("the memory limit of 100 MB was reached") in wording(result.sentence)
     assert rounds == [1], "it had all the memory, so another search would end in the same way"
 
 
@@ -166,7 +168,7 @@ def test_a_process_that_is_killed_makes_its_key_unknown() -> None:
     assert result.verdict == "violation"
     assert result.statistics["undecided_keys"] == ["a"]
     assert result.statistics["violating_keys"] == ["c"]
-    assert "was killed by the system, most likely for want of memory" in result.sentence
+    assert snapshot("was killed by the system, most likely for want of memory") in wording(result.sentence)
 
 
 def test_a_model_defined_in_a_function_is_used_in_this_process() -> None:
@@ -344,7 +346,7 @@ def test_ctrl_c_tells_what_was_decided(tmp_path: Path) -> None:
         finally:
             process.kill()
     assert process.returncode in (1, 2), told  # key a may have had its turn, or not
-    assert "the check was called off" in " ".join(told.split())
+    assert snapshot("the check was called off") in wording(" ".join(told.split()))
 
 
 @pytest.mark.slow

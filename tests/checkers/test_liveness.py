@@ -5,10 +5,12 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.harness.checkers.checker import CheckOptions
 from rashomon.harness.checkers.liveness import DIED, PROGRESS, STALLED, Liveness, observation
 from rashomon.harness.systems.death import describe_death
+from tests.support.snapshots import wording
 
 TRACEBACK = "Traceback (most recent call last):\n\x1b[31mAssertionError: index out of bounds\x1b[0m\n"
 
@@ -18,34 +20,42 @@ def test_an_exception_an_abort_and_a_segmentation_fault_are_crashes(exit_code: i
     death = describe_death("n1", exit_code, TRACEBACK, {})
     assert death.doubt is None
     assert death.sentence.startswith("n1 crashed: ")
-    assert death.sentence.endswith("its last words: AssertionError: index out of bounds")
+    assert wording(death.sentence).endswith(snapshot("its last words: AssertionError: index out of bounds"))
 
 
 @pytest.mark.parametrize(
     ("exit_code", "log", "doubt"),
     [
-        (-9, "", "SIGKILL came from outside"),
-        (137, "", "SIGKILL came from outside"),
-        (-15, TRACEBACK, "SIGTERM came from outside"),
-        (0, "", "ended in good order"),
-        (6, "", "its disk failed"),
+        (-9, "", snapshot("SIGKILL came from outside")),
+        (137, "", snapshot("SIGKILL came from outside")),
+        (-15, TRACEBACK, snapshot("SIGTERM came from outside")),
+        (0, "", snapshot("ended in good order")),
+        (6, "", snapshot("its disk failed")),
         (None, "", "never started"),
-        (1, "OSError: [Errno 24] Too many open files: 'x'\nbye", "ran short of something: Too many open files"),
+        (
+            1,
+            "OSError: [Errno 24] Too many open files: 'x'\nbye",
+            snapshot("ran short of something: Too many open files"),
+        ),
         (5, "a handler of the protocol raised MemoryError: ", "MemoryError"),
-        (2, "write wal: no space left on device", "no space left on device"),
-        (-6, "terminate called after throwing an instance of 'std::bad_alloc'", "ran short of something: bad_alloc"),
-        (134, "memory allocation of 8192 bytes failed", "ran short of something"),
-        (1, "sh: 0: Cannot fork", "ran short of something"),
-        (1, "OSError: [Errno 98] Address already in use", "ran short of something"),
-        (-7, "", "the disk is full"),
+        (2, "write wal: no space left on device", snapshot("no space left on device")),
+        (
+            -6,
+            "terminate called after throwing an instance of 'std::bad_alloc'",
+            snapshot("ran short of something: bad_alloc"),
+        ),
+        (134, "memory allocation of 8192 bytes failed", snapshot("ran short of something")),
+        (1, "sh: 0: Cannot fork", snapshot("ran short of something")),
+        (1, "OSError: [Errno 98] Address already in use", snapshot("ran short of something")),
+        (-7, "", snapshot("the disk is full")),
     ],
 )
 def test_an_end_that_something_outside_may_have_caused_proves_nothing(
     exit_code: int | None, log: str, doubt: str
 ) -> None:
     death = describe_death("n1", exit_code, log, {6: "its disk failed"})
-    assert death.doubt is not None and doubt in death.doubt
-    assert death.sentence.startswith("n1 died on its own: ")
+    assert death.doubt is not None and doubt in wording(death.doubt)
+    assert wording(death.sentence).startswith(snapshot("n1 died on its own: "))
 
 
 def verdict(*events: dict[str, Any]) -> str:

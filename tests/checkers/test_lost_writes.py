@@ -5,12 +5,14 @@ from __future__ import annotations
 import random
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon import check
 from rashomon.harness.checkers.checker import Limits
 from rashomon.harness.checkers.isolation.lost_writes import LostWrites
 from rashomon.harness.checkers.isolation.reading import read_list
 from rashomon.harness.checkers.limits import Budget
+from tests.support.snapshots import wording
 from tests.support.soundness import history_count
 from tests.support.typed_transactions import events, transactions, write
 
@@ -95,7 +97,7 @@ def test_a_value_that_was_read_before_a_write_cannot_have_replaced_it(tmp_path, 
     (tmp_path / "history.csv").write_text("".join(f"{row}\n" for row in ("client,transaction", *rows)))
     (finding,) = check(tmp_path / "history.csv").findings
     assert (finding.anomaly, len(finding.operations)) == ("lost write", len(rows))
-    assert "had read before that write" in finding.sentence
+    assert snapshot("had read before that write") in wording(finding.sentence)
 
 
 @pytest.mark.parametrize("kind", ["jsonl", "edn"])
@@ -106,7 +108,7 @@ def test_the_missing_end_of_a_truncated_file_may_have_found_the_write(tmp_path, 
     file.write_text(file.read_text()[:-5])
     result = check(file)
     assert result.verdict == "unknown"
-    assert "may have been cut" in result.sentence
+    assert snapshot("may have been cut") in wording(result.sentence)
 
 
 def random_history(rng):

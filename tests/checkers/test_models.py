@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import random
-import re
 from collections import Counter
 from typing import Any
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.harness.checkers.checker import Limits
 from rashomon.harness.checkers.limits import Budget
@@ -19,6 +19,7 @@ from rashomon.harness.history.values import canonical, show
 from rashomon.node.machines.kv import json_equal
 from tests.support.brute import linearizable, operation
 from tests.support.references import REFERENCES, random_history
+from tests.support.snapshots import matches, message_contains, message_matches
 from tests.support.soundness import history_count, report
 
 VALUES: list[object] = [
@@ -59,7 +60,7 @@ def test_canonical_values_are_equal_exactly_if_the_machine_calls_them_equal(one:
 
 
 def test_what_is_no_json_value_is_refused() -> None:
-    with pytest.raises(TypeError, match="not a JSON value"):
+    with pytest.raises(TypeError, check=message_contains(snapshot("not a JSON value"))):
         canonical({1, 2})
 
 
@@ -109,13 +110,13 @@ def test_the_register_knows_what_is_pure() -> None:
 @pytest.mark.parametrize(
     ("wrong", "said"),
     [
-        (ok("append", 1), "no function 'append'"),
+        (ok("append", 1), snapshot("no function 'append'")),
         (ok("cas", 1, True), r"\[from, to\]"),
-        (ok("cas", [1, 2], None), "true or false"),
+        (ok("cas", [1, 2], None), snapshot("true or false")),
     ],
 )
 def test_what_the_register_does_not_know_is_told(wrong, said) -> None:
-    with pytest.raises(AssertionError, match=said):
+    with pytest.raises(AssertionError, check=message_matches(said)):
         problem = Register().problem(wrong)
         raise AssertionError(problem)
 
@@ -220,38 +221,42 @@ def test_every_answer_of_an_order_that_happened_is_linearizable() -> None:
 @pytest.mark.parametrize(
     ("name", "wrong", "said"),
     [
-        ("kv", ok("append", 1), "takes a string or an array, not 1"),
+        ("kv", ok("append", 1), snapshot("takes a string or an array, not 1")),
         ("kv", ok("cas", [1], True), r"\[from, to\]"),
-        ("auction", ok("close", [["ann"], "vase"], True), r"close takes \[person, auction\], both names"),
-        ("auction", ok("bid", ["ann", "vase", "5"], True), "two names and a whole number"),
-        ("kv", ok("delete", None, 1), "a delete returns true, false or null, not 1"),
-        ("register", ok("read", 1), "a read has no value of its own, but here it is 1: what came back belongs into"),
-        ("kv", ok("get", "k"), "a get has no value of its own"),
-        ("queue", ok("dequeue", 1), "a dequeue has no value of its own"),
-        ("set", ok("read", [1]), "a read has no value of its own"),
-        ("log", ok("read", [1]), "a read has no value of its own"),
-        ("counter", ok("read", 1), "a read has no value of its own"),
-        ("write-once", ok("read", 1), "a read has no value of its own"),
-        ("write-once", ok("write", None), "null can't be written"),
+        ("auction", ok("close", [["ann"], "vase"], True), snapshot(r"close takes \[person, auction\], both names")),
+        ("auction", ok("bid", ["ann", "vase", "5"], True), snapshot("two names and a whole number")),
+        ("kv", ok("delete", None, 1), snapshot("a delete returns true, false or null, not 1")),
+        (
+            "register",
+            ok("read", 1),
+            snapshot("a read has no value of its own, but here it is 1: what came back belongs into"),
+        ),
+        ("kv", ok("get", "k"), snapshot("a get has no value of its own")),
+        ("queue", ok("dequeue", 1), snapshot("a dequeue has no value of its own")),
+        ("set", ok("read", [1]), snapshot("a read has no value of its own")),
+        ("log", ok("read", [1]), snapshot("a read has no value of its own")),
+        ("counter", ok("read", 1), snapshot("a read has no value of its own")),
+        ("write-once", ok("read", 1), snapshot("a read has no value of its own")),
+        ("write-once", ok("write", None), snapshot("null can't be written")),
         ("write-once", ok("write", 1, 1), "a write returns"),
-        ("counter", ok("add", True), "takes a whole number, not true"),
-        ("counter", ok("add", 1, "1"), "returns a whole number or null"),
-        ("counter", ok("read", None, None), "a read of a counter returns a whole number, not null"),
-        ("set", ok("add", 1, 0), "what add returns is true, false or null, not 0"),
-        ("set", ok("contains", 1, None), "contains returns true or false"),
-        ("set", ok("read", None, 5), "a read of a set returns an array, not 5"),
-        ("queue", ok("enqueue", None), "null can't be put in"),
-        ("stack", ok("push", None), "null can't be put in"),
-        ("stack", ok("dequeue"), "the model stack has no function 'dequeue': it knows push, pop"),
-        ("lock", ok("acquire", None, "me"), "an acquire returns"),
+        ("counter", ok("add", True), snapshot("takes a whole number, not true")),
+        ("counter", ok("add", 1, "1"), snapshot("returns a whole number or null")),
+        ("counter", ok("read", None, None), snapshot("a read of a counter returns a whole number, not null")),
+        ("set", ok("add", 1, 0), snapshot("what add returns is true, false or null, not 0")),
+        ("set", ok("contains", 1, None), snapshot("contains returns true or false")),
+        ("set", ok("read", None, 5), snapshot("a read of a set returns an array, not 5")),
+        ("queue", ok("enqueue", None), snapshot("null can't be put in")),
+        ("stack", ok("push", None), snapshot("null can't be put in")),
+        ("stack", ok("dequeue"), snapshot("the model stack has no function 'dequeue': it knows push, pop")),
+        ("lock", ok("acquire", None, "me"), snapshot("an acquire returns")),
         ("lock", ok("release", None, 7), "a release returns"),
-        ("log", ok("append", 1, "first"), "an append returns a place"),
-        ("log", ok("read", None, None), "a read of a log returns an array"),
+        ("log", ok("append", 1, "first"), snapshot("an append returns a place")),
+        ("log", ok("read", None, None), snapshot("a read of a log returns an array")),
     ],
 )
 def test_what_a_model_does_not_know_is_told(name, wrong, said) -> None:
     problem = MODELS[name]().problem(wrong)
-    assert problem is not None and re.search(said, problem), problem
+    assert problem is not None and matches(said, problem), problem
 
 
 def test_values_that_are_no_hashable_ones_are_elements_like_any() -> None:

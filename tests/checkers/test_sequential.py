@@ -13,6 +13,7 @@ from typing import Any
 
 import pytest
 from click.testing import CliRunner
+from inline_snapshot import snapshot
 
 from rashomon import BadInput, check
 from rashomon.harness.checkers import sequential
@@ -27,6 +28,7 @@ from rashomon.harness.history.formats.python import record_from
 from tests.support.every_order import ANY, JsonOperation, Service, hashable, service
 from tests.support.mutations import INPUTS, SEED
 from tests.support.small_histories import random_history
+from tests.support.snapshots import message_contains, wording
 
 MODELS = ("register", "register", "register", "write-once", "counter", "set", "queue", "log", "mailbox", "lock")
 
@@ -173,8 +175,8 @@ def test_a_finding_has_only_what_proves_it(monkeypatch: pytest.MonkeyPatch) -> N
     )
     (finding,) = judge(rows_of(f"{noise}, 1 w x a, 2 w y b, 1 r y -, 2 r x -, {noise.replace('v', 'u')}")).findings
     assert finding.minimal and len(finding.operations) == 4
-    assert finding.sentence.startswith(
-        'p1 wrote "a" in x, then read null in y; p2 wrote "b" in y, then read null in x: '
+    assert wording(finding.sentence).startswith(
+        snapshot('p1 wrote "a" in x, then read null in y; p2 wrote "b" in y, then read null in x: ')
     )
 
 
@@ -210,7 +212,7 @@ def test_beyond_its_limits_the_verdict_is_unknown(monkeypatch: pytest.MonkeyPatc
 def test_a_finding_says_if_a_limit_was_reached(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sequential, "MAX_STEPS", judge(rows_of(CAUSED)).statistics["steps"])
     (finding,) = judge(rows_of(CAUSED)).findings
-    assert not finding.minimal and "a limit was reached" in finding.sentence
+    assert not finding.minimal and snapshot("a limit was reached") in wording(finding.sentence)
 
 
 @pytest.mark.parametrize(
@@ -222,9 +224,9 @@ def test_causality_is_not_claimed_where_it_is_not_judged(history: str, initial: 
 
 
 def test_bad_input_is_refused(tmp_path: Path) -> None:
-    with pytest.raises(BadInput, match="did you mean 'sequential'"):
+    with pytest.raises(BadInput, check=message_contains(snapshot("did you mean 'sequential'"))):
         check(rows_of(CAUSED), consistency="sequentail")
-    with pytest.raises(BadInput, match="for single operations"):
+    with pytest.raises(BadInput, check=message_contains(snapshot("for single operations"))):
         check(rows_of(CAUSED), "serializable", consistency="causal")
     done = CliRunner().invoke(main, ["check", str(tmp_path), "--consistency", "causal", "--linearization"])
     assert done.exit_code == 3 and "leave out --linearization" in done.output

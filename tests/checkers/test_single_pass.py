@@ -6,6 +6,7 @@ import random
 from typing import Any
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import CheckOptions, Limits
@@ -16,6 +17,7 @@ from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.operations import HistoryOperation
 from tests.support.references import REFERENCES, random_history
+from tests.support.snapshots import wording
 from tests.support.soundness import history_count, report
 
 JUDGES = {"queue": "queue", "counter": "counter", "set": "set", "lock": "lock", "mailbox": "mailbox"}
@@ -79,34 +81,34 @@ def test_what_can_be_explained_is_never_accused(model: str, length: int) -> None
     ("name", "done", "anomaly"),
     [
         ("queue", [(0, "enqueue", 1, None), (0, "dequeue", None, 1), (1, "dequeue", None, 1)], "dequeued twice"),
-        ("queue", [(0, "enqueue", 1, None), (1, "dequeue", None, 2)], "value from nowhere"),
+        ("queue", [(0, "enqueue", 1, None), (1, "dequeue", None, 2)], snapshot("value from nowhere")),
         ("queue", [(0, "enqueue", 1, None), (1, "dequeue", None, None)], "lost element"),
         (
             "queue",
             [(0, "enqueue", 1, None), (0, "enqueue", 2, None), (1, "dequeue", None, 2), (1, "dequeue", None, 1)],
-            "out of order",
+            snapshot("out of order"),
         ),
-        ("counter", [(0, "add", 2, 2), (1, "read", None, 1)], "counter too low"),
-        ("counter", [(0, "add", 2, 2), (1, "add", 1, 4)], "counter too high"),
-        ("counter", [(0, "add", -2, -2), (1, "read", None, 0)], "counter too high"),
+        ("counter", [(0, "add", 2, 2), (1, "read", None, 1)], snapshot("counter too low")),
+        ("counter", [(0, "add", 2, 2), (1, "add", 1, 4)], snapshot("counter too high")),
+        ("counter", [(0, "add", -2, -2), (1, "read", None, 0)], snapshot("counter too high")),
         ("set", [(0, "add", 1, True), (1, "read", None, [])], "lost element"),
         ("set", [(0, "add", 1, True), (1, "contains", 1, True), (2, "contains", 1, False)], "lost element"),
-        ("set", [(0, "read", None, [7])], "value from nowhere"),
+        ("set", [(0, "read", None, [7])], snapshot("value from nowhere")),
         ("set", [(0, "add", 1, True), (0, "remove", 1, True), (1, "read", None, [1])], "resurrected element"),
         ("lock", [(0, "acquire", "a", 1), (1, "acquire", "b", 2)], "two holders"),
         ("lock", [(0, "acquire", "a", 1), (1, "release", "b", True), (1, "acquire", "b", 2)], "two holders"),
         (
             "lock",
             [(0, "acquire", "a", 2), (0, "release", "a", True), (1, "acquire", "b", 2)],
-            "fencing token given twice",
+            snapshot("fencing token given twice"),
         ),
         (
             "lock",
             [(0, "acquire", "a", 2), (0, "release", "a", True), (1, "acquire", "b", 1)],
-            "fencing token went back",
+            snapshot("fencing token went back"),
         ),
         ("mailbox", [(0, "send", "m", None), (1, "list", None, [])], "lost mail"),
-        ("mailbox", [(0, "send", "m", None), (1, "list", None, [["m", True]])], "mark from nowhere"),
+        ("mailbox", [(0, "send", "m", None), (1, "list", None, [["m", True]])], snapshot("mark from nowhere")),
     ],
 )
 def test_each_anomaly_is_found_and_named(name: str, done: list[Any], anomaly: str) -> None:
@@ -150,7 +152,7 @@ def test_staleness_is_measured_and_not_accused() -> None:
     result = one_by_one("set", (0, "add", 1, True), (1, "read", None, []), (1, "read", None, [1]))
     assert result.verdict == "valid"
     assert result.statistics["stale"] == 1 and result.statistics["stale_seconds"]["largest"] == 0.001
-    assert "1 read was stale" in result.sentence
+    assert snapshot("1 read was stale") in wording(result.sentence)
 
 
 def test_marks_may_lag_and_be_lost() -> None:

@@ -7,11 +7,13 @@ from dataclasses import dataclass
 from typing import Any
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import CheckOptions
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.history.events import Event
+from tests.support.snapshots import wording
 
 MS = 1_000_000
 
@@ -117,15 +119,17 @@ def test_stale_reads_are_measured_and_not_accused_but_beyond_a_limit() -> None:
     beyond = check(*story, limit_ms=69)
     assert beyond.verdict == "violation" and [one.anomaly for one in beyond.findings] == ["stale read"]
     assert [one["value"] for one in beyond.findings[0].operations] == [1, 2, None]
-    assert "overwritten by 0.030 s, when p1 had written 2: that is 70.0 ms" in beyond.findings[0].sentence
+    assert snapshot("overwritten by 0.030 s, when p1 had written 2: that is 70.0 ms") in wording(
+        beyond.findings[0].sentence
+    )
 
 
 @pytest.mark.parametrize(
     ("story", "anomaly"),
     [
-        ([WRITE_1, Op(2, "read", 5, 20, 30)], "value from nowhere"),
-        ([Op(1, "write", 5, 0, 10, type="fail"), Op(2, "read", 5, 20, 30)], "failed write seen"),
-        ([Op(2, "read", 5, 20, 30), Op(1, "write", 5, 40, 50)], "value from the future"),
+        ([WRITE_1, Op(2, "read", 5, 20, 30)], snapshot("value from nowhere")),
+        ([Op(1, "write", 5, 0, 10, type="fail"), Op(2, "read", 5, 20, 30)], snapshot("failed write seen")),
+        ([Op(2, "read", 5, 20, 30), Op(1, "write", 5, 40, 50)], snapshot("value from the future")),
     ],
 )
 def test_what_no_copy_may_show_is_a_violation(story: list[Op], anomaly: str) -> None:

@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 from click.testing import CliRunner, Result
+from inline_snapshot import snapshot
 
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.models import MODELS
@@ -19,6 +20,7 @@ from rashomon.harness.spec import Named, RunSpec, SystemSpec
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.node.machines import MACHINES
 from rashomon.node.protocols import PROTOCOLS
+from tests.support.snapshots import wording
 
 
 @pytest.fixture(autouse=True)
@@ -66,7 +68,7 @@ def test_the_help_of_every_command_has_examples(command: str) -> None:
 def test_a_misspelt_command_gets_a_suggestion() -> None:
     result = rashomon("chek", "x")
     assert result.exit_code == 3
-    assert "did you mean 'check'?" in result.output
+    assert snapshot("did you mean 'check'?") in wording(result.output)
 
 
 @pytest.mark.parametrize(
@@ -120,9 +122,9 @@ def test_a_shipped_campaign_is_found_by_its_name(tmp_path: Path, monkeypatch: py
     assert "campaign: quickstart" in rashomon("run", "quickstart", "--dry-run").output
     misspelt = rashomon("run", "quikstart", "--dry-run")
     assert (misspelt.exit_code, len(misspelt.output.splitlines())) == (3, 1)
-    assert "unknown campaign 'quikstart': did you mean 'quickstart'?" in misspelt.output
+    assert snapshot("unknown campaign 'quikstart': did you mean 'quickstart'?") in wording(misspelt.output)
     for old in ("explore-flaws", "campaigns/explore-flaws.yaml"):
-        assert rashomon("explore", old).output == "rashomon: `explore-flaws` is now `explore-bugs`\n"
+        assert rashomon("explore", old).output == snapshot("rashomon: `explore-flaws` is now `explore-bugs`\n")
 
 
 @pytest.mark.slow
@@ -131,7 +133,7 @@ def test_lists(what: str) -> None:
     expected = {
         "campaigns": ["quickstart", "Start here", "raft"],
         "systems": ["primary-backup", "replication", "multi-paxos"],
-        "bugs": ["promise-not-persisted (multi-paxos)", "sync-skipped (every protocol)", "The rule:"],
+        "bugs": ["promise-not-persisted (multi-paxos)", snapshot("sync-skipped (every protocol)"), "The rule:"],
         "machines": ["kv"],
         "faults": ["partition", "latency", "slow", "reset", "kill", "pause", "shape"],
         "workloads": ["register", "processes_per_key"],
@@ -140,7 +142,7 @@ def test_lists(what: str) -> None:
     result = rashomon("list", what)
     assert result.exit_code == 0
     for word in expected[what]:
-        assert word in result.output
+        assert word in wording(result.output)
 
 
 INSTALLED = """
@@ -174,11 +176,13 @@ def test_whatever_installed_packages_have_under_their_names_is_listed(
     )
     result = rashomon("list", what)
     assert result.exit_code == 0, result.output
-    assert "  A dictionary\\u001b[31m over TCP." in result.output and "More." not in result.output
+    assert snapshot("  A dictionary\\u001b[31m over TCP.") in wording(result.output) and "More." not in result.output
     assert [line for line in result.output.splitlines() if line.startswith("x")] == [
         f"x{number}" for number in range(6)
     ]
-    assert result.output.count("can't be used: ") == 3 and "No module named 'nothing_of_that_name'" in result.output
+    assert result.output.count("can't be used: ") == 3 and snapshot(
+        "No module named 'nothing_of_that_name'"
+    ) in wording(result.output)
 
 
 def test_text_of_a_campaign_never_reaches_the_terminal_raw(tmp_path: Path) -> None:
@@ -228,7 +232,7 @@ def test_if_only_matches_no_case_all_cases_are_named(tmp_path: Path) -> None:
     campaign.write_text("systems: multi-paxos\n")
     result = rashomon("run", campaign, "--only", "raft")
     assert result.exit_code == 3
-    assert "multi-paxos, register, none, seed 1" in result.output
+    assert snapshot("multi-paxos, register, none, seed 1") in wording(result.output)
 
 
 def test_check_of_a_valid_history(tmp_path: Path) -> None:
@@ -257,16 +261,16 @@ def test_check_of_a_run_folder_with_json_output(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("content", "part"),
     [
-        ("not json\n{}\n", "history.jsonl:1: not JSON"),
-        ("[1]\n", "history.jsonl:1: not a JSON object"),
-        (json.dumps({"index": 0, **FRESH[1]}) + "\n", "not a history that can be judged"),
+        ("not json\n{}\n", snapshot("history.jsonl:1: not JSON")),
+        ("[1]\n", snapshot("history.jsonl:1: not a JSON object")),
+        (json.dumps({"index": 0, **FRESH[1]}) + "\n", snapshot("not a history that can be judged")),
     ],
 )
 def test_check_of_a_file_that_is_no_history(tmp_path: Path, content: str, part: str) -> None:
     (tmp_path / "history.jsonl").write_text(content)
     result = rashomon("check", tmp_path)
     assert result.exit_code == 3
-    assert part in result.output
+    assert part in wording(result.output)
     assert result.output.count("\n") == 1
 
 
@@ -291,16 +295,16 @@ def test_an_exception_in_rashomon_is_exit_code_4_and_not_1(monkeypatch: pytest.M
     result = rashomon("list", "faults")
     assert result.exit_code == 4
     assert "ZeroDivisionError" in result.output
-    assert "please report it" in result.output
+    assert snapshot("please report it") in wording(result.output)
 
 
 @pytest.mark.parametrize(
     ("line", "part"),
     [
-        ("[" * 100_000, "nested too deeply"),
+        ("[" * 100_000, snapshot("nested too deeply")),
         ("9" * 5000, "not JSON"),
         ("\x00", "not JSON"),
-        ("[1]", "not a JSON object"),
+        ("[1]", snapshot("not a JSON object")),
     ],
     ids=["deep", "long", "binary", "list"],
 )
@@ -318,17 +322,17 @@ def test_an_unreadable_history_is_one_sentence_and_exit_code_3(tmp_path: Path, l
     result = rashomon("check", tmp_path)
     assert result.exit_code == 3
     assert f"{history}:1: " in result.output
-    assert part in result.output
+    assert part in wording(result.output)
     assert len(result.output.splitlines()) == 1
 
 
 @pytest.mark.parametrize(
     ("content", "part"),
     [
-        ("", "not the specification of a run"),
-        ("{[", "not valid YAML"),
-        ("a: 2001-99-99", "this value can't be read"),
-        ("foo: 3", "unknown key 'foo'"),
+        ("", snapshot("not the specification of a run")),
+        ("{[", snapshot("not valid YAML")),
+        ("a: 2001-99-99", snapshot("this value can't be read")),
+        ("foo: 3", snapshot("unknown key 'foo'")),
         (
             "{campaign: c, case: c, seed: 1, system: {name: raft}, machine: kv, workload: {name: <b>}}",
             "unknown workload '<b>'",
@@ -341,7 +345,7 @@ def test_a_mistake_in_run_yaml_is_one_sentence_and_exit_code_3(tmp_path: Path, c
     result = rashomon("check", tmp_path)
     assert result.exit_code == 3
     assert f"{tmp_path / 'run.yaml'}" in result.output
-    assert part in result.output
+    assert part in wording(result.output)
     assert len(result.output.splitlines()) == 1
 
 
@@ -370,4 +374,4 @@ def test_seeds_are_tried_until_one_has_a_violation(tmp_path: Path) -> None:
     assert f"{len(verdicts)} of 9 seeds tried; the proof was complete after" in found.output
     missed = rashomon("run", campaign, "--only", "none", "--results", tmp_path / "missed")
     assert missed.exit_code == 1
-    assert "8 of 9 seeds tried; the next one follows" in missed.output
+    assert snapshot("8 of 9 seeds tried; the next one follows") in wording(missed.output)

@@ -8,10 +8,12 @@ from typing import Any
 
 import pytest
 from click.testing import CliRunner, Result
+from inline_snapshot import snapshot
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.cli import doctor
 from rashomon.harness.clusters.networks import wire_process
+from tests.support.snapshots import wording
 
 
 def run(*arguments: str) -> Result:
@@ -46,25 +48,25 @@ def test_a_machine_that_has_everything() -> None:
 
 def test_what_is_missing_counts_only_if_it_is_needed(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(doctor, "_docker", fail("the Docker engine does not answer; start it"))
-    assert "not here  docker" in run().output and run().exit_code == 0
+    assert snapshot("not here  docker") in wording(run().output) and run().exit_code == 0
     done = run("--cluster", "docker")
     assert done.exit_code == 4
     assert "missing  docker" in done.output and "start it" in done.output
-    assert "docker clusters can't run here yet: see docker" in done.output
+    assert snapshot("docker clusters can't run here yet: see docker") in wording(done.output)
 
 
 @pytest.mark.parametrize(
     ("name", "value", "remedy"),
     [
-        ("_free_memory", lambda: 1000, "end other programs"),
+        ("_free_memory", lambda: 1000, snapshot("end other programs")),
         ("shutil.disk_usage", lambda path: type("Usage", (), {"free": 1000}), "--results"),
-        ("_ports", fail("end other clusters"), "end other clusters"),
+        ("_ports", fail("end other clusters"), snapshot("end other clusters")),
     ],
 )
 def test_each_lack_has_a_remedy(monkeypatch: pytest.MonkeyPatch, name: str, value: Any, remedy: str) -> None:
     monkeypatch.setattr(f"rashomon.harness.cli.doctor.{name}", value)
     done = run("--results", "far/away")
-    assert done.exit_code == 4 and remedy in done.output
+    assert done.exit_code == 4 and remedy in wording(done.output)
 
 
 def test_few_open_files_and_forbidden_networks(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -72,7 +74,9 @@ def test_few_open_files_and_forbidden_networks(monkeypatch: pytest.MonkeyPatch) 
     monkeypatch.setattr(wire_process, "why_no_networks", lambda: "cannot make a namespace: Operation not permitted")
     done = run()
     assert done.exit_code == 4 and "ulimit -n 1024" in done.output
-    assert "Operation not permitted" in done.output and "see open files" in done.output
+    assert snapshot("Operation not permitted") in wording(done.output) and snapshot("see open files") in wording(
+        done.output
+    )
 
 
 @pytest.mark.slow

@@ -12,6 +12,7 @@ from typing import Any
 
 import pytest
 from click.testing import CliRunner, Result
+from inline_snapshot import snapshot
 
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.cli.init import known_system
@@ -20,6 +21,7 @@ from rashomon.harness.errors import EXIT_BAD_INPUT, EXIT_INTERRUPTED
 from rashomon.harness.spec import RunSpec
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.described import DescribedSystem
+from tests.support.snapshots import wording
 
 COMPOSE = """
 x-etcd: &etcd
@@ -114,7 +116,7 @@ def test_no_file_is_overwritten(folder: Path) -> None:
     Path("break-store.yaml").write_text("mine")
     result = init("--run", "./server")
     assert result.exit_code == EXIT_BAD_INPUT
-    assert "break-store.yaml exists already" in result.output
+    assert snapshot("break-store.yaml exists already") in wording(result.output)
     assert sorted(path.name for path in folder.iterdir()) == ["break-store.yaml", "docker-compose.yml", "server.py"]
     assert Path("break-store.yaml").read_text() == "mine"
 
@@ -122,17 +124,17 @@ def test_no_file_is_overwritten(folder: Path) -> None:
 @pytest.mark.parametrize(
     ("arguments", "sentence"),
     [
-        ([], "name a compose file"),
+        ([], snapshot("name a compose file")),
         (["--run", "x", "--addresses", "a:1"], "keep one"),
-        (["no.yml"], "no such file"),
-        (["server.py"], "a compose file has `services`"),
-        (["docker-compose.yml", "--replicas", "db"], "no service 'db': it has web, etcd1"),
+        (["no.yml"], snapshot("no such file")),
+        (["server.py"], snapshot("a compose file has `services`")),
+        (["docker-compose.yml", "--replicas", "db"], snapshot("no service 'db': it has web, etcd1")),
     ],
 )
 def test_what_can_not_be_described(arguments: list[str], sentence: str) -> None:
     result = init(*arguments)
     assert result.exit_code == EXIT_BAD_INPUT
-    assert sentence in result.output
+    assert sentence in wording(result.output)
 
 
 def in_terminal(answers: str) -> tuple[int, str]:
@@ -166,5 +168,5 @@ def test_questions_have_answers_that_are_right_for_most() -> None:
 def test_an_end_of_the_answers_leaves_nothing_behind(folder: Path) -> None:
     code, output = in_terminal("y\ndb1:80\n\x04")
     assert code == EXIT_INTERRUPTED, output
-    assert "interrupted before anything was written" in output
+    assert snapshot("interrupted before anything was written") in wording(output)
     assert sorted(path.name for path in folder.iterdir()) == ["docker-compose.yml", "server.py"]

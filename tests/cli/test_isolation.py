@@ -7,12 +7,14 @@ from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
+from inline_snapshot import snapshot
 from rich.console import Console
 
 from rashomon.harness.cli.isolation import _print
 from rashomon.harness.cli.main import main
 from rashomon.harness.errors import EXIT_BAD_INPUT
 from rashomon.harness.studies.interleavings import ANOMALIES, LevelResult
+from tests.support.snapshots import wording
 
 HTTP = 'http: {port: 80, operations: {read: {request: "GET /{key}", result: ""}}}'
 
@@ -20,10 +22,10 @@ HTTP = 'http: {port: 80, operations: {read: {request: "GET /{key}", result: ""}}
 @pytest.mark.parametrize(
     ("system", "sentence"),
     [
-        ("raft", "raft is no database: name a YAML file such as my.yaml"),
-        ("etcd", "Etcd has no method `transaction(self, steps)`"),
-        ("http.yaml", "`http` of http.yaml has no method `transaction(self, steps)`"),
-        ("missing.yaml", "cannot read the system"),
+        ("raft", snapshot("raft is no database: name a YAML file such as my.yaml")),
+        ("etcd", snapshot("Etcd has no method `transaction(self, steps)`")),
+        ("http.yaml", snapshot("`http` of http.yaml has no method `transaction(self, steps)`")),
+        ("missing.yaml", snapshot("cannot read the system")),
     ],
 )
 def test_what_has_no_transactions_is_refused(
@@ -33,7 +35,7 @@ def test_what_has_no_transactions_is_refused(
     Path("http.yaml").write_text(f"run: sleep 1\n{HTTP}\n")
     result = CliRunner().invoke(main, ["isolation", system])
     assert result.exit_code == EXIT_BAD_INPUT
-    assert sentence in result.output
+    assert sentence in wording(result.output)
 
 
 def test_four_levels_fit_into_a_terminal_of_80_columns() -> None:
@@ -45,4 +47,4 @@ def test_four_levels_fit_into_a_terminal_of_80_columns() -> None:
     assert "…" not in output
     assert "serializable" in output
     assert output.count("reads only") == 4 * len(ANOMALIES) + 1
-    assert "The database refuses the level snapshot: syntax error" in output
+    assert snapshot("The database refuses the level snapshot: syntax error") in wording(output)

@@ -13,11 +13,13 @@ from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
+from inline_snapshot import snapshot
 
 from rashomon.harness.cli.main import main
 from rashomon.harness.errors import BadInput
 from rashomon.harness.files import atomic_file
 from rashomon.harness.yaml_document import read_document
+from tests.support.snapshots import message_matches, wording
 
 AVAILABILITY = ["availability", "--jobs", "1", "--system", "primary-backup", "--failures", "10"]
 
@@ -33,7 +35,7 @@ def test_a_huge_yaml_file_is_rejected_by_its_size(tmp_path: Path) -> None:
     file = tmp_path / "campaign.yaml"
     file.touch()
     os.truncate(file, 2**30)
-    with pytest.raises(BadInput, match=r"campaign\.yaml: is larger than 16 MB"):
+    with pytest.raises(BadInput, check=message_matches(snapshot(r"campaign\.yaml: is larger than 16 MB"))):
         read_document(file)
 
 
@@ -60,7 +62,7 @@ def test_availability_does_not_start_on_a_full_disk(tmp_path: Path, monkeypatch:
     monkeypatch.setattr(shutil, "disk_usage", lambda path: full)
     ran = CliRunner().invoke(main, [*AVAILABILITY, "--picture", str(tmp_path / "nines.svg")])
     assert (ran.exit_code, ran.stdout) == (4, "")
-    assert "nines.svg (the disk is full): free some space" in ran.stderr
+    assert snapshot("nines.svg (the disk is full): free some space") in wording(ran.stderr)
 
 
 @pytest.mark.slow
@@ -72,4 +74,4 @@ def test_availability_keeps_its_result_if_the_disk_fills_up(tmp_path: Path, monk
     ran = CliRunner().invoke(main, [*AVAILABILITY, "--json", "--picture", str(tmp_path / "nines.svg")])
     assert ran.exit_code == 4
     assert '"protocols"' in ran.stdout
-    assert "nines.svg (No space left on device): free some space" in ran.stderr
+    assert snapshot("nines.svg (No space left on device): free some space") in wording(ran.stderr)

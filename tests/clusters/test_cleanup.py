@@ -13,12 +13,14 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters import cleanup
 from rashomon.harness.clusters.cleanup import clean_up
 from rashomon.harness.clusters.process_ids import ProcessId, _info_from_ps, identify, is_alive, is_stopped, kill
 from rashomon.harness.clusters.records import ClusterRecord, find_detached, records, state_folder, try_lock
+from tests.support.snapshots import message_contains, wording
 from tests.support.waiting import wait_for
 
 Sleeper = subprocess.Popen[bytes]
@@ -106,7 +108,7 @@ def test_a_pid_that_was_given_out_again_is_never_killed(sleeper: Callable[[], Sl
     record.children["n1"] = ProcessId(stranger.pid, "at another time")
     record.save()
     (sentence,) = clean_up()
-    assert sentence.endswith("removed its data")
+    assert wording(sentence).endswith(snapshot("removed its data"))
     assert stranger.poll() is None
     assert not record.path.exists()
 
@@ -144,7 +146,7 @@ def test_a_record_that_cannot_be_read_is_told_and_removed() -> None:
     (state_folder() / "records" / "local-2-ab.json").write_text(json.dumps({"kind": "local"}))
     sentences = clean_up()
     assert len(sentences) == 2
-    assert all("can't be read" in sentence for sentence in sentences)
+    assert all(snapshot("can't be read") in wording(sentence) for sentence in sentences)
     assert clean_up() == []
 
 
@@ -158,7 +160,7 @@ def test_containers_that_cannot_be_repaired_now_keep_their_record(monkeypatch: p
     record = ClusterRecord.begin("docker", project="p", was_up=True, added=[], parts=[])
     record.owner = gone_owner()
     record.save()
-    assert "the Docker engine does not answer" in clean_up()[0]
+    assert snapshot("the Docker engine does not answer") in wording(clean_up()[0])
     assert record.path.exists()
 
     monkeypatch.setattr(repair, "clean_up_containers", lambda facts: f"repaired {facts['project']}")
@@ -169,14 +171,14 @@ def test_containers_that_cannot_be_repaired_now_keep_their_record(monkeypatch: p
 def test_the_folder_is_this_users_alone(tmp_path: Path) -> None:
     assert state_folder().stat().st_mode & 0o777 == 0o700
     state_folder().chmod(0o755)
-    with pytest.raises(ClusterError, match="not this user's alone"):
+    with pytest.raises(ClusterError, check=message_contains(snapshot("not this user's alone"))):
         state_folder()
 
 
 def test_a_folder_that_is_a_link_to_somewhere_is_refused(tmp_path: Path) -> None:
     (tmp_path / "elsewhere").mkdir(mode=0o700)
     (tmp_path / f"rashomon-{os.getuid()}").symlink_to(tmp_path / "elsewhere")
-    with pytest.raises(ClusterError, match="not this user's alone"):
+    with pytest.raises(ClusterError, check=message_contains(snapshot("not this user's alone"))):
         state_folder()
 
 
@@ -214,7 +216,7 @@ def test_a_command_that_would_wait_for_ever_says_so(monkeypatch: pytest.MonkeyPa
     monkeypatch.setattr(cleanup, "LOCK_WAIT_SECONDS", 0.1)
     lock = try_lock("cleanup")
     assert lock
-    with lock, pytest.raises(ClusterError, match="has been cleaning up"):
+    with lock, pytest.raises(ClusterError, check=message_contains(snapshot("has been cleaning up"))):
         clean_up()
 
 
@@ -257,7 +259,9 @@ allow_open_files(1_000)
 """
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, timeout=60, check=False)
     assert done.stdout == "(100, 128)\n"
-    assert "too many open files: this run needs up to 1,000, and the system allows 128" in done.stderr
+    assert snapshot("too many open files: this run needs up to 1,000, and the system allows 128") in wording(
+        done.stderr
+    )
 
 
 def test_where_there_is_no_proc_ps_tells_the_same(sleeper: Callable[[], Sleeper]) -> None:

@@ -7,10 +7,12 @@ from typing import Any
 
 import pytest
 import yaml
+from inline_snapshot import snapshot
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters.hosts.docker.compose_project import separate_project
 from rashomon.harness.spec import files_of_system
+from tests.support.snapshots import message_matches
 
 FILE = """
 name: shop
@@ -103,10 +105,13 @@ def test_what_runs_already_is_left_alone(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize(
     ("service", "sentence"),
-    [("db2", "has no service db2: it has db1, sidecar, web"), ("sidecar", "so n1 has no network that can be cut")],
+    [
+        ("db2", snapshot("has no service db2: it has db1, sidecar, web")),
+        ("sidecar", snapshot("so n1 has no network that can be cut")),
+    ],
 )
 def test_what_can_not_be_a_replica_is_refused(tmp_path: Path, service: str, sentence: str) -> None:
-    with pytest.raises(ClusterError, match=sentence):
+    with pytest.raises(ClusterError, check=message_matches(sentence)):
         project(tmp_path, n1=service)
 
 

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 from click.testing import CliRunner, Result
+from inline_snapshot import snapshot
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.cli.main import main
@@ -19,6 +20,7 @@ from rashomon.harness.clusters.hosts import containers
 from rashomon.harness.clusters.process_ids import is_alive
 from rashomon.harness.clusters.records import ClusterRecord, records
 from rashomon.harness.systems.system import Place
+from tests.support.snapshots import wording
 
 Start = Callable[[str], ClusterRecord]
 
@@ -79,7 +81,7 @@ def test_elsewhere_they_take_the_only_one_and_say_whose_it_is(
     assert told.stdout == "mine speaks\n"
     assert f"mine.yaml, started in {mine.folder}" in told.stderr
     told = rashomon("down")
-    assert told.stdout == "stopped 1 processes of the local cluster and removed their data\n"
+    assert told.stdout == snapshot("stopped 1 processes of the local cluster and removed their data\n")
     assert f"mine.yaml, started in {mine.folder}" in told.stderr
     assert not is_up(mine)
 
@@ -145,13 +147,13 @@ def test_containers_belong_to_a_folder_too(start: Start, tmp_path: Path, monkeyp
 @pytest.mark.parametrize("command", ["status", "down"])
 def test_nobody_who_has_not_asked_for_docker_hears_of_it(start: Start, command: str) -> None:
     told = rashomon(command)
-    assert (told.exit_code, told.stdout) == (0, "no cluster is up: `rashomon up` starts one\n")
+    assert (told.exit_code, told.stdout) == (0, snapshot("no cluster is up: `rashomon up` starts one\n"))
     failed_starts.keep("store.yaml", lambda folder: (folder / "n1.log").write_text("no disk\n"))
     failed_starts.keep("store.yaml")
     told = rashomon(command)
     assert told.exit_code == 0
     assert told.stdout.splitlines()[1:] == [
-        "the last start in this folder has failed (store.yaml): `rashomon logs` shows it"
+        snapshot("the last start in this folder has failed (store.yaml): `rashomon logs` shows it")
     ]
     assert rashomon("logs", "n1").stdout == "no disk\n"
 
@@ -198,7 +200,7 @@ def test_what_is_left_of_a_cluster_is_removed_by_commands_of_its_folder_only(
     mine.stop_children()
     monkeypatch.chdir(tmp_path / "elsewhere")
     assert clean_up() == []
-    assert "no cluster is up" in rashomon("logs").stderr
+    assert snapshot("no cluster is up") in wording(rashomon("logs").stderr)
     monkeypatch.chdir(mine.folder)
     assert len(clean_up()) == 1
     assert list(records()) == []

@@ -8,11 +8,13 @@ import json
 from pathlib import Path
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.cli import doctor
 from rashomon.harness.clusters.hosts.docker import compose
 from rashomon.harness.clusters.hosts.docker.context import engine_address
+from tests.support.snapshots import message_contains
 
 DEFAULT = "unix:///var/run/docker.sock"
 
@@ -78,7 +80,9 @@ def test_doctor_names_the_context_whose_engine_does_not_answer(
 
 def test_a_context_that_does_not_exist_is_named(colima: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("DOCKER_CONTEXT", "podman")
-    with pytest.raises(ClusterError, match="there is no Docker context 'podman': choose another"):
+    with pytest.raises(
+        ClusterError, check=message_contains(snapshot("there is no Docker context 'podman': choose another"))
+    ):
         engine_address()
 
 

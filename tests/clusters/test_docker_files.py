@@ -11,12 +11,14 @@ from typing import Any
 
 import pytest
 import yaml
+from inline_snapshot import snapshot
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters.hosts.docker import compose
 from rashomon.harness.clusters.kinds import containers
 from rashomon.harness.systems.shipped_replicas import ShippedReplicas
 from tests.support import ROOT
+from tests.support.snapshots import message_contains, wording
 
 docker_engine = pytest.importorskip("rashomon.harness.clusters.hosts.docker.engine")
 
@@ -33,7 +35,9 @@ def own_state_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 def test_an_engine_that_is_not_there_is_one_sentence_and_nothing_is_kept(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("DOCKER_HOST", "unix:///nowhere/docker.sock")
     for _ in range(2):  # the second finds no lock and no record of the first
-        with pytest.raises(ClusterError, match="Docker engine does not answer; start it") as caught:
+        with pytest.raises(
+            ClusterError, check=message_contains(snapshot("Docker engine does not answer; start it"))
+        ) as caught:
             containers(3, ShippedReplicas("primary-backup")).__enter__()
         assert "\n" not in str(caught.value)
     del caught
@@ -41,7 +45,7 @@ def test_an_engine_that_is_not_there_is_one_sentence_and_nothing_is_kept(monkeyp
 
 
 def test_more_replicas_than_the_file_has_are_refused() -> None:
-    with pytest.raises(ClusterError, match="has 9 replicas, not 10"):
+    with pytest.raises(ClusterError, check=message_contains(snapshot("has 9 replicas, not 10"))):
         containers(10, ShippedReplicas("primary-backup"))
 
 
@@ -116,4 +120,6 @@ def test_a_port_that_is_taken_is_named(complaint: str) -> None:
     printed = (
         f"Creating n1 ... done\nERROR: for toxiproxy  {complaint}\nEncountered errors while bringing up the project.\n"
     )
-    assert compose._with_advice(compose._reason(printed)).startswith("the port 127.0.0.1:28001 is taken: ")
+    assert wording(compose._with_advice(compose._reason(printed))).startswith(
+        snapshot("the port 127.0.0.1:28001 is taken: ")
+    )

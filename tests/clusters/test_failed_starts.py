@@ -8,10 +8,12 @@ import tempfile
 from pathlib import Path
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.harness.clusters import failed_starts
 from rashomon.harness.clusters.failed_starts import explain, forget, keep
 from rashomon.harness.systems.death import first_error_of
+from tests.support.snapshots import wording
 
 ADVICE = "Please check all of the above before submitting a bug report\nat https://example.org\n"
 MARIADB = f"""[Note] using error log: stderr
@@ -32,10 +34,10 @@ def here(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 @pytest.mark.parametrize(
     ("log", "line"),
     [
-        (MARIADB, "ERROR: 1064  You have an error in your SQL syntax near 'CREAT'"),
+        (MARIADB, snapshot("ERROR: 1064  You have an error in your SQL syntax near 'CREAT'")),
         ('Traceback:\n  File\n    raise ValueError("no disk: 1")\nValueError: disk\n', "ValueError: disk"),
-        (f"\x1b[31mport 80 is already in use\x1b[0m\n{ADVICE}", "port 80 is already in use"),
-        ("Error:\n   cannot open x\n", "Error: cannot open x"),
+        (f"\x1b[31mport 80 is already in use\x1b[0m\n{ADVICE}", snapshot("port 80 is already in use")),
+        ("Error:\n   cannot open x\n", snapshot("Error: cannot open x")),
         (f"hello\n{ADVICE}", ""),
         ("", ""),
     ],
@@ -55,7 +57,7 @@ def test_an_error_is_explained_by_the_log_of_the_replica_that_it_blames() -> Non
     rest = "; `rashomon logs n2` shows the rest"
     assert explain(start, "n2 crashed") == f"; the first error in the log of n2: {first_error_of(MARIADB)}{rest}"
     assert explain(start, f"n2 crashed: {MARIADB}") == rest
-    assert "in the log of n1: error: n2 is silent" in explain(start, "`assemble` did not succeed")
+    assert snapshot("in the log of n1: error: n2 is silent") in wording(explain(start, "`assemble` did not succeed"))
 
 
 def test_the_middle_of_a_long_log_is_left_out(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -64,7 +66,7 @@ def test_the_middle_of_a_long_log_is_left_out(monkeypatch: pytest.MonkeyPatch) -
     assert start
     log = (start.path / "n1.log").read_text()
     assert log.startswith("line 0\nline 1\n")
-    assert "\nline 6\n... 686 bytes are left out ...\nline 93\n" in log
+    assert snapshot("\nline 6\n... 686 bytes are left out ...\nline 93\n") in wording(log)
     assert log.endswith("line 98\n")
 
 
@@ -80,7 +82,7 @@ def test_logs_that_a_program_keeps_itself_are_kept_too(here: Path, monkeypatch: 
         (here / "n1" / name).write_text(text)
     (here / "n1" / "link.log").symlink_to(here / "n1" / "d.db")
     failed_starts.append_files(here / "n1.log", here / "n1")
-    assert (here / "n1.log").read_text() == "==> a.log <==\nno\ndisk at /x\n\n==> b.err <==\na short one\n\n"
+    assert (here / "n1.log").read_text() == snapshot("==> a.log <==\nno\ndisk at /x\n\n==> b.err <==\na short one\n\n")
 
 
 def fail_elsewhere(folder: Path, times: int = 1) -> None:

@@ -10,10 +10,12 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters import ports
 from rashomon.harness.clusters.ports import FIRST, LAST, PortLease
+from tests.support.snapshots import message_matches
 
 HOLD_THEN_WAIT = """
 import sys
@@ -108,7 +110,10 @@ def test_a_port_that_somebody_listens_on_is_left_out() -> None:
 
 @pytest.mark.usefixtures("single_block")
 def test_too_many_ports_are_refused_in_one_sentence_and_nothing_stays_locked() -> None:
-    with pytest.raises(ClusterError, match=r"needs 50 free ports .* end other clusters or take fewer replicas"):
+    with pytest.raises(
+        ClusterError,
+        check=message_matches(snapshot(r"needs 50 free ports .* end other clusters or take fewer replicas")),
+    ):
         PortLease(50)
     lease = PortLease(1)
     lease.release()

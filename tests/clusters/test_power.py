@@ -8,9 +8,11 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters.power import Loss, lose_unsynced, why_no_tracing
+from tests.support.snapshots import wording
 from tests.support.traced_replica import Replica
 
 
@@ -53,20 +55,23 @@ def test_one_program_syncs_what_another_wrote(replica: Replica) -> None:
 @pytest.mark.parametrize(
     ("program", "reason"),
     [
-        ("f = new('old'); write(f, b'x'); mmap.mmap(f, 0)[1] = 65", "mapped into memory"),
-        ("f = new('old'); write(f, b'x'); link('old', '../outside')", "it has a hard link that can't be followed"),
+        ("f = new('old'); write(f, b'x'); mmap.mmap(f, 0)[1] = 65", snapshot("mapped into memory")),
+        (
+            "f = new('old'); write(f, b'x'); link('old', '../outside')",
+            snapshot("it has a hard link that can't be followed"),
+        ),
         (
             "f = new('old'); m = mmap.mmap(f, 0, prot=mmap.PROT_READ); write(f, b'x')\n"
             "line = next(line for line in __builtins__.open('/proc/self/maps') if line.endswith('/old\\n'))\n"
             "assert libc.mprotect(ctypes.c_void_p(int(line.split('-')[0], 16)), 1, 3) == 0",
-            "mapped into memory",
+            snapshot("mapped into memory"),
         ),
         (
             "import socket; a, b = socket.socketpair(); socket.send_fds(a, [b'.'], [f := new('old', O_DSYNC)]); close(f)\n"
             "write(socket.recv_fds(b, 1, 1)[1][0], b'x')",
-            "written through a descriptor that strace didn't see being opened",
+            snapshot("written through a descriptor that strace didn't see being opened"),
         ),
-        ("f = new('old'); write(f, b'x'); sendfile(f, new('old'), 5, 1)", "written by sendfile"),
+        ("f = new('old'); write(f, b'x'); sendfile(f, new('old'), 5, 1)", snapshot("written by sendfile")),
     ],
 )
 def test_a_file_that_cannot_be_followed_is_kept_and_named(replica: Replica, program: str, reason: str) -> None:
@@ -141,14 +146,16 @@ def no_strace(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]
 
 
 def test_strace_is_missing_or_forbidden(tmp_path: Path, no_strace: None) -> None:
-    assert "strace is not installed" in str(why_no_tracing())
+    assert snapshot("strace is not installed") in wording(str(why_no_tracing()))
     (tmp_path / "strace").write_text("#!/bin/sh\necho 'PTRACE_TRACEME: Operation not permitted' >&2; exit 1")
     (tmp_path / "strace").chmod(0o755)
     why_no_tracing.cache_clear()
-    assert "(PTRACE_TRACEME: Operation not permitted): it needs" in str(why_no_tracing())
+    assert snapshot("(PTRACE_TRACEME: Operation not permitted): it needs") in wording(str(why_no_tracing()))
 
 
 def test_strace_must_show_working_directories(tmp_path: Path, no_strace: None) -> None:
     (tmp_path / "strace").write_text("#!/bin/sh\necho 'strace -- version 5.10'")
     (tmp_path / "strace").chmod(0o755)
-    assert why_no_tracing() == "strace 5.10 is too old to show working directories: install version 5.15 or later"
+    assert why_no_tracing() == snapshot(
+        "strace 5.10 is too old to show working directories: install version 5.15 or later"
+    )

@@ -7,6 +7,7 @@ import os
 from pathlib import Path
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.harness.clusters.power import Loss
 from rashomon.harness.clusters.tracing.mounts import syncfs_applies
@@ -154,7 +155,7 @@ def test_msync_covers_only_its_range(replica: Replica) -> None:
 @pytest.mark.parametrize(
     ("calls", "left", "reason"),
     [
-        ([WRITE_A, "7 syncfs(5</elsewhere>) = 0"], OLD + b"a", "syncfs may have synced it"),
+        ([WRITE_A, "7 syncfs(5</elsewhere>) = 0"], OLD + b"a", snapshot("syncfs may have synced it")),
         (
             [
                 WRITE_A,
@@ -162,19 +163,23 @@ def test_msync_covers_only_its_range(replica: Replica) -> None:
                 "9 msync(0x1000, 9, MS_SYNC) = 0",
             ],
             OLD + b"a",
-            "msync may have synced it",
+            snapshot("msync may have synced it"),
         ),
         ([WRITE_A, "7 fcntl(3<@/old>, F_SETFL, O_RDONLY|O_DIRECT) = 0"], OLD + b"a", "direct I/O"),
-        (["7 ioctl(3<@/old>, BTRFS_IOC_CLONE or FICLONE, 4) = 0", WRITE_A], OLD + b"a", "cloned from another file"),
+        (
+            ["7 ioctl(3<@/old>, BTRFS_IOC_CLONE or FICLONE, 4) = 0", WRITE_A],
+            OLD + b"a",
+            snapshot("cloned from another file"),
+        ),
         (
             ["7 ioctl(3<@/old>, FS_IOC_SETFLAGS, [FS_SYNC_FL|FS_EXTENT_FL]) = 0", WRITE_A],
             OLD + b"a",
-            "it has the attribute for synchronous updates",
+            snapshot("it has the attribute for synchronous updates"),
         ),
         (
             ['8 write(3<@/old>, "a", 1) = ?', "7 fsync(3<@/old>) = 0"],
             OLD + b"a",
-            "a process was killed while it changed the file",
+            snapshot("a process was killed while it changed the file"),
         ),
         (
             [
@@ -182,10 +187,10 @@ def test_msync_covers_only_its_range(replica: Replica) -> None:
                 *("7 fsync(3<@/old>) = 0", "7 ftruncate(3<@/old>, 10) = 0"),
             ],
             OLD,
-            "the order of concurrent writes is not known",
+            snapshot("the order of concurrent writes is not known"),
         ),
-        ([WRITE_A], OLD + b"b", "changed in a way that strace doesn't show"),
-        ([], b"9876543210", "changed in a way that strace doesn't show"),
+        ([WRITE_A], OLD + b"b", snapshot("changed in a way that strace doesn't show")),
+        ([], b"9876543210", snapshot("changed in a way that strace doesn't show")),
     ],
     ids=["syncfs", "msync", "direct", "reflink", "chattr", "killed writer", "race", "other content", "unseen write"],
 )

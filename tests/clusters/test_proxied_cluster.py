@@ -5,12 +5,14 @@ from __future__ import annotations
 import time
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters.health import wait_until_healthy
 from rashomon.harness.clusters.kinds import processes_behind_proxies
 from rashomon.harness.systems.shipped_replicas import ShippedReplicas
 from rashomon.harness.systems.system import Place
+from tests.support.snapshots import message_matches
 
 
 class Answers503(ShippedReplicas):
@@ -35,20 +37,23 @@ def test_a_replica_that_answers_with_a_status_is_not_called_silent(monkeypatch: 
     cluster._replicas.places = {replica: Place(replica, "127.0.0.1", 1, 2) for replica in cluster.replicas}
     monkeypatch.setattr(cluster._replicas, "deaths", list)
     monkeypatch.setattr(cluster.host, "end_of_log", lambda replica: "")
-    with pytest.raises(ClusterError, match=r"n2 gave no usable answer \(RuntimeError \(client.py:9\): status 503\)$"):
+    with pytest.raises(
+        ClusterError,
+        check=message_matches(snapshot(r"n2 gave no usable answer \(RuntimeError \(client.py:9\): status 503\)$")),
+    ):
         wait_until_healthy(cluster._replicas, time.monotonic())
 
 
 @pytest.mark.parametrize(
     ("replicas", "sentence"),
     [
-        (3, "the cluster was not healthy within 23 s: no replica became leader, only follower$"),
-        (25, "only follower; this machine may be too slow for 25 replicas: use fewer, or raise"),
+        (3, snapshot("the cluster was not healthy within 23 s: no replica became leader, only follower$")),
+        (25, snapshot("only follower; this machine may be too slow for 25 replicas: use fewer, or raise")),
     ],
 )
 def test_many_replicas_get_more_time_and_a_hint(monkeypatch: pytest.MonkeyPatch, replicas: int, sentence: str) -> None:
     cluster = processes_behind_proxies(replicas, NeverLed("raft"))
     cluster._replicas.places = {replica: Place(replica, "127.0.0.1", 1, 2) for replica in cluster.replicas}
     monkeypatch.setattr(cluster._replicas, "deaths", list)
-    with pytest.raises(ClusterError, match=sentence):
+    with pytest.raises(ClusterError, check=message_matches(sentence)):
         wait_until_healthy(cluster._replicas, time.monotonic())

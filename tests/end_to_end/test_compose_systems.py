@@ -10,10 +10,12 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.harness.report.log_lines import read_log_lines
 from tests.end_to_end.test_described_systems import results_of, skip_client_check
 from tests.support.manual import DOCS, code_blocks
+from tests.support.snapshots import wording
 from tests.support.trial import Trial, ended, read_until
 from tests.support.wired import require_networks
 
@@ -144,9 +146,13 @@ def test_a_cluster_stays_up_to_try_things_out(trial: Trial) -> None:
 @pytest.mark.parametrize(
     ("old", "new", "sentence"),
     [
-        ("etcd3:\n", "etcd4:\n", "has no service etcd3: it has etcd1, etcd2, etcd4"),
-        (IMAGE, "nowhere.invalid/none", "the image nowhere.invalid/none is not on this machine, and can't be pulled"),
-        ("restart: always", "entrypoint: [etcd, --no-such-flag]", "crashed: exit code 2; its last words:"),
+        ("etcd3:\n", "etcd4:\n", snapshot("has no service etcd3: it has etcd1, etcd2, etcd4")),
+        (
+            IMAGE,
+            "nowhere.invalid/none",
+            snapshot("the image nowhere.invalid/none is not on this machine, and can't be pulled"),
+        ),
+        ("restart: always", "entrypoint: [etcd, --no-such-flag]", snapshot("crashed: exit code 2; its last words:")),
         ("restart:", "restarts:", "restarts"),
     ],
     ids=["service", "image", "crash", "invalid"],
@@ -156,6 +162,6 @@ def test_what_can_not_start_says_why(trial: Trial, old: str, new: str, sentence:
     file.write_text(file.read_text("utf-8").replace(old, new), "utf-8")
     code, output = trial.run("up", str(trial.folder / "etcd.yaml"))
     assert code == 4
-    assert sentence in output
+    assert sentence in wording(output)
     assert len(output.splitlines()) == 1
     trial.assert_nothing_left({})

@@ -11,8 +11,10 @@ from typing import Any
 from xml.etree import ElementTree
 
 import pytest
+from inline_snapshot import snapshot
 
 from tests.support.manual import code_blocks
+from tests.support.snapshots import wording
 
 pytestmark = pytest.mark.slow
 
@@ -95,8 +97,8 @@ def run_campaign(
 @pytest.mark.parametrize(
     ("system", "anomaly", "sentence"),
     [
-        ("Crashes", "replica crashed", "AssertionError: index out of bounds"),
-        ("Stuck", "no progress", "No operation succeeded within 8 s after everything was healed"),
+        ("Crashes", "replica crashed", snapshot("AssertionError: index out of bounds")),
+        ("Stuck", "no progress", snapshot("No operation succeeded within 8 s after everything was healed")),
     ],
 )
 def test_replicas_that_crash_or_never_answer_again_are_a_violation(
@@ -104,11 +106,11 @@ def test_replicas_that_crash_or_never_answer_again_are_a_violation(
 ) -> None:
     code, output, results, suite = run_campaign(tmp_path, PROTOCOLS, system)
     assert code == 1, output
-    assert "violation, NOT as expected" in output and f"{anomaly}: " in output
+    assert snapshot("violation, NOT as expected") in wording(output) and f"{anomaly}: " in output
     assert (results["verdict"], results["as_expected"]) == ("violation", False)
     findings = [finding for check in results["checks"] for finding in check["findings"]]
     assert {finding["anomaly"] for finding in findings} == {anomaly}
-    assert sentence in findings[0]["sentence"]
+    assert sentence in wording(findings[0]["sentence"])
     assert suite.get("failures") == "1"
     report = next(tmp_path.glob("results/mine/*/report.html"))
     assert anomaly in report.read_text("utf-8")
@@ -123,4 +125,4 @@ def test_a_program_that_knows_nothing_of_rashomon_may_crash_too(tmp_path: Path) 
     assert code == 1, output
     assert results["verdict"] == "violation"
     sentences = [finding["sentence"] for check in results["checks"] for finding in check["findings"]]
-    assert any("n1 crashed: exit code 2; its last words: panic: too many writes" in one for one in sentences)
+    assert snapshot("n1 crashed: exit code 2; its last words: panic: too many writes") in wording("\n".join(sentences))

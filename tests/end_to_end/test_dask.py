@@ -17,6 +17,7 @@ from typing import Any
 
 import pytest
 from click.testing import CliRunner
+from inline_snapshot import snapshot
 
 import rashomon
 from rashomon.harness.cli.main import main
@@ -27,6 +28,7 @@ from rashomon.harness.explore.executor import describe_error
 from rashomon.harness.explore.exploration import Exploration, ExplorationBudget
 from tests.support import fake_runs, tasks
 from tests.support.ports import free_port
+from tests.support.snapshots import message_matches, wording
 from tests.support.specs import spec_of
 from tests.support.waiting import wait_for
 
@@ -167,13 +169,13 @@ def test_errors_and_time_limits_are_those_of_processes_here(cluster: str) -> Non
         executor.timeout_seconds = 1.0
         assert executor.submit(tasks.double, 4).result(60) == 8
         for call, number, said in (
-            (tasks.timeout_error, 0, "TimeoutError: of the function itself"),
-            (tasks.sevens_die, 7, "its process died (exit code 9)"),
-            (tasks.sevens_never_end, 7, "it did not end within 1 s"),
+            (tasks.timeout_error, 0, snapshot("TimeoutError: of the function itself")),
+            (tasks.sevens_die, 7, snapshot("its process died (exit code 9)")),
+            (tasks.sevens_never_end, 7, snapshot("it did not end within 1 s")),
         ):
             error = executor.submit(call, number).exception(60)
             assert error is not None
-            assert describe_error(error).strip().endswith(said)
+            assert wording(describe_error(error).strip()).endswith(said)
 
 
 def test_a_scheduler_that_is_lost_ends_the_exploration_with_a_sentence(tmp_path: Path) -> None:
@@ -188,7 +190,9 @@ def test_a_scheduler_that_is_lost_ends_the_exploration_with_a_sentence(tmp_path:
 
 
 def test_what_cannot_be_used_is_refused(scheduler: str, tmp_path: Path) -> None:
-    with pytest.raises(BadInput, match=r"no Dask scheduler answers at tcp://127\.0\.0\.1:9: start one with"):
+    with pytest.raises(
+        BadInput, check=message_matches(snapshot(r"no Dask scheduler answers at tcp://127\.0\.0\.1:9: start one with"))
+    ):
         DaskExecutor("tcp://127.0.0.1:9")
     # A worker with other code: the same, and one comment more.
     shutil.copytree(Path(rashomon.__file__).parent, tmp_path / "rashomon")
@@ -196,6 +200,11 @@ def test_what_cannot_be_used_is_refused(scheduler: str, tmp_path: Path) -> None:
         file.write("# changed\n")
     with (
         worker(scheduler, tmp_path / "w1", env={**os.environ, "PYTHONPATH": str(tmp_path)}),
-        pytest.raises(BadInput, match=r"the Dask worker tcp://\S+ has another version of Rashomon, or none: install"),
+        pytest.raises(
+            BadInput,
+            check=message_matches(
+                snapshot(r"the Dask worker tcp://\S+ has another version of Rashomon, or none: install")
+            ),
+        ),
     ):
         DaskExecutor(scheduler)

@@ -21,6 +21,7 @@ from typing import Any
 from urllib.request import urlopen
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.harness.campaign.load import find_campaign, load_campaign
 from rashomon.harness.clusters.cluster import RealCluster
@@ -37,6 +38,7 @@ from tests.support.manual import code_blocks
 from tests.support.ordinary_user import NOBODY, as_ordinary_user
 from tests.support.ports import free_port
 from tests.support.proxy import ProxyProcess
+from tests.support.snapshots import wording
 from tests.support.trial import Trial, ended, read_until
 from tests.support.waiting import wait_for
 from tests.support.wired import require_networks, require_strace
@@ -123,7 +125,7 @@ def test_an_interrupted_check_of_the_client_ends_the_command(trial: Trial) -> No
         process.send_signal(signal.SIGINT)
         output, _ = process.communicate(timeout=60)
     assert process.returncode == 130, output
-    assert output.endswith("Interrupted: no run of the campaign was begun.\n")
+    assert wording(output).endswith(snapshot("Interrupted: no run of the campaign was begun.\n"))
     trial.assert_nothing_left({})
 
 
@@ -163,7 +165,9 @@ def test_faults_take_effect(trial: Trial) -> None:
     (evidence,) = (check["statistics"] for check in results["checks"] if check["checker"] == "faults")
     ineffective = [one for one in evidence["injections"] if one["proof"] != "verified"]
     assert [one["fault"] for one in ineffective] == ["partition"], ineffective
-    assert ineffective[0]["packets"] == "it hit no packet of the system", "these replicas don't talk to one another"
+    assert ineffective[0]["packets"] == snapshot("it hit no packet of the system"), (
+        "these replicas don't talk to one another"
+    )
     assert all(re.match(r"\d+ packet", one["packets"]) for one in evidence["injections"][2:8]), evidence["injections"]
     assert results["verdict"] == "violation"  # each replica has a dictionary of its own
 
@@ -240,25 +244,25 @@ CONNECTING = """
 @pytest.mark.parametrize(
     ("client", "code", "words"),
     [
-        (f"ATTEMPTS = 1\n{CLIENT}", 0, "valid, as expected"),
-        (f"ATTEMPTS = 5\n{CLIENT}", 1, "look at the client first"),
+        (f"ATTEMPTS = 1\n{CLIENT}", 0, snapshot("valid, as expected")),
+        (f"ATTEMPTS = 5\n{CLIENT}", 1, snapshot("look at the client first")),
         (
             f"ATTEMPTS = 1\n{CLIENT}{HASTY.format(not_done='()')}",
             1,
-            "its check: client.py:29: IndexError: list index out",
+            snapshot("its check: client.py:29: IndexError: list index out"),
         ),
         (
             f"ATTEMPTS = 1\n{CLIENT}    not_done = (TimeoutError,)",
             1,
-            "nothing happened after `TimeoutError: timed out`",
+            snapshot("nothing happened after `TimeoutError: timed out`"),
         ),
-        (f"ATTEMPTS = 1\n{CLIENT}{CACHING}", 1, "the client answers by itself"),
-        (f"ATTEMPTS = 1\n{CLIENT}{KEEPING}", 1, "and use none again after an error"),
+        (f"ATTEMPTS = 1\n{CLIENT}{CACHING}", 1, snapshot("the client answers by itself")),
+        (f"ATTEMPTS = 1\n{CLIENT}{KEEPING}", 1, snapshot("and use none again after an error")),
         (f"ATTEMPTS = 1\n{CLIENT}{CONNECTING.format(host='host', timeout='timeout / 100')}", 1, "`timeout` is 1 s"),
         (
             f"ATTEMPTS = 1\n{CLIENT}{CONNECTING.format(host='host', timeout='timeout * 1000')}",
             0,
-            "operations went on long after `timeout`, until they were given up",
+            snapshot("operations went on long after `timeout`, until they were given up"),
         ),
     ],
     ids=["right", "sends again", "no missing key", "timeout", "cache", "torn connections", "too hasty", "too patient"],
@@ -269,7 +273,7 @@ def test_a_mistake_of_a_client_is_found(trial: Trial, client: str, code: int, wo
     file.write_text(f"client: client.py:Client\nrun: exec python3 {SERVER} 0.0.0.0 8000\n")
     exit_code, output = trial.run("check-client", str(file), "--results", str(trial.results))
     assert exit_code == code, output
-    assert words in " ".join(output.split())
+    assert words in wording(" ".join(output.split()))
 
 
 REMEMBERING = """
@@ -295,7 +299,7 @@ def test_clients_that_remember_together_and_replicas_that_all_lead_are_noted(tri
     )
     results = results_of(trial, dictionary(2, "{kill: {at_seconds: [1], for_seconds: 0.5}}"), [0, 1, 2])
     notes = notes_on_client(results)
-    assert any("share `newest`, a default of `Client.__init__`, which" in note for note in notes), notes
+    assert snapshot("share `newest`, a default of `Client.__init__`, which") in wording("\n".join(notes)), notes
     assert any(note.startswith("n1, n2 said at once that they lead") for note in results["notes"]), results["notes"]
 
 
@@ -308,7 +312,7 @@ def test_a_client_that_ignores_its_host_is_noted(trial: Trial) -> None:
     results = results_of(trial, dictionary(3, "none"))
     assert results["verdict"] == "valid", "all clients use one replica"
     (note,) = notes_on_client(results)
-    assert "operations meant for n2, n3 succeeded without a request there" in note
+    assert snapshot("operations meant for n2, n3 succeeded without a request there") in wording(note)
 
 
 ASKING_ALL = """
@@ -328,7 +332,9 @@ def test_a_client_whose_reads_ask_all_replicas_is_noted(trial: Trial) -> None:
     )
     results = results_of(trial, dictionary(3, "none"))
     (note,) = notes_on_client(results)
-    assert note.startswith("read operations meant for n1 were sent to n1, n2, n3, so nobody sees if n1 lacks a value")
+    assert wording(note).startswith(
+        snapshot("read operations meant for n1 were sent to n1, n2, n3, so nobody sees if n1 lacks a value")
+    )
 
 
 @pytest.mark.parametrize(
@@ -349,7 +355,7 @@ def test_no_client_hides_that_a_store_forgets_everything(trial: Trial, methods: 
     results = results_of(trial, campaign, codes=[1, 2])
     assert results["verdict"] == verdict, results["reason"]
     if methods:
-        assert results["reason"].startswith("client.py:29: IndexError: list index out of range")
+        assert wording(results["reason"]).startswith(snapshot("client.py:29: IndexError: list index out of range"))
 
 
 def test_clients_follow_the_leader_to_the_last_read(trial: Trial) -> None:
@@ -400,7 +406,7 @@ def test_a_cluster_stays_up_to_try_things_out(trial: Trial) -> None:
         assert trial.run("exec", "n2", "python3", "-c", request) == (0, "b'null'\n")
         assert trial.run("exec", "n1", "no-such-program") == (
             127,
-            "no-such-program cannot be started: No such file or directory\n",
+            snapshot("no-such-program cannot be started: No such file or directory\n"),
         )
         assert trial.run("exec", "n3", "true")[0] == 4
         assert trial.run("logs", "n1")[0] == 0
@@ -459,10 +465,10 @@ def test_the_logs_of_a_start_can_be_read_while_it_goes_on_and_after_it_has_faile
         output, _ = process.communicate(timeout=100)
     assert process.returncode == 4
     words = " ".join(output.split())
-    assert "error: no disk at /x" in words
-    assert "`rashomon logs n1` shows the rest" in words
+    assert snapshot("error: no disk at /x") in wording(words)
+    assert snapshot("`rashomon logs n1` shows the rest") in wording(words)
     log = trial.run("logs", "n1")[1]
-    assert log.startswith("password ***\nerror: no disk at /x\nadvice 1\n")
+    assert wording(log).startswith(snapshot("password ***\nerror: no disk at /x\nadvice 1\n"))
     assert "dictionary.yaml" in log
     assert log.splitlines()[:9] == trial.run("logs")[1].splitlines()[1:10]
     assert trial.run("down")[0] == 0  # nothing was up, so there is nothing to remove
@@ -473,21 +479,21 @@ def test_the_logs_of_a_start_can_be_read_while_it_goes_on_and_after_it_has_faile
 @pytest.mark.parametrize(
     ("description", "sentence"),
     [
-        ("run: echo no such disk; echo bye >&2; exit 3", "exit code 3; its last words: no such disk / bye"),
-        ("run: exec no-such-program", "no-such-program: not found"),
+        ("run: echo no such disk; echo bye >&2; exit 3", snapshot("exit code 3; its last words: no such disk / bye")),
+        ("run: exec no-such-program", snapshot("no-such-program: not found")),
         (
             "run: 'mkdir logs; echo error: no disk > logs/store.err; exit 3'",
-            "the first error in the log of n1: error: no disk; `rashomon logs n1` shows the rest",
+            snapshot("the first error in the log of n1: error: no disk; `rashomon logs n1` shows the rest"),
         ),
-        ("assemble: exit 1\nrun: sleep 1; echo oh; exit 3", "crashed: exit code 3; its last words: oh"),
-        ("prepare: echo no space; exit 1\nrun: sleep 9", "`prepare` ended with exit code 1"),
+        ("assemble: exit 1\nrun: sleep 1; echo oh; exit 3", snapshot("crashed: exit code 3; its last words: oh")),
+        ("prepare: echo no space; exit 1\nrun: sleep 9", snapshot("`prepare` ended with exit code 1")),
         (
             "assemble: echo not yet; exit 1\nready_seconds: 6\nrun: sleep 99",
-            "`assemble` did not succeed within 6 s: not yet",
+            snapshot("`assemble` did not succeed within 6 s: not yet"),
         ),
-        ("ready_seconds: 1\nrun: exec sleep 9", "n1 did not answer (ConnectionRefusedError"),
-        ("user: nobody-at-all\nrun: sleep 9", "this machine has no user nobody-at-all"),
-        ("python: /no/python\nrun: sleep 9", "/no/python cannot be started"),
+        ("ready_seconds: 1\nrun: exec sleep 9", snapshot("n1 did not answer (ConnectionRefusedError")),
+        ("user: nobody-at-all\nrun: sleep 9", snapshot("this machine has no user nobody-at-all")),
+        ("python: /no/python\nrun: sleep 9", snapshot("/no/python cannot be started")),
     ],
     ids=["program", "missing", "own file", "while assembling", "prepare", "assemble", "no answer", "user", "python"],
 )
@@ -496,7 +502,7 @@ def test_what_can_not_start_says_why(trial: Trial, description: str, sentence: s
     with ended(trial.start(dictionary(1, "none"), stderr=None)) as process:
         output, _ = process.communicate(timeout=100)
     assert process.returncode == 4
-    assert sentence in " ".join(output.split())
+    assert sentence in wording(" ".join(output.split()))
     assert "Traceback" not in output
     trial.assert_nothing_left({})
 
@@ -504,20 +510,20 @@ def test_what_can_not_start_says_why(trial: Trial, description: str, sentence: s
 @pytest.mark.parametrize(
     ("first_line", "code", "sentence"),
     [
-        ("import no_such_library", 4, "No module named 'no_such_library'"),
-        ("raise RuntimeError('not today')", 4, "cannot be imported: RuntimeError: not today"),
-        ("raise SystemExit(5)", 4, "cannot be imported: SystemExit: 5"),
-        ("class Client: pass", 3, "client.py:Client has no method `connect(self, host, timeout)`"),
+        ("import no_such_library", 4, snapshot("No module named 'no_such_library'")),
+        ("raise RuntimeError('not today')", 4, snapshot("cannot be imported: RuntimeError: not today")),
+        ("raise SystemExit(5)", 4, snapshot("cannot be imported: SystemExit: 5")),
+        ("class Client: pass", 3, snapshot("client.py:Client has no method `connect(self, host, timeout)`")),
         (
             "class Client:\n    def connect(self, host, timeout): pass",
             3,
-            "Client has no operation; the workload register needs read and write",
+            snapshot("Client has no operation; the workload register needs read and write"),
         ),
         (
             "class Client:\n    def __init__(self): print(1 / 0)\n    def connect(self, *where): pass\n"
             "    def read(self, key): pass\n    def write(self, key, value): pass",
             4,
-            "n1 did not answer (ZeroDivisionError (mistake in client.py:2): division by zero)",
+            snapshot("n1 did not answer (ZeroDivisionError (mistake in client.py:2): division by zero)"),
         ),
     ],
     ids=["no package", "raises", "exits", "empty", "no operations", "constructor"],
@@ -529,7 +535,7 @@ def test_a_client_that_can_not_work_says_why(trial: Trial, first_line: str, code
     with ended(trial.start(dictionary(1, "none"))) as process:
         output, _ = process.communicate(timeout=100)
     assert process.returncode == code
-    assert sentence in " ".join(output.split())
+    assert sentence in wording(" ".join(output.split()))
     assert "Traceback" not in output
     trial.assert_nothing_left({})
 
@@ -627,9 +633,11 @@ def test_a_cluster_that_runs_already_is_judged_and_left_as_it_was(trial: Trial) 
         code, output = trial.run("up", str(trial.folder / "mine.yaml"))
         assert code == 0, output
         assert sorted(line.split()[2] for line in output.splitlines()[:3]) == ["follower", "follower", "leader"]
-        assert "always work together" in trial.run("check-client", str(trial.folder / "mine.yaml"))[1]
-        assert "was not started by Rashomon" in trial.run("exec", "n1", "true")[1]
-        assert "the replicas run on" in trial.run("down")[1]
+        assert snapshot("always work together") in wording(
+            trial.run("check-client", str(trial.folder / "mine.yaml"))[1]
+        )
+        assert snapshot("was not started by Rashomon") in wording(trial.run("exec", "n1", "true")[1])
+        assert snapshot("the replicas run on") in wording(trial.run("down")[1])
         assert all(can_write(address) for address in addresses)
 
         # Without a port, the address leads to the port that the client asks for.
@@ -668,7 +676,7 @@ def test_a_cluster_that_runs_already_is_reached_by_proxies_where_clients_have_no
             server.kill()
     assert results["verdict"] == "valid", results
     assert results["faults"]["verified"] == 3, results["faults"]
-    assert results["notes"][0].startswith("clients have no network of their own here")
+    assert wording(results["notes"][0]).startswith(snapshot("clients have no network of their own here"))
     assert not notes_on_client(results)
     events = map(json.loads, (tmp_path / "run" / "history.jsonl").read_text("utf-8").splitlines())
     (requests,) = (event["requests"] for event in events if "requests" in event)
@@ -758,7 +766,7 @@ def test_known_bugs_are_found(trial: Trial, system: str) -> None:
     skip_client_check(trial, str(SHIPPED_SYSTEMS / f"{system}.yaml"))
     only = {"etcd": "serializable", "redis": "redis, register, the primary"}[system]
     output = run_shipped_system(trial, find_campaign(Path("known-bugs")).read_text("utf-8"), "--only", only)
-    assert "the proof was complete after" in output
+    assert snapshot("the proof was complete after") in wording(output)
 
 
 WRITE_AND_SHOW_SNAPSHOT = """
@@ -796,7 +804,9 @@ def test_a_missing_program_of_a_shipped_system_is_named_with_the_command_that_in
     with ended(trial.start("systems: {pysyncobj: {version: 0.0.0}}\nreplicas: 1")) as process:
         output, _ = process.communicate(timeout=100)
     assert process.returncode == 4, output
-    assert "`sudo scripts/install-systems pysyncobj` installs what it needs" in " ".join(output.split())
+    assert snapshot("`sudo scripts/install-systems pysyncobj` installs what it needs") in wording(
+        " ".join(output.split())
+    )
 
 
 PATRONI = "/opt/rashomon/patroni-4.1.5/bin/patroni"
@@ -856,5 +866,5 @@ def test_a_bug_in_the_client_is_no_lack_of_progress(trial: Trial) -> None:
     campaign = f"{dictionary(1, 'none')}    recovery_seconds: 2\n        expect: violation\n"
     results = results_of(trial, campaign, codes=[2])
     assert results["verdict"] == "unknown" and results["findings_total"] == 0
-    assert "IndexError (client.py:" in results["reason"] and "Fix the client" in results["reason"]
+    assert "IndexError (client.py:" in results["reason"] and snapshot("Fix the client") in wording(results["reason"])
     assert trial.run("check", str(trial.run_folder()))[0] == 2

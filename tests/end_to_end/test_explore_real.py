@@ -6,10 +6,12 @@ import json
 import signal
 
 import pytest
+from inline_snapshot import snapshot
 
 from tests.end_to_end.test_described_systems import HTTP, skip_client_check
 from tests.support.dictionary import SERVER
 from tests.support.file_store_runs import DESCRIPTION, STORE
+from tests.support.snapshots import wording
 from tests.support.trial import Trial, ended
 from tests.support.waiting import wait_for
 from tests.support.wired import require_networks
@@ -44,15 +46,15 @@ def test_moments_are_learned_and_the_next_call_waits_for_one(tmp_path):
     trial, command = prepare(tmp_path, f"run: exec {STORE}{DESCRIPTION}", 8)
     code, output = trial.run(*command, "--runs", "1")
     assert code == 0, output
-    assert "No finding in 1 run" in output
+    assert snapshot("No finding in 1 run") in wording(output)
     learned = [moment["trigger"] for moment in state_of(trial)["moments"]]
     assert {"file": "data/store.dump", "is": "replaced"} in learned
     assert {"log": "WARNING snapshot written with * keys for None"} in learned
 
     code, output = trial.run(*command, "--runs", "1")
     assert code == 0, output
-    assert "goes on after 1 run" in output
-    assert "killed when data/store.dump is replaced" in output
+    assert snapshot("goes on after 1 run") in wording(output)
+    assert snapshot("killed when data/store.dump is replaced") in wording(output)
     assert trial.has_happened('"fault":"kill"', "n1 replaced data/store.dump")
 
 
@@ -65,11 +67,11 @@ def test_ctrl_c_keeps_a_finding_and_its_campaign_shows_it(tmp_path):
         process.send_signal(signal.SIGINT)
         output = process.stdout.read()
         assert process.wait() == 1, output
-    assert "the next call goes on with it" in output
+    assert snapshot("the next call goes on with it") in wording(output)
     assert "lost write" in state_of(trial)["findings"][0]["anomalies"]
     wait_for(lambda: not trial.running())
 
     (campaign,) = trial.results.glob("plan/*-explore/finding-1.yaml")
     code, output = trial.run("run", str(campaign), "--results", str(trial.results))
     assert code == 0, output
-    assert "violation, as expected" in output
+    assert snapshot("violation, as expected") in wording(output)

@@ -8,11 +8,13 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.errors import RashomonError
 from rashomon.harness.runs.run import NoProgress, run
 from rashomon.harness.systems.redact import _secrets
+from tests.support.snapshots import wording
 from tests.support.wired import require_networks
 
 pytestmark = pytest.mark.slow
@@ -90,20 +92,22 @@ def test_a_service_that_closes_idle_connections_has_no_unknown_outcome(tmp_path:
     assert results["verdict"] == "valid", results["reason"]
     assert results["operations"]["info"] == results["operations"]["fail"] == 0
     files = {path.name: path.read_text("utf-8") for path in (tmp_path / "run").rglob("*.*")}
-    assert "asked with Bearer ***" in files["n1.log"]
+    assert snapshot("asked with Bearer ***") in wording(files["n1.log"])
     assert not [name for name, text in files.items() if "correct horse" in text]
 
 
 @pytest.mark.parametrize(
     ("old", "new", "sentence"),
     [
-        ("exec python3 $HERE/store.py", "true; exec python3 store.py", "did you mean $HERE/store.py?"),
-        ("port: 8000", "port: 8080", "n1 listens at port 8000; a program must listen on all addresses"),
+        ("exec python3 $HERE/store.py", "true; exec python3 store.py", snapshot("did you mean $HERE/store.py?")),
+        ("port: 8000", "port: 8080", snapshot("n1 listens at port 8000; a program must listen on all addresses")),
         (
             "operations:",
             'operations:\n    role: {request: "GET /role", result: ""}',
-            "can't read the answers of n1: RuntimeError: `role` got status 404, which is not in its `results`: let them say "
-            "what it means, as in `results: {404: follower}`",
+            snapshot(
+                "can't read the answers of n1: RuntimeError: `role` got status 404, which is not in its `results`: let them say "
+                "what it means, as in `results: {404: follower}`"
+            ),
         ),
     ],
     ids=["file", "port", "role"],
@@ -111,4 +115,4 @@ def test_a_service_that_closes_idle_connections_has_no_unknown_outcome(tmp_path:
 def test_a_start_that_fails_says_what_to_change(tmp_path: Path, old: str, new: str, sentence: str) -> None:
     with pytest.raises(RashomonError) as error:
         results_of(tmp_path, f"ready_seconds: {10 if '8080' in new else 30}{DESCRIPTION.replace(old, new)}")
-    assert sentence in str(error.value)
+    assert sentence in wording(str(error.value))

@@ -7,8 +7,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from inline_snapshot import snapshot
 
 from tests.support.file_store_runs import STORE, run_until
+from tests.support.snapshots import wording
 
 pytestmark = pytest.mark.slow
 
@@ -39,16 +41,22 @@ def results_of(folder: Path) -> dict[str, Any]:
 def test_a_standstill_is_told_with_the_log_and_with_what_can_be_read(tmp_path: Path) -> None:
     results = results_of(tmp_path)
     assert results["verdict"] == "violation", results["reason"]
-    for words in ("operations ended with: ", "new clients can still read: ", 'n1 logged "ERROR journal is locked"'):
-        assert words in results["reason"]
+    for words in (
+        snapshot("operations ended with: "),
+        snapshot("new clients can still read: "),
+        snapshot('n1 logged "ERROR journal is locked"'),
+    ):
+        assert words in wording(results["reason"])
     assert [(kind["text"], kind["faults"]) for kind in results["log_warnings"]] == [
-        ("ERROR journal is locked", ["kill n1"])
+        (snapshot("ERROR journal is locked"), ["kill n1"])
     ]
-    assert "after kill n1: ERROR journal is locked" in (tmp_path / "run/report.html").read_text()
+    assert snapshot("after kill n1: ERROR journal is locked") in wording((tmp_path / "run/report.html").read_text())
 
 
 def test_a_standstill_on_a_full_disk_proves_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(shutil, "disk_usage", lambda path: type("Usage", (), {"free": 0}))
     results = results_of(tmp_path)
     assert results["verdict"] == "unknown"
-    assert "the logs have 0 MB" in results["reason"] and "is full: free some space" in results["reason"]
+    assert snapshot("the logs have 0 MB") in wording(results["reason"]) and snapshot(
+        "is full: free some space"
+    ) in wording(results["reason"])

@@ -11,12 +11,14 @@ from typing import Any
 
 import pytest
 import yaml
+from inline_snapshot import snapshot
 
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.errors import BadInput
 from rashomon.harness.runs.run import NoProgress, run
 from rashomon.harness.spec import ClientsSpec, FaultChoice, FaultStream, Named, NemesisSpec, RunSpec, SystemSpec
 from tests.support.manual import code_blocks
+from tests.support.snapshots import message_matches
 
 pytestmark = pytest.mark.slow
 
@@ -96,15 +98,15 @@ def test_a_campaign_names_a_system_where_a_protocol_stands(tmp_path: Path) -> No
 @pytest.mark.parametrize(
     ("entry", "sentence"),
     [
-        ({"cluster": "simulated"}, "has no simulated cluster: use cluster local"),
-        ({"faults": "clock"}, "the clocks of .* can't be set"),
+        ({"cluster": "simulated"}, snapshot("has no simulated cluster: use cluster local")),
+        ({"faults": "clock"}, snapshot("the clocks of .* can't be set")),
         ({"faults": {"kill": {"target": "leader"}}}, "leader"),
-        ({"systems": {DICTIONARY: {"bugs": "sync-skipped"}}}, "is a bug of"),
-        ({"systems": {DICTIONARY: {"speed": 3}}}, "takes no options: remove 'speed'"),
+        ({"systems": {DICTIONARY: {"bugs": "sync-skipped"}}}, snapshot("is a bug of")),
+        ({"systems": {DICTIONARY: {"speed": 3}}}, snapshot("takes no options: remove 'speed'")),
     ],
 )
 def test_what_a_system_does_not_support_is_refused_before_anything_starts(
     tmp_path: Path, entry: dict[str, object], sentence: str
 ) -> None:
-    with pytest.raises(BadInput, match=sentence):
+    with pytest.raises(BadInput, check=message_matches(sentence)):
         cases_of(tmp_path, **entry)

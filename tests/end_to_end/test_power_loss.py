@@ -9,11 +9,13 @@ import threading
 from pathlib import Path
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.runs.run import NoProgress, run
 from rashomon.node.journal import Journal
 from rashomon.node.synced import lose_unsynced
+from tests.support.snapshots import wording
 
 pytestmark = pytest.mark.slow
 
@@ -51,7 +53,9 @@ def test_a_replica_that_damages_its_own_journal_has_no_excuse(tmp_path: Path, mo
     (case,) = load_campaign(tmp_path / "campaign.yaml")
     results = run(case, tmp_path / "run", NoProgress(), threading.Event())
     assert results["verdict"] == "violation"
-    assert "its first bytes are damaged" in results["reason"] and "has synced it like that" in results["reason"]
+    assert snapshot("its first bytes are damaged") in wording(results["reason"]) and snapshot(
+        "has synced it like that"
+    ) in wording(results["reason"])
 
 
 def test_a_kill_at_any_moment_leaves_what_was_synced(tmp_path: Path) -> None:

@@ -5,10 +5,12 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.harness.errors import RunFailed
 from rashomon.harness.history.events import Event
 from tests.support.file_store_runs import STORE, completed, run_until
+from tests.support.snapshots import message_contains, message_matches, wording
 from tests.support.wired import require_strace
 
 pytestmark = pytest.mark.slow
@@ -45,7 +47,7 @@ def test_a_run_says_that_no_power_loss_discarded_anything(tmp_path: Path) -> Non
 
 def test_a_program_that_cannot_do_without_io_uring_gets_a_hint(tmp_path: Path) -> None:
     program = "import ctypes, os; os._exit(-ctypes.CDLL(None).syscall(425, 8, ctypes.create_string_buffer(120)))"
-    with pytest.raises(RunFailed, match="`power: true` disables io_uring"):
+    with pytest.raises(RunFailed, check=message_contains(snapshot("`power: true` disables io_uring"))):
         run_until(tmp_path, bool, f'exec $PYTHON -ISc "{program}"', faults=POWER)
 
 
@@ -61,17 +63,20 @@ def test_a_store_that_syncs_holds_also_after_a_pause_and_every_mapped_file_is_na
     faults = {"both": [POWER, {"pause": {"at_seconds": [0], "for_seconds": 0.1}}]}
     results, history = run_until(tmp_path, has_read_after_restart, script, faults=faults)
     assert results["verdict"] == "valid", results["reason"]
-    assert "bytes that were not synced" in str(completed(history, "inject"))
+    assert snapshot("bytes that were not synced") in wording(str(completed(history, "inject")))
     tables = ", ".join(f"n1/table{number}" for number in range(5))
     assert any(f"can't be followed: {tables} (mapped into memory)" in note for note in results["notes"])
 
 
 def test_a_traced_replica_that_dies_has_its_exit_code_though_its_child_lives(tmp_path: Path) -> None:
-    with pytest.raises(RunFailed, match=r"n1 .*exit code 5.*no such table"):
+    with pytest.raises(RunFailed, check=message_matches(snapshot(r"n1 .*exit code 5.*no such table"))):
         run_until(tmp_path, bool, "sleep 999 & echo no such table; exit 5", faults=POWER)
 
 
 def test_without_strace_no_replica_starts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("rashomon.harness.clusters.power.why_no_tracing", lambda: "strace is not installed")
-    with pytest.raises(RunFailed, match="`power: true` needs strace for this system, but strace is not installed"):
+    with pytest.raises(
+        RunFailed,
+        check=message_contains(snapshot("`power: true` needs strace for this system, but strace is not installed")),
+    ):
         run_until(tmp_path, bool, faults=POWER)

@@ -7,9 +7,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from inline_snapshot import snapshot
 
 from tests.end_to_end.test_described_systems import skip_client_check
 from tests.support import ROOT
+from tests.support.snapshots import wording
 from tests.support.trial import Trial
 from tests.support.wired import require_networks
 
@@ -90,4 +92,4 @@ def test_a_run_is_judged_again_repeated_and_written_for_other_tools(trial: Trial
     assert trial.run("check", str(edn), "--model", "serializable")[0] == 1
 
     code, output = trial.run("replay", str(folder), "--results", str(trial.results))
-    assert "the same sequence of operations for each of 10 processes" in output, output
+    assert snapshot("the same sequence of operations for each of 10 processes") in wording(output), output

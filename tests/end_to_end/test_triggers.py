@@ -6,10 +6,12 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.harness.runs.replay import compare_runs, read_spec
 from rashomon.harness.systems.redact import _secrets
 from tests.support.file_store_runs import STORE, completed, run_until
+from tests.support.snapshots import wording
 
 pytestmark = pytest.mark.slow
 
@@ -41,7 +43,7 @@ def test_a_flood_of_lines_with_a_secret_causes_one_fault_at_a_time(tmp_path: Pat
     _, history = run_until(tmp_path, lambda history: len(completed(history, "heal")) > 1, script, faults=faults)
     steps = [(event["f"], event["number"]) for event in history if event["process"] == "nemesis"]
     assert steps[:8] == [(f, number) for number in (1, 2) for f in ("inject", "inject", "heal", "heal")]
-    assert completed(history, "inject")[0]["trigger"] == 'n1 wrote "tick for ***"'
+    assert completed(history, "inject")[0]["trigger"] == snapshot('n1 wrote "tick for ***"')
     assert not [file for file in (tmp_path / "run").rglob("*.*") if "correct horse" in file.read_text()]
 
 
@@ -64,10 +66,12 @@ def test_triggers_that_never_come_name_what_did(tmp_path: Path) -> None:
     )
     assert results["verdict"] == "unknown"
     for sentence in (
-        'kill waited in vain for the line "snapshot saved"; the nearest that came: "WARNING snapshot written with ',
-        'store.dump to be removed; the nearest that came: "data/store.dump is replaced"',
-        '"starting": it came only while it was not awaited',
-        "or not at the leader",
+        snapshot(
+            'kill waited in vain for the line "snapshot saved"; the nearest that came: "WARNING snapshot written with '
+        ),
+        snapshot('store.dump to be removed; the nearest that came: "data/store.dump is replaced"'),
+        snapshot('"starting": it came only while it was not awaited'),
+        snapshot("or not at the leader"),
     ):
-        assert sentence in results["reason"]
+        assert sentence in wording(results["reason"])
     assert "correct horse" not in results["reason"]

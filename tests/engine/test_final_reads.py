@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from inline_snapshot import snapshot
 from pydantic import Field
 
 from rashomon import check
@@ -20,6 +21,7 @@ from rashomon.harness.runs.results import notes_in
 from rashomon.harness.simulator.run import simulate, write_result
 from rashomon.node.protocol import Outcome, ProtocolOptions
 from tests.support.broken_stores import Correct, ForgetsOnRestart
+from tests.support.snapshots import wording
 
 RECOVERY_SECONDS = 30
 TRANSACTION_WORKLOADS = ["list-append", "rw-register", "bank"]
@@ -175,7 +177,7 @@ def test_a_replica_that_never_comes_back_is_named(tmp_path, system):
     assert run.silent == ["n3"]
     assert run.seconds >= RECOVERY_SECONDS - 1
     assert run.results["liveness"].verdict == "valid"
-    assert "n3 served no operation after healing" in run.results["liveness"].sentence
+    assert snapshot("n3 served no operation after healing") in wording(run.results["liveness"].sentence)
 
 
 def test_a_replica_that_never_served_is_named_but_not_waited_for(tmp_path):
@@ -258,7 +260,7 @@ def test_a_stored_run_that_lost_a_write_is_a_violation_whatever_level_is_named(t
     spec.save(tmp_path / "run.yaml")
     result = check(tmp_path, model)
     assert (result.verdict, result.findings[0].anomaly) == ("violation", "lost write")
-    assert "found it on no replica" in result.findings[0].sentence
+    assert snapshot("found it on no replica") in wording(result.findings[0].sentence)
 
 
 @pytest.mark.slow
@@ -307,7 +309,7 @@ def test_waiting_for_one_replica_is_no_outage(tmp_path):
 def test_a_run_in_which_no_final_read_succeeds_is_unknown(tmp_path, workload):
     result = Run(spec_for(tmp_path, RejectsReadsAfterRestart, workload, options="{seconds: 1000}")).results["liveness"]
     assert result.verdict == "unknown"
-    assert "no final read succeeded within 30 s" in result.sentence
+    assert snapshot("no final read succeeded within 30 s") in wording(result.sentence)
     assert "cannot read" in result.sentence
 
 
@@ -323,14 +325,16 @@ def test_a_write_that_only_a_replica_had_which_then_stopped_answering_may_be_los
     events = [*whole.events[: whole.begin + 1], *early_read, *whole.events[whole.begin + 1 :]]
     result = Run(spec, [{**event, "index": index} for index, event in enumerate(events)]).results["isolation"]
     assert result.verdict == "unknown"
-    assert "n2 had it before it stopped answering" in result.sentence
+    assert snapshot("n2 had it before it stopped answering") in wording(result.sentence)
 
 
 def test_the_finding_names_the_replicas_that_could_not_be_read(tmp_path):
     spec = spec_for(tmp_path, LoadsItsDataLate, "list-append", options="{seconds: 1000}")
     events = Run(spec).events
     events.append({**observation(SILENT, "", ["n2"]), "index": len(events), "time": events[-1]["time"]})
-    assert "that answered (n2 did not)" in Run(spec, events).results["isolation"].findings[0].sentence
+    assert snapshot("that answered (n2 did not)") in wording(
+        Run(spec, events).results["isolation"].findings[0].sentence
+    )
 
 
 def test_all_keys_of_transactions_are_read_or_a_note_says_how_many_are_not(tmp_path):

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.faults.cluster import Link, Mode
 from rashomon.faults.fault import RunContext
@@ -20,6 +21,7 @@ from rashomon.harness.history.faults import find_injections
 from rashomon.harness.history.validate import validate
 from rashomon.harness.spec import FaultChoice, FaultStream, NemesisSpec
 from tests.support.fake_cluster import FakeCluster
+from tests.support.snapshots import wording
 
 LIMIT_SECONDS = 20.0
 LONG = 600.0
@@ -97,7 +99,7 @@ def test_the_life_of_an_injection_is_in_the_history(tmp_path: Path) -> None:
         "links": ["n1->n2", "n1->n3", "n2->n1", "n3->n1"],
     }
     assert evidence["effective"] is True
-    assert evidence["detail"] == "4 of 4 cut links let no ping through; 2 of 2 other links did"
+    assert evidence["detail"] == snapshot("4 of 4 cut links let no ping through; 2 of 2 other links did")
     assert len(evidence["measurements"]) == 6
     evidence, healed_at = healed.pop("evidence"), healed.pop("applied")
     assert healed == {"type": "ok", "f": "heal", **common}
@@ -111,7 +113,7 @@ def test_active_faults_are_listed_and_healed_at_the_end(tmp_path: Path) -> None:
     run.nemesis.start()
     run.wait_for("ok", "inject", 1)
     run.wait_for("ok", "inject", 2)
-    assert run.nemesis.active() == ["kill n2", "partition halves: n1 n2 | n3 n4 n5, drop"]
+    assert run.nemesis.active() == ["kill n2", snapshot("partition halves: n1 n2 | n3 n4 n5, drop")]
     assert not run.cluster.is_healthy()
     assert run.stop() == []
     assert run.cluster.is_healthy()
@@ -159,7 +161,7 @@ def test_a_failed_injection_is_recorded_and_healed(tmp_path: Path) -> None:
     run.cluster.network.broken = True
     run.nemesis.start()
     failed = run.wait_for("fail", "inject", 1)
-    assert failed["error"] == "the proxies don't answer: this is a test"
+    assert failed["error"] == snapshot("the proxies don't answer: this is a test")
     assert run.cluster.network.impaired_links(), "half of it was done"
     run.cluster.network.broken = False
     assert run.stop() == []
@@ -188,7 +190,7 @@ def test_a_failed_measurement_is_no_evidence(tmp_path: Path) -> None:
     run.cluster.hooks["ping"] = fall_over
     run.nemesis.start()
     evidence = run.wait_for("info", "inject", 1)["evidence"]
-    assert (evidence["effective"], evidence["detail"]) == (None, "not measured: ZeroDivisionError: oh")
+    assert (evidence["effective"], evidence["detail"]) == (None, snapshot("not measured: ZeroDivisionError: oh"))
     assert run.stop() == []
     assert run.cluster.is_healthy()
 
@@ -246,9 +248,9 @@ def test_a_failed_healing_is_recorded_and_repeated_at_the_end(tmp_path: Path) ->
     run = Run(tmp_path, at(0, "kill", for_seconds=0.01, target="n2"))
     run.cluster.silent.add("n2")
     run.nemesis.start()
-    assert "did not answer" in run.wait_for("fail", "heal", 1)["error"]
+    assert snapshot("did not answer") in wording(run.wait_for("fail", "heal", 1)["error"])
     problems = run.nemesis.stop_and_heal(LIMIT_SECONDS)
-    assert problems == ["n2 did not answer within 20 s after its restart"]
+    assert problems == [snapshot("n2 did not answer within 20 s after its restart")]
     run.cluster.silent.clear()
     assert run.stop() == []
     assert run.cluster.is_healthy()
@@ -266,7 +268,7 @@ def test_a_healing_that_hangs_is_cleared_by_force(tmp_path: Path) -> None:
     run.nemesis.start()
     assert reached.wait(LIMIT_SECONDS)
     problems = run.nemesis.stop_and_heal(0.05)
-    assert problems == ["not healed within 0.05 s, and cleared by force: partition 1"]
+    assert problems == [snapshot("not healed within 0.05 s, and cleared by force: partition 1")]
     assert run.cluster.is_healthy()
     go_on.set()
     assert run.stop() == []
@@ -330,10 +332,12 @@ def test_check_returns_all_problems_and_touches_nothing(tmp_path: Path) -> None:
         *[at(1, "kill") for _ in range(MAX_ACTIVE_FAULTS)],
     )
     assert run.nemesis.check() == [
-        "unknown target 'n9' (the replicas are n1 to n5): did you mean 'n5'?",
-        "unknown fault 'partitoin': did you mean 'partition'?",
-        "the faults 'trial' have no schedule: say `every_seconds` or `at_seconds`",
-        "the faults 'trial' would be 35 at the same time, more than 32: raise `every_seconds` or shorten `for_seconds`",
+        snapshot("unknown target 'n9' (the replicas are n1 to n5): did you mean 'n5'?"),
+        snapshot("unknown fault 'partitoin': did you mean 'partition'?"),
+        snapshot("the faults 'trial' have no schedule: say `every_seconds` or `at_seconds`"),
+        snapshot(
+            "the faults 'trial' would be 35 at the same time, more than 32: raise `every_seconds` or shorten `for_seconds`"
+        ),
     ]
     assert run.cluster.actions == []
     assert Run(tmp_path, at(0, "kill")).nemesis.check() == []
@@ -343,6 +347,6 @@ def test_injections_beyond_the_limit_fail(tmp_path: Path) -> None:
     run = Run(tmp_path, *[at(0, "kill", target="n1") for _ in range(MAX_ACTIVE_FAULTS + 2)])
     run.nemesis.start()
     failed = run.wait_for("fail", "inject", MAX_ACTIVE_FAULTS + 2)
-    assert failed["error"] == "32 faults are at work already"
+    assert failed["error"] == snapshot("32 faults are at work already")
     assert run.stop() == []
     assert run.cluster.is_healthy()

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.harness.campaign.checks import check_options
 from rashomon.harness.campaign.load import Overrides, load_campaign
@@ -18,6 +19,7 @@ from rashomon.harness.errors import BadInput
 from rashomon.harness.history.events import Event
 from rashomon.harness.runs.replay import read_spec
 from rashomon.harness.spec import RunSpec
+from tests.support.snapshots import message_matches, wording
 from tests.support.specs import spec_of
 
 SCENARIO = """
@@ -47,7 +49,7 @@ def load(tmp_path: Path, text: str, overrides: Overrides | None = None) -> list[
 def test_a_case_with_a_scenario_has_its_own_name_faults_and_checkers(tmp_path: Path) -> None:
     drawn, spec = load(tmp_path, SCENARIO)
     assert drawn.scenario is None and drawn.nemesis.streams and drawn.minimum_operations == 30
-    assert spec.scenario is not None and spec.case == "multi-paxos, register, a write and a read, seed 1"
+    assert spec.scenario is not None and spec.case == snapshot("multi-paxos, register, a write and a read, seed 1")
     assert spec.nemesis.streams == [] and spec.minimum_operations == 0 and spec.simulation.liveness_seconds == 0
     assert spec.checks.checkers == ["linearizable", "availability", "faults", "invariants", "liveness", "scenario"]
     assert [one.f for one in spec.scenario.operations_by_time()] == ["write", "read"]
@@ -65,32 +67,52 @@ def test_only_the_functions_that_a_scenario_calls_must_be_offered(tmp_path: Path
     text = SCENARIO.replace("systems: multi-paxos", "systems: quorum").replace("- faults: kill", "")
     (spec,) = load(tmp_path, text)  # quorum has no compare-and-set, of which the default workload has some
     check_case(spec)
-    with pytest.raises(BadInput, match=r"trial.yaml:12: quorum has no 'cas' of 'kv'"):
+    with pytest.raises(BadInput, check=message_matches(snapshot(r"trial.yaml:12: quorum has no 'cas' of 'kv'"))):
         load(tmp_path, text.replace("f: read, key: x,", "f: cas, key: x, value: [1, 2],"))
 
 
 @pytest.mark.parametrize(
     ("before", "after", "sentence"),
     [
-        ("fault: kill", "fault: kil", "unknown fault 'kil': did you mean 'kill'?"),
-        ("{target: n3}", "{targets: n3}", "unknown option of fault 'kill': 'targets': did you mean 'target'?"),
+        ("fault: kill", "fault: kil", snapshot("unknown fault 'kil': did you mean 'kill'?")),
+        (
+            "{target: n3}",
+            "{targets: n3}",
+            snapshot("unknown option of fault 'kill': 'targets': did you mean 'target'?"),
+        ),
         ("{target: n3}", "{target: n7}", "unknown target 'n7'"),
-        ("until_seconds: 4", "until_seconds: 1", "it has to end after it began, and no later than the run at 5 s"),
-        ("until_seconds: 4", "until_seconds: 6", "it has to end after it began, and no later than the run at 5 s"),
+        (
+            "until_seconds: 4",
+            "until_seconds: 1",
+            snapshot("it has to end after it began, and no later than the run at 5 s"),
+        ),
+        (
+            "until_seconds: 4",
+            "until_seconds: 6",
+            snapshot("it has to end after it began, and no later than the run at 5 s"),
+        ),
         ("replica: n2", "replica: n9", "unknown replica 'n9'"),
-        ("f: read", "f: raed", "unknown function of machine 'kv': 'raed': did you mean 'read'?"),
-        ("at_seconds: 2", "at_seconds: 7", "an operation at 7 s: the run ends at 5 s"),
-        ("outcome: ok, results", "outcome: fail, results", "only an operation with `outcome: ok` has `results`"),
+        ("f: read", "f: raed", snapshot("unknown function of machine 'kv': 'raed': did you mean 'read'?")),
+        ("at_seconds: 2", "at_seconds: 7", snapshot("an operation at 7 s: the run ends at 5 s")),
+        (
+            "outcome: ok, results",
+            "outcome: fail, results",
+            snapshot("only an operation with `outcome: ok` has `results`"),
+        ),
         ("outcome: ok, results", "outcome: yes, results", "outcome True"),
-        ("process: 2,", "process: 2, proces: 3,", "unknown key 'proces': did you mean 'process'?"),
-        ("- scenario:", "- faults: kill\n        scenario:", "a scenario has its own faults: remove `faults`"),
+        ("process: 2,", "process: 2, proces: 3,", snapshot("unknown key 'proces': did you mean 'process'?")),
+        (
+            "- scenario:",
+            "- faults: kill\n        scenario:",
+            snapshot("a scenario has its own faults: remove `faults`"),
+        ),
     ],
 )
 def test_a_mistake_is_one_sentence_with_its_line(tmp_path: Path, before: str, after: str, sentence: str) -> None:
     assert before in SCENARIO
     with pytest.raises(BadInput) as caught:
         load(tmp_path, SCENARIO.replace(before, after))
-    assert sentence in str(caught.value) and str(caught.value).startswith(f"{tmp_path / 'trial.yaml'}:")
+    assert sentence in wording(str(caught.value)) and str(caught.value).startswith(f"{tmp_path / 'trial.yaml'}:")
 
 
 def check(results: list[tuple[Any, ...]]) -> CheckResult:
@@ -111,21 +133,21 @@ def check(results: list[tuple[Any, ...]]) -> CheckResult:
 
 def test_a_run_with_the_outcomes_of_its_scenario_is_valid() -> None:
     result = check([(1, "write", "ok", None), (2, "read", "ok", "a"), (2, "read", "info", None)])
-    assert (result.verdict, result.sentence) == ("valid", "all 2 outcomes are those that the scenario tells")
+    assert (result.verdict, result.sentence) == ("valid", snapshot("all 2 outcomes are those that the scenario tells"))
 
 
 @pytest.mark.parametrize(
     ("results", "sentence"),
     [
-        ([(1, "write", "info", None), (2, "read", "ok", "a")], 'operation 1 of the scenario, write x "a" by p1, was info'),
-        ([(1, "write", "ok", None), (2, "read", "ok", None)], "operation 2 of the scenario, read x by p2, returned null"),
-        ([(1, "write", "ok", None), (2, "read", "ok", True)], "returned true and not \"a\" or 1"),
-        ([(1, "write", "ok", None)], "operation 2 of the scenario, read x by p2, was not begun"),
+        ([(1, "write", "info", None), (2, "read", "ok", "a")], snapshot('operation 1 of the scenario, write x "a" by p1, was info')),
+        ([(1, "write", "ok", None), (2, "read", "ok", None)], snapshot("operation 2 of the scenario, read x by p2, returned null")),
+        ([(1, "write", "ok", None), (2, "read", "ok", True)], snapshot("returned true and not \"a\" or 1")),
+        ([(1, "write", "ok", None)], snapshot("operation 2 of the scenario, read x by p2, was not begun")),
     ],
 )  # fmt: skip
 def test_other_outcomes_are_unknown_and_no_violation(results: list[tuple[Any, ...]], sentence: str) -> None:
     result = check(results)
-    assert result.verdict == "unknown" and sentence in result.sentence
+    assert result.verdict == "unknown" and sentence in wording(result.sentence)
 
 
 def test_without_a_scenario_the_verdict_is_unknown() -> None:

@@ -6,6 +6,7 @@ import threading
 from typing import Any, Self
 
 import pytest
+from inline_snapshot import snapshot
 from pydantic import Field, model_validator
 
 from rashomon.harness.explore.draw_run import describe_contradictions, draw_run
@@ -23,6 +24,7 @@ from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.protocols.raft import Raft, RaftOptions
 from tests.explore.test_false_alarms import with_workload
 from tests.support.own_protocols import ForgetsRequests, KeptCopies, LosesTheEnd, NumbersAnew, Registers, TakesAnyAnswer
+from tests.support.snapshots import wording
 
 
 class LeadsThoughDeaf(Raft):
@@ -50,7 +52,7 @@ def first_finding(case: RunSpec, runs: int) -> tuple[int, str]:
 
 @pytest.mark.slow
 def test_a_cluster_must_answer_while_a_cut_lasts() -> None:
-    assert first_finding(promise_of(LeadsThoughDeaf), 20)[1] == "liveness: no progress"
+    assert first_finding(promise_of(LeadsThoughDeaf), 20)[1] == snapshot("liveness: no progress")
 
 
 class FullBatches(Raft):
@@ -170,12 +172,14 @@ def test_a_correct_protocol_of_somebody_else_has_no_finding(case: RunSpec) -> No
 
 @pytest.mark.slow
 def test_a_restarted_replica_is_compared_with_what_it_was() -> None:
-    assert "invariants: after a restart the state is what it was" in kinds(promise_of(LosesTheEnd), 5)
+    assert snapshot("invariants: after a restart the state is what it was") in wording(
+        kinds(promise_of(LosesTheEnd), 5)
+    )
 
 
 @pytest.mark.slow
 def test_a_request_is_executed_once_whatever_the_protocol() -> None:
-    assert "invariants: a request is executed once" in kinds(promise_of(ForgetsRequests), 5)
+    assert snapshot("invariants: a request is executed once") in wording(kinds(promise_of(ForgetsRequests), 5))
 
 
 @pytest.mark.slow
@@ -228,7 +232,9 @@ def test_options_of_a_class_that_says_nothing_are_not_drawn() -> None:
 def test_explore_names_the_attribute_that_changes_this() -> None:
     assert all(describe_undrawn(name) is None for name in PROTOCOLS.paths)
     sentence = describe_undrawn(f"{__name__}:Eager")
-    assert sentence is not None and "Eager: eager had the same value in every run; set `promise_depends_on`" in sentence
+    assert sentence is not None and snapshot(
+        "Eager: eager had the same value in every run; set `promise_depends_on`"
+    ) in wording(sentence)
 
 
 def test_options_that_contradict_each_other_are_left_out_and_said_once() -> None:
@@ -248,7 +254,7 @@ def test_drawn_timeouts_fit_those_of_the_campaign() -> None:
     slow = case.model_copy(update={"system": case.system.model_copy(update={"options": options})})
     for seed in range(1, 51):
         RaftOptions.model_validate(draw_run(slow, seed).system.options)
-    assert "election_seconds must be larger" in str(describe_contradictions(slow, range(1, 51)))
+    assert snapshot("election_seconds must be larger") in wording(str(describe_contradictions(slow, range(1, 51))))
 
 
 def test_only_sizes_that_the_option_allows_are_drawn() -> None:
@@ -264,7 +270,7 @@ def test_a_size_that_makes_a_run_endless_is_named(monkeypatch: pytest.MonkeyPatc
     exploration.run(threading.Event(), lambda case, seed, new: None, lambda: None)
     (result,) = exploration.cases
     assert result.verdict == "unknown"
-    assert "it did not end within 2 s; drawn for" in result.reason and "most 1000" in result.reason
+    assert snapshot("it did not end within 2 s; drawn for") in wording(result.reason) and "most 1000" in result.reason
 
 
 class FullTable(Raft):

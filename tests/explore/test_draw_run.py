@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.faults.fault import RunContext
 from rashomon.faults.schedule import max_concurrent, plan_injections
@@ -52,7 +53,7 @@ def test_a_drawn_run_is_an_ordinary_run() -> None:
     case = case_with(*DEFAULT_FAULTS, case="multi-paxos, register, everything, seed 1")
     spec = draw_run(case, 1742)
     assert RunSpec.model_validate(spec.model_dump(mode="json")) == spec
-    assert spec.case == "multi-paxos, register, everything, seed 1742"
+    assert spec.case == snapshot("multi-paxos, register, everything, seed 1742")
     assert (spec.seed, spec.cluster, spec.explore) == (1742, "simulated", None)
 
 

@@ -9,6 +9,7 @@ from multiprocessing import get_context
 from typing import Any
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.exploration import (
@@ -23,6 +24,7 @@ from rashomon.harness.explore.summary import as_json, exit_code
 from rashomon.harness.spec import RunSpec
 from tests.support import fake_runs
 from tests.support.fake_runs import LOST, NEVER, STALE, ShuffledExecutor
+from tests.support.snapshots import wording
 from tests.support.specs import spec_of
 
 
@@ -144,7 +146,7 @@ def test_a_case_that_expects_a_violation_needs_one() -> None:
 def test_runs_with_hardly_any_successful_operation_prove_nothing() -> None:
     exploration, _ = explore(fake_runs.few_operations_succeed, runs=7)
     assert exploration.cases[0].verdict == "unknown"
-    assert exploration.cases[0].reason == "none of 7 runs had 10 successful operations: fewer prove nothing"
+    assert exploration.cases[0].reason == snapshot("none of 7 runs had 10 successful operations: fewer prove nothing")
     assert exit_code(exploration) == 2
 
 
@@ -152,7 +154,7 @@ def test_a_run_that_could_not_be_judged_is_reported_with_its_seed() -> None:
     exploration, _ = explore(fake_runs.third_is_undecided, runs=7)
     (case,) = exploration.cases
     assert (case.verdict, case.undecided_total, case.undecided[0][0]) == ("unknown", 1, 3)
-    assert "seed 3: linearizable: it took too long" in case.reason
+    assert snapshot("seed 3: linearizable: it took too long") in wording(case.reason)
     assert exit_code(exploration) == 2
 
 
@@ -160,7 +162,7 @@ def test_a_run_that_raises_is_reported_with_its_seed_and_the_others_go_on() -> N
     exploration, _ = explore(fake_runs.third_raises, runs=7)
     (case,) = exploration.cases
     assert (case.runs, case.failed_total, case.failed[0][0]) == (7, 1, 3)
-    assert "ZeroDivisionError: a protocol divides by zero" in case.reason
+    assert snapshot("ZeroDivisionError: a protocol divides by zero") in wording(case.reason)
     assert exit_code(exploration) == 4
 
 
@@ -179,11 +181,11 @@ def test_the_summary_has_the_commands_that_repeat_and_shrink_a_finding() -> None
     assert finding == {
         "checker": "linearizable",
         "anomaly": "stale read",
-        "sentence": "there was a stale read.",
+        "sentence": snapshot("there was a stale read."),
         "seed": 12,
         "runs": 1,
         "folder": "results/c/a run",
         "problem": None,
-        "repeat": "rashomon replay 'results/c/a run'",
-        "shrink": "rashomon shrink 'results/c/a run'",
+        "repeat": snapshot("rashomon replay 'results/c/a run'"),
+        "shrink": snapshot("rashomon shrink 'results/c/a run'"),
     }

@@ -15,6 +15,7 @@ from typing import Any
 
 import pytest
 from click.testing import CliRunner, Result
+from inline_snapshot import snapshot
 
 from rashomon.harness.cli.explore import cases_of
 from rashomon.harness.cli.main import main
@@ -22,6 +23,7 @@ from rashomon.harness.explore.exploration import CaseResult, DistinctFinding, Ex
 from rashomon.harness.explore.save import NOT_REPRODUCED, save_run
 from rashomon.harness.explore.simulate_and_check import FindingKind
 from rashomon.node.protocols.primary_backup import PrimaryBackup
+from tests.support.snapshots import wording
 from tests.support.specs import spec_of
 from tests.support.waiting import wait_for
 
@@ -118,7 +120,7 @@ def test_json_is_the_whole_output_and_has_the_coverage(tmp_path: Path) -> None:
     told = rashomon("explore", campaign, "--runs", 3, "--jobs", 1, "--json", "--results", tmp_path / "results")
     assert told.exit_code == 0, told.output
     (case,) = json.loads(told.output)["cases"]
-    assert (case["case"], case["runs"], case["first_seed"]) == ("multi-paxos, register, storm", 3, 1)
+    assert (case["case"], case["runs"], case["first_seed"]) == (snapshot("multi-paxos, register, storm"), 3, 1)
     coverage = case["coverage"]
     assert coverage["sizes"] == {"3 replicas": {"runs": 3}}
     assert coverage["messages"]["heartbeat"]["sent"] > 100
@@ -129,7 +131,7 @@ def test_json_is_the_whole_output_and_has_the_coverage(tmp_path: Path) -> None:
 def test_a_dry_run_prints_the_drawn_run(tmp_path: Path) -> None:
     told = rashomon("explore", campaign_in(tmp_path), "--seed", 1742, "--dry-run")
     assert told.exit_code == 0
-    assert "--- # multi-paxos(majority-off-by-one), register, storm" in told.output
+    assert snapshot("--- # multi-paxos(majority-off-by-one), register, storm") in wording(told.output)
     assert "seed: 1742" in told.output
 
 
@@ -139,36 +141,36 @@ def test_a_dry_run_prints_the_drawn_run(tmp_path: Path) -> None:
         (["--runs", "0"], "--runs"),
         (["--minutes", "nan"], "nan"),
         (["--jobs", "0"], "--jobs"),
-        (["--only", "raft"], "--only 'raft' fits no case"),
+        (["--only", "raft"], snapshot("--only 'raft' fits no case")),
     ],
 )
 def test_impossible_arguments_are_one_sentence_and_code_3(tmp_path: Path, arguments: list[str], part: str) -> None:
     told = rashomon("explore", campaign_in(tmp_path), *arguments)
     assert told.exit_code == 3
-    assert part in told.output
+    assert part in wording(told.output)
     assert len(told.output.splitlines()) == 1
 
 
 @pytest.mark.parametrize(
     ("line", "part"),
     [
-        ("explore: {netwrk: false}", "did you mean 'network'?"),
-        ("explore: {replicas: [0]}", "greater than or equal to 1"),
-        ("explore: {options: {windw: [1]}}", "did you mean 'window'?"),
+        ("explore: {netwrk: false}", snapshot("did you mean 'network'?")),
+        ("explore: {replicas: [0]}", snapshot("greater than or equal to 1")),
+        ("explore: {options: {windw: [1]}}", snapshot("did you mean 'window'?")),
         ("explore: {options: {window: [0]}}", "window 0"),
-        ("explore: {options: {window: []}}", "at least 1 item"),
+        ("explore: {options: {window: []}}", snapshot("at least 1 item")),
     ],
 )
 def test_mistakes_in_a_campaign_are_reported_with_their_line(tmp_path: Path, line: str, part: str) -> None:
     told = rashomon("explore", campaign_in(tmp_path, FLAWED + line + "\n"))
     assert told.exit_code == 3
-    assert part in told.output
+    assert part in wording(told.output)
     assert "campaign.yaml:9: " in told.output
 
 
 def test_a_campaign_without_faults_has_the_default_ones_and_its_seeds_are_one_case(tmp_path: Path) -> None:
     (case,) = cases_of(campaign_in(tmp_path, "systems: multi-paxos\nseeds: [7, 8, 9]\n"))
-    assert (case.seed, case.case) == (7, "multi-paxos, register, everything")
+    assert (case.seed, case.case) == (7, snapshot("multi-paxos, register, everything"))
     faults = {choice.fault for stream in case.nemesis.streams for choice in stream.choices}
     assert {"kill", "partition", "sync-fails"} <= faults
     assert "wipe" not in faults

@@ -12,12 +12,14 @@ from collections.abc import Callable
 from concurrent.futures import wait
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.harness.clusters.process_ids import identify, is_alive
 from rashomon.harness.errors import RunFailed
 from rashomon.harness.explore.executor import LocalExecutor, describe_error
 from rashomon.harness.explore.exploration import Exploration, ExplorationBudget
 from tests.support import fake_runs, tasks
+from tests.support.snapshots import message_contains, wording
 from tests.support.specs import spec_of
 from tests.support.waiting import wait_for
 
@@ -50,13 +52,13 @@ def test_a_process_that_dies_takes_one_call_with_it() -> None:
 @pytest.mark.slow
 def test_an_endless_call_is_ended() -> None:
     results = carry_out(tasks.sevens_never_end, range(6, 9), max_workers=1, timeout_seconds=1.0)
-    assert results == {6: 12, 7: "it did not end within 1 s", 8: 16}
+    assert results == {6: 12, 7: snapshot("it did not end within 1 s"), 8: 16}
 
 
 def test_an_exception_is_described_by_its_traceback() -> None:
     text = carry_out(tasks.timeout_error, range(1), max_workers=1)[0]
     assert isinstance(text, str)
-    assert "in timeout_error" in text and text.endswith("TimeoutError: of the function itself\n")
+    assert "in timeout_error" in text and wording(text).endswith(snapshot("TimeoutError: of the function itself\n"))
 
 
 def test_leaving_the_block_ends_processes_that_are_busy() -> None:
@@ -82,7 +84,9 @@ def test_ctrl_c_does_not_reach_a_process_that_is_starting() -> None:
 @pytest.mark.slow
 def test_an_exploration_whose_processes_all_die_is_ended() -> None:
     exploration = Exploration([spec_of()], ExplorationBudget(runs=20), jobs=1, run_function=fake_runs.process_dies)
-    with pytest.raises(RunFailed, match="worker processes keep dying: is there enough memory"):
+    with pytest.raises(
+        RunFailed, check=message_contains(snapshot("worker processes keep dying: is there enough memory"))
+    ):
         exploration.run(fake_runs.NEVER, lambda case, seed, new: None, lambda: None)
     assert exploration.total_runs < 3
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import io
 from pathlib import Path
 
+from inline_snapshot import snapshot
 from rich.console import Console
 
 from rashomon.harness.cli.explore import describe_coverage, figures, live_view, print_summary
@@ -13,6 +14,7 @@ from rashomon.harness.explore.coverage import Coverage
 from rashomon.harness.explore.exploration import Exploration, ExplorationBudget
 from tests.support import fake_runs
 from tests.support.fake_runs import NEVER, ShuffledExecutor
+from tests.support.snapshots import wording
 from tests.support.specs import spec_of
 
 
@@ -39,8 +41,8 @@ def test_the_live_display_counts_runs_and_findings() -> None:
     out.print(live_view(exploration))
     assert "40 runs, " in text(out)
     assert "2 distinct findings" in text(out)
-    assert "linearizable: stale read  (29 runs)" in text(out)
-    assert "operations ok 4,000, fail 0, info 0" in text(out)
+    assert snapshot("linearizable: stale read  (29 runs)") in wording(text(out))
+    assert snapshot("operations ok 4,000, fail 0, info 0") in wording(text(out))
 
 
 def test_where_there_is_no_terminal_a_line_comes_now_and_then() -> None:
@@ -73,4 +75,4 @@ def test_coverage_adds_up() -> None:
     other.count("messages", "accept", "lost", 0)
     one.add(other)
     assert one.as_json() == {"roles": {"follower": {"pause": 1}, "leader": {"kill": 5}}}
-    assert describe_coverage(one)[0] == "hit follower: pause 1; leader: kill 5"
+    assert describe_coverage(one)[0] == snapshot("hit follower: pause 1; leader: kill 5")

@@ -8,6 +8,7 @@ from pathlib import Path, PurePath
 
 import pytest
 from click.testing import CliRunner
+from inline_snapshot import snapshot
 
 from rashomon.harness.campaign.load import load_campaign, names_described_system
 from rashomon.harness.cli.explore import explore_command
@@ -22,6 +23,7 @@ from rashomon.harness.explore.real.search import REPETITIONS, RunOutcome, Search
 from rashomon.harness.explore.real.subject import load_entry, subjects_of
 from rashomon.harness.runs.triggers import contains
 from rashomon.harness.systems.redact import _secrets
+from tests.support.snapshots import wording
 from tests.support.wired import require_networks
 
 pytestmark = pytest.mark.slow
@@ -89,8 +91,8 @@ def test_every_shape_comes_at_both_paces_and_the_seed_repeats_the_plan(tmp_path)
 def test_without_a_leader_any_replica_is_hit_and_without_strace_no_power_fails(tmp_path, monkeypatch):
     monkeypatch.setattr(subject_module, "why_no_tracing", lambda: "strace is not installed")
     search = search_of(describe(tmp_path, "read write", leader=""))
-    assert search.plans[0].left_out["all lose power"] == "strace is not installed"
-    assert load_entry(search.shape(0).entry)[0].nemesis.name == "a replica is isolated"
+    assert search.plans[0].left_out["all lose power"] == snapshot("strace is not installed")
+    assert load_entry(search.shape(0).entry)[0].nemesis.name == snapshot("a replica is isolated")
 
 
 def test_what_the_campaign_states_is_not_drawn(tmp_path):
@@ -222,7 +224,7 @@ def test_a_finding_is_repeated_and_reduced_to_a_campaign(tmp_path):
     (finding,) = search.state.findings
     assert finding.is_reduced
     assert finding.runs > 1
-    assert finding.changes == ["half as long", "half as long", "33 clients", "11 clients"]
+    assert finding.changes == [snapshot("half as long"), snapshot("half as long"), "33 clients", "11 clients"]
     save_state(tmp_path, search.state)
     cases = load_campaign(campaign_path(tmp_path, 0))
     assert len(cases) == REPETITIONS
@@ -234,7 +236,7 @@ def test_a_finding_that_does_not_come_again_is_kept_and_not_reduced(tmp_path):
     done = play(search, lambda case: next(outcomes, VALID), 8)
     assert [trial.purpose for trial, _ in done[REPETITIONS + 1 :]] == ["shape"] * 3
     save_state(tmp_path, search.state)
-    assert "shown again in 0 of 4 runs" in campaign_path(tmp_path, 0).read_text()
+    assert snapshot("shown again in 0 of 4 runs") in wording(campaign_path(tmp_path, 0).read_text())
     assert load_campaign(campaign_path(tmp_path, 0))[0].seed == done[0][1].seed
 
 
@@ -253,9 +255,9 @@ def test_rare_moments_come_first_and_files_take_turns_with_lines(tmp_path):
     assert [trial.purpose for trial, _ in done[:4]] == ["shape", "moment"] * 2
     tried = [case for trial, case in done if trial.purpose == "moment"]
     assert [case.nemesis.name for case in tried[:3]] == [
-        "the only replica is killed when dump is replaced",
-        'killed when a replica logs "snapshot written"',
-        "the only replica is killed when journal is written",
+        snapshot("the only replica is killed when dump is replaced"),
+        snapshot('killed when a replica logs "snapshot written"'),
+        snapshot("the only replica is killed when journal is written"),
     ]
     assert (tried[0].replicas, len(faults_of(tried[0]))) == (1, 1)
     assert (tried[1].replicas, len(faults_of(tried[1]))) == (3, 2)
@@ -343,7 +345,7 @@ def test_the_command_takes_a_description_a_shipped_system_or_a_campaign(tmp_path
     for name in (str(path), "etcd", str(tmp_path / "mixed.yaml")):
         done = CliRunner().invoke(explore_command, [name, "--dry-run", "--runs", "1"], catch_exceptions=False)
         (tmp_path / "first.yaml").write_text(done.output)
-        assert load_campaign(tmp_path / "first.yaml")[0].nemesis.name == "the leader is isolated"
+        assert load_campaign(tmp_path / "first.yaml")[0].nemesis.name == snapshot("the leader is isolated")
     with pytest.raises(BadInput, match="leave out --jobs"):
         CliRunner().invoke(explore_command, [str(path), "--jobs", "2"], catch_exceptions=False)
     path.write_text(path.read_text() + "rnu: 1\n")

@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 from click.testing import CliRunner, Result
+from inline_snapshot import snapshot
 
 from rashomon.harness.cli.catalogue import describe_protocol
 from rashomon.harness.cli.main import main
@@ -49,6 +50,7 @@ from rashomon.node.bugs import all_bugs, bugs_of
 from rashomon.node.protocols import PROTOCOLS
 from tests.support import fake_runs
 from tests.support.fake_runs import NEVER, STALE, ShuffledExecutor
+from tests.support.snapshots import message_contains, wording
 
 
 def rashomon(*arguments: str | Path | int) -> Result:
@@ -113,8 +115,10 @@ def test_what_was_found_with_a_hint_is_marked() -> None:
     ]
     selftest, _ = run_selftest(fake_runs.stale_from_12_on, chosen, runs=20)
     page = as_markdown(summary_of(make_rows(selftest)))
-    assert "3 of 3 found (2 with a hint)" in page
-    assert "| raft retries-applied-twice | found with a hint |" in page and "| raft votes-twice | found |" in page
+    assert snapshot("3 of 3 found (2 with a hint)") in wording(page)
+    assert snapshot("| raft retries-applied-twice | found with a hint |") in wording(page) and snapshot(
+        "| raft votes-twice | found |"
+    ) in wording(page)
 
 
 def test_options_that_bring_out_a_bug_are_set_and_its_timeouts_are_not_drawn(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -138,31 +142,34 @@ def test_a_bug_that_correct_protocols_survive_expects_no_finding() -> None:
 def test_protocols_and_bugs_can_be_chosen() -> None:
     few = cases(["raft", "paxos"], ["majority-off-by-one"])
     assert [case.title for case in few] == ["raft majority-off-by-one", "paxos majority-off-by-one"]
-    assert [case.title for case in cases(["paxos"], sorts=["correct", "limit"])] == ["paxos: a wiped disk", "paxos"]
+    assert [case.title for case in cases(["paxos"], sorts=["correct", "limit"])] == [
+        snapshot("paxos: a wiped disk"),
+        "paxos",
+    ]
 
 
 @pytest.mark.parametrize(
     ("arguments", "sentence"),
     [
-        (["--system", "raaft"], "unknown system 'raaft': did you mean 'raft'?"),
-        (["--bug", "votes-twise"], "unknown bug 'votes-twise': did you mean 'votes-twice'?"),
-        (["--system", "paxos", "--bug", "votes-twice"], "unknown bug of paxos 'votes-twice'"),
-        (["--bug", "votes-twice", "--only", "limit"], "--only limit: no case is left"),
-        (["--runs", "0"], "0 is not in the range"),
-        (["--minutes", "nan"], "nan is not a number of minutes"),
+        (["--system", "raaft"], snapshot("unknown system 'raaft': did you mean 'raft'?")),
+        (["--bug", "votes-twise"], snapshot("unknown bug 'votes-twise': did you mean 'votes-twice'?")),
+        (["--system", "paxos", "--bug", "votes-twice"], snapshot("unknown bug of paxos 'votes-twice'")),
+        (["--bug", "votes-twice", "--only", "limit"], snapshot("--only limit: no case is left")),
+        (["--runs", "0"], snapshot("0 is not in the range")),
+        (["--minutes", "nan"], snapshot("nan is not a number of minutes")),
     ],
 )
 def test_impossible_arguments_are_answered_with_one_sentence_and_code_3(arguments: list[str], sentence: str) -> None:
     answer = rashomon("selftest", *arguments)
     assert answer.exit_code == 3, answer.output
-    assert sentence in " ".join(answer.output.split())
+    assert sentence in wording(" ".join(answer.output.split()))
     assert answer.output.count("\n") == 1
 
 
 def test_a_dry_run_lists_the_cases() -> None:
     answer = rashomon("selftest", "--system", "raft", "--dry-run")
     assert answer.exit_code == 0
-    assert "bug       raft votes-twice\n" in answer.output
+    assert snapshot("bug       raft votes-twice\n") in wording(answer.output)
     assert "correct   raft\n" in answer.output
 
 
@@ -221,7 +228,7 @@ def test_a_case_without_a_run_is_unknown() -> None:
     rows = [replace(row, runs=0, verdict="unknown") for row in make_rows(selftest)]
     assert {row.outcome for row in rows} == {UNKNOWN}
     assert exit_code(summary_of(rows)) == 2
-    assert summarize([replace(rows[0], runs=1)]) == "0 of 1 found, no false alarm; 1 run"
+    assert summarize([replace(rows[0], runs=1)]) == snapshot("0 of 1 found, no false alarm; 1 run")
 
 
 def test_failed_and_undecided_runs_are_neither_valid_nor_findings() -> None:
@@ -235,7 +242,7 @@ def test_a_finding_that_the_same_run_has_without_the_bug_is_a_false_alarm() -> N
     selftest, _ = run_selftest(fake_runs.stale_from_12_on, RAFT[:1], runs=20)
     selftest.attributions[0] = Attribution("No order explains the operations.", needed_faults=("kill",))
     (row,) = make_rows(selftest)
-    assert row.outcome == FALSE_ALARM and row.sentence == "No order explains the operations."
+    assert row.outcome == FALSE_ALARM and row.sentence == snapshot("No order explains the operations.")
     assert exit_code(summary_of([row])) == 1
 
 
@@ -261,12 +268,18 @@ def test_the_result_is_read_back_as_it_was_written(tmp_path: Path) -> None:
 
 def test_the_result_as_markdown() -> None:
     page = as_markdown(summary_of(ROWS))
-    assert "| raft a\\|b | found | linearizable: stale read (+ 1) | 12 | 0.5 | kill, partition |" in page
-    assert "4 operations, 1 fault, 2 messages |" in page
-    assert "| raft c | not found |  | 1,000 | 80.0 |  |  |" in page
-    assert "| quorum(read_quorum=1): a partition | found | linearizable: stale read | 1 | 0.1 | load alone |  |" in page
-    assert "| raft | no false alarm | 1,000 | 81 |  |" in page
-    assert "2 of 3 found, no false alarm in 1,000 runs of correct protocols; 2,013 runs in 12 s" in page
+    assert snapshot("| raft a\\|b | found | linearizable: stale read (+ 1) | 12 | 0.5 | kill, partition |") in wording(
+        page
+    )
+    assert snapshot("4 operations, 1 fault, 2 messages |") in wording(page)
+    assert snapshot("| raft c | not found |  | 1,000 | 80.0 |  |  |") in wording(page)
+    assert snapshot(
+        "| quorum(read_quorum=1): a partition | found | linearizable: stale read | 1 | 0.1 | load alone |  |"
+    ) in wording(page)
+    assert snapshot("| raft | no false alarm | 1,000 | 81 |  |") in wording(page)
+    assert snapshot("2 of 3 found, no false alarm in 1,000 runs of correct protocols; 2,013 runs in 12 s") in wording(
+        page
+    )
 
 
 @pytest.mark.parametrize(
@@ -274,7 +287,7 @@ def test_the_result_as_markdown() -> None:
 )
 def test_other_files_are_refused(tmp_path: Path, text: str) -> None:
     (tmp_path / "selftest.json").write_text(text)
-    with pytest.raises(BadInput, match="is not the result of a selftest"):
+    with pytest.raises(BadInput, check=message_contains(snapshot("is not the result of a selftest"))):
         read(tmp_path / "selftest.json")
     with pytest.raises(BadInput, match="cannot read"):
         read(tmp_path / "nothing.json")
@@ -339,5 +352,7 @@ def test_an_interrupted_selftest_saves_the_table_so_far(tmp_path: Path) -> None:
 
 def test_the_list_of_protocols_says_what_each_promises() -> None:
     text = describe_protocol("raft", PROTOCOLS["raft"])
-    assert "consistency: linearizable\navailable without: f of 2f + 1 replicas\nsurvives: partition, latency" in text
+    assert snapshot(
+        "consistency: linearizable\navailable without: f of 2f + 1 replicas\nsurvives: partition, latency"
+    ) in wording(text)
     assert tolerated_faults("module:ProtocolOfAnotherPackage") == ()

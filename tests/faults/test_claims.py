@@ -7,6 +7,7 @@ import threading
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from inline_snapshot import snapshot
 
 from rashomon.faults.claims import Claims, ReplicaClaim, Skew, combine_conditions, combine_replica_claims
 from rashomon.faults.cluster import (
@@ -24,6 +25,7 @@ from rashomon.faults.cluster import (
 from rashomon.faults.context import ReplicaController
 from rashomon.node.clock import SkewableClock
 from tests.support.fake_cluster import FakeCluster
+from tests.support.snapshots import message_contains
 
 N1, N2, N3 = "n1", "n2", "n3"
 LINKS = all_links((N1, N2))
@@ -143,7 +145,7 @@ def test_closing_clears_all_links_and_prevents_further_claims() -> None:
     context.links.claim(1, {LINKS[0]: Condition(Mode.DROP)})
     network.actual[LINKS[1]] = Condition(Mode.REFUSE)  # nobody claimed it
     network.broken = True
-    assert context.close() == ["the proxies don't answer: this is a test"]
+    assert context.close() == [snapshot("the proxies don't answer: this is a test")]
     network.broken = False
     assert context.close() == []
     assert not network.impaired_links()
@@ -222,10 +224,10 @@ def test_a_replica_that_fails_to_restart_does_not_prevent_other_restarts() -> No
     replicas = cluster.context().replicas
     replicas.claim(1, dict.fromkeys(cluster.replicas, DOWN))
     cluster.silent.add(N1)
-    with pytest.raises(ClusterError, match="n1 did not answer"):
+    with pytest.raises(ClusterError, check=message_contains(snapshot("n1 did not answer"))):
         replicas.release(1)
     assert cluster.states == {N1: "down", N2: "up", N3: "up"}
-    with pytest.raises(ClusterError, match="n1 did not answer"):
+    with pytest.raises(ClusterError, check=message_contains(snapshot("n1 did not answer"))):
         replicas.close()
     cluster.silent.clear()
     replicas.close()

@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from inline_snapshot import snapshot
 
 from rashomon.faults.claims import ReplicaClaim, Skew
 from rashomon.faults.cluster import CLEAR, Condition, DiskState, Link, Mode, PacketFaults, all_links
@@ -20,6 +21,7 @@ from rashomon.harness.fault_catalogue import FAULTS, MEMBERSHIP_FAULTS, PACKET_F
 from rashomon.node.clock import SkewableClock
 from rashomon.node.registry import UnknownName
 from tests.support.fake_cluster import FakeCluster
+from tests.support.snapshots import wording
 
 SETTING = RunContext("local", ("n1", "n2", "n3", "n4", "n5"), "multi-paxos", "leader")
 
@@ -173,7 +175,7 @@ def test_links_that_another_fault_affects_are_left_out() -> None:
     trial.context.links.claim(2, {Link("n1", "n3"): Condition(Mode.REFUSE)})
     evidence = trial.verify()
     assert evidence.effective is True
-    assert "1 left out: another fault affects n1->n3 too" in evidence.detail
+    assert snapshot("1 left out: another fault affects n1->n3 too") in wording(evidence.detail)
     assert "n1->n3" not in {measurement["link"] for measurement in evidence.measurements}
     trial.heal()
     assert trial.cluster.network.actual[Link("n1", "n3")] == Condition(Mode.REFUSE)
@@ -267,7 +269,7 @@ def test_links_of_replicas_that_are_not_up_are_left_out() -> None:
     trial.cluster.states["n3"] = "down"
     evidence = trial.verify()
     assert evidence.effective is True
-    assert "another fault affects n2" in evidence.detail
+    assert snapshot("another fault affects n2") in wording(evidence.detail)
     probed = " ".join(measurement["link"] for measurement in evidence.measurements)
     assert "n2" not in probed
     assert "n3" not in probed
@@ -278,7 +280,10 @@ def test_without_a_link_to_measure_there_is_no_verdict(name: str) -> None:
     trial = Trial(name)
     trial.inject()
     trial.context.replicas.claim(2, dict.fromkeys(trial.cluster.replicas, ReplicaClaim.DOWN))
-    assert (trial.verify().effective, trial.verify().detail) == (None, "not measured: another fault affects n1")
+    assert (trial.verify().effective, trial.verify().detail) == (
+        None,
+        snapshot("not measured: another fault affects n1"),
+    )
     trial.heal()
     assert trial.verify_healed().effective is None
 
@@ -294,7 +299,7 @@ def test_a_ping_is_left_out_if_another_fault_came_and_went_meanwhile() -> None:
 
     trial.cluster.hooks["ping"] = interfere
     evidence = trial.verify()
-    assert "another fault changed n1->n2 meanwhile" in evidence.detail
+    assert snapshot("another fault changed n1->n2 meanwhile") in wording(evidence.detail)
     assert len(evidence.measurements) == 1
 
 
@@ -303,12 +308,12 @@ def test_a_replica_that_was_down_before_is_left_out(name: str) -> None:
     trial = Trial(name, target="n2")
     trial.context.replicas.claim(7, {"n2": ReplicaClaim.DOWN})
     trial.inject()
-    assert (trial.verify().effective, trial.verify().detail) == (None, "not measured: n2 was down already")
+    assert (trial.verify().effective, trial.verify().detail) == (None, snapshot("not measured: n2 was down already"))
     trial.heal()
     assert trial.cluster.states["n2"] == "down"
     assert (trial.verify_healed().effective, trial.verify_healed().detail) == (
         None,
-        "not measured: another fault affects n2",
+        snapshot("not measured: another fault affects n2"),
     )
 
 
@@ -335,7 +340,7 @@ def test_a_partition_that_cuts_other_links_too_is_ineffective() -> None:
     trial.cluster.network.actual[Link("n4", "n5")] = Condition(Mode.DROP)
     evidence = trial.verify()
     assert evidence.effective is False
-    assert evidence.detail == "8 of 8 cut links let no ping through; 7 of 8 other links did"
+    assert evidence.detail == snapshot("8 of 8 cut links let no ping through; 7 of 8 other links did")
 
 
 @pytest.mark.parametrize("block", ["drop", "refuse"])
@@ -432,25 +437,27 @@ def test_descriptions_are_for_people() -> None:
     def described(name: str, **options: Any) -> str:
         return Trial(name, **options).inject().description
 
-    assert described("latency", target="n2") == "100 ms +- 50 ms on 8 links of n2"
-    assert described("slow", target="n2", links="clients") == "2000 bytes/s on 1 client link of n2"
-    assert described("reset", target="n2", links="both") == "on 9 replica and client links of n2"
+    assert described("latency", target="n2") == snapshot("100 ms +- 50 ms on 8 links of n2")
+    assert described("slow", target="n2", links="clients") == snapshot("2000 bytes/s on 1 client link of n2")
+    assert described("reset", target="n2", links="both") == snapshot("on 9 replica and client links of n2")
     assert described("kill", target="leader") == "n1"
     assert described("wipe", target="leader") == "n1"
     assert described("clock", target="n2") == "+5 s on n2"
-    assert described("clock", target="n2", offset_seconds=-1.5, rate=0.5) == "-1.5 s, 0.5 times as fast on n2"
-    assert described("message-loss", target="n2") == "20% of messages lost on 8 links of n2"
+    assert described("clock", target="n2", offset_seconds=-1.5, rate=0.5) == snapshot("-1.5 s, 0.5 times as fast on n2")
+    assert described("message-loss", target="n2") == snapshot("20% of messages lost on 8 links of n2")
     assert described("duplicate", target="n2", links="clients") == (
-        "20% of messages delivered twice within 200 ms on 1 client link of n2"
+        snapshot("20% of messages delivered twice within 200 ms on 1 client link of n2")
     )
-    assert described("reorder", target="n2", share=0.5) == "50% of messages late by up to 200 ms on 8 links of n2"
+    assert described("reorder", target="n2", share=0.5) == snapshot(
+        "50% of messages late by up to 200 ms on 8 links of n2"
+    )
     assert described("disk-slow", target="n2") == "100 ms on n2"
     assert described("disk-full", target="n2") == "on n2"
-    assert described("partition", shape="one-way", target="n2") == "one-way: nothing from n2, drop"
+    assert described("partition", shape="one-way", target="n2") == snapshot("one-way: nothing from n2, drop")
     trial = Trial("pause", target="leader")
     trial.cluster.roles["n1"] = "follower"
     description = trial.inject().description
-    assert description.endswith(" (no leader found, so any replica)")
+    assert wording(description).endswith(snapshot(" (no leader found, so any replica)"))
 
 
 # Killing and wiping
@@ -462,7 +469,7 @@ def test_a_loss_of_power_says_what_was_lost() -> None:
     assert trial.inject().description == "n2, power fails"
     assert list(trial.fault.finish_injecting(trial.context, trial.injection)) == []
     assert trial.cluster.actions == ["kill n2", "lose n2"]
-    assert trial.verify().detail == "1 of 1 replicas are down; n2 lost 214 bytes that were not synced"
+    assert trial.verify().detail == snapshot("1 of 1 replicas are down; n2 lost 214 bytes that were not synced")
 
 
 def test_a_kill_alone_loses_nothing_that_was_written() -> None:
@@ -554,10 +561,10 @@ def test_a_clock_is_left_out_while_another_fault_affects_it() -> None:
     trial = Trial("clock", target="n2")
     trial.inject()
     trial.context.replicas.claim(2, {"n2": ReplicaClaim.PAUSED})
-    assert trial.verify().detail == "not measured: another fault affects n2"
+    assert trial.verify().detail == snapshot("not measured: another fault affects n2")
     trial.context.replicas.release(2)
     trial.context.clocks.claim(3, {"n2": Skew(1.0, 1.0)})
-    assert trial.verify().detail == "not measured: another fault skews the clock of n2 too"
+    assert trial.verify().detail == snapshot("not measured: another fault skews the clock of n2 too")
     trial.context.clocks.release(3)
     trial.seconds += 2
     assert trial.verify().effective is True
@@ -584,7 +591,7 @@ def test_faults_that_a_cluster_does_not_support_are_refused_with_an_alternative(
     problem = fault_problem(name, {}, replace(SETTING, cluster=kind))
     assert problem is not None
     assert problem.startswith(f"{name}: ")
-    assert kind in problem and "use `cluster: simulated`, or the fault" in problem
+    assert kind in problem and snapshot("use `cluster: simulated`, or the fault") in wording(problem)
 
 
 @pytest.mark.parametrize("name", OF_MESSAGES)
@@ -616,7 +623,7 @@ def test_only_packet_faults_of_the_same_kind_prevent_a_measurement() -> None:
     trial.context.packets.claim(2, dict.fromkeys(injection.links, PacketFaults(late=0.5, late_ms=100)))
     assert trial.verify().effective is True
     trial.context.packets.claim(3, dict.fromkeys(injection.links, PacketFaults(lost=0.05)))
-    assert "another fault has messages lost on" in trial.verify().detail
+    assert snapshot("another fault has messages lost on") in wording(trial.verify().detail)
     trial.heal()
     assert trial.verify_healed().effective is None
     trial.context.packets.release(3)
@@ -645,7 +652,7 @@ def test_a_replica_that_exited_is_restarted_when_its_disk_is_healed(name: str) -
     assert trial.cluster.is_healthy()
     evidence = trial.verify_healed()
     assert evidence.effective is True
-    assert evidence.detail == "1 of 1 disks accept writes; 1 of 1 replicas are up and answer"
+    assert evidence.detail == snapshot("1 of 1 disks accept writes; 1 of 1 replicas are up and answer")
 
 
 def test_a_disk_fault_is_not_healed_while_the_replica_does_not_answer() -> None:
@@ -697,7 +704,7 @@ def test_names_and_summaries() -> None:
         assert fault.summary
         where = SETTING if name in PACKET_FAULTS else SIMULATED
         if name in MEMBERSHIP_FAULTS:
-            assert "the members of multi-paxos can't change" in str(fault_problem(name, {}, where))
+            assert snapshot("the members of multi-paxos can't change") in wording(str(fault_problem(name, {}, where)))
             continue
         assert fault_problem(name, {}, where) is None, "the defaults are valid, if the cluster supports the fault"
         assert (fault_problem(name, {}, SETTING) is not None) == (name in SIMULATED_ONLY)
@@ -707,25 +714,27 @@ def test_names_and_summaries() -> None:
 @pytest.mark.parametrize(
     ("name", "options", "sentence"),
     [
-        ("partitoin", {}, "unknown fault 'partitoin': did you mean 'partition'?"),
+        ("partitoin", {}, snapshot("unknown fault 'partitoin': did you mean 'partition'?")),
         ("zzz", {}, f"unknown fault 'zzz': known are {', '.join(sorted(FAULTS))}"),
-        ("kill", {"taget": "n1"}, "fault 'kill': unknown option 'taget': did you mean 'target'?"),
-        ("kill", {"target": "n9"}, "unknown target 'n9' (the replicas are n1 to n5): did you mean 'n5'?"),
+        ("kill", {"taget": "n1"}, snapshot("fault 'kill': unknown option 'taget': did you mean 'target'?")),
+        ("kill", {"target": "n9"}, snapshot("unknown target 'n9' (the replicas are n1 to n5): did you mean 'n5'?")),
         (
             "partition",
             {"shape": "star"},
-            "fault 'partition': option 'shape': Input should be 'halves', 'random-halves', 'isolate', 'bridge', "
-            "'ring', 'one-way' or 'clients', and not 'star'",
+            snapshot(
+                "fault 'partition': option 'shape': Input should be 'halves', 'random-halves', 'isolate', 'bridge', "
+                "'ring', 'one-way' or 'clients', and not 'star'"
+            ),
         ),
         (
             "latency",
             {"latency_ms": 20, "jitter_ms": 20},
-            "fault 'latency': jitter_ms (20) has to be less than latency_ms (20)",
+            snapshot("fault 'latency': jitter_ms (20) has to be less than latency_ms (20)"),
         ),
         (
             "slow",
             {"rate_bytes_per_second": 1500},
-            "fault 'slow': option 'rate_bytes_per_second': Input should be a multiple of 1000, and not 1500",
+            snapshot("fault 'slow': option 'rate_bytes_per_second': Input should be a multiple of 1000, and not 1500"),
         ),
     ],
 )
@@ -736,7 +745,7 @@ def test_problems_are_sentences(name: str, options: dict[str, Any], sentence: st
 def test_links_between_replicas_need_two_of_them() -> None:
     single = RunContext("local", ("n1",), "multi-paxos", "leader")
     assert fault_problem("reset", {}, single) == (
-        "reset on links between replicas needs 2 replicas or more: use `links: clients`"
+        snapshot("reset on links between replicas needs 2 replicas or more: use `links: clients`")
     )
     assert fault_problem("reset", {"links": "clients"}, single) is None
     assert fault_problem("kill", {}, single) is None

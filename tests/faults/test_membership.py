@@ -6,12 +6,14 @@ import random
 from typing import Any
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.context import FaultContext
 from rashomon.faults.fault import Fault, Injection
 from rashomon.harness.fault_catalogue import make_fault
 from tests.support.fake_cluster import FakeCluster
+from tests.support.snapshots import message_contains, wording
 
 
 def cluster_with_spares() -> FakeCluster:
@@ -50,7 +52,7 @@ def test_a_member_that_did_not_leave_keeps_its_disk() -> None:
     cluster.refusal = "n1: another change is open"
     fault, injection = inject(context := cluster.context(), "replace", target="n2")
     evidence = fault.verify(context, injection)
-    assert evidence.effective is None and "n2 leaves: n1: another change is open" in evidence.detail
+    assert evidence.effective is None and snapshot("n2 leaves: n1: another change is open") in wording(evidence.detail)
     assert cluster.actions == []
 
 
@@ -73,7 +75,7 @@ def test_two_faults_change_different_replicas() -> None:
     context = cluster.context()
     (first, one), (_, other) = inject(context, "join", 1), inject(context, "join", 2)
     assert {*one.targets, *other.targets} == {"n4", "n5"}
-    with pytest.raises(ClusterError, match="no replica fits target 'one'"):
+    with pytest.raises(ClusterError, check=message_contains(snapshot("no replica fits target 'one'"))):
         inject(context, "join", 3)
     heal(context, first, one)
     assert inject(context, "join", 4)[1].targets == one.targets
@@ -83,7 +85,9 @@ def test_no_member_leaves_if_no_majority_would_be_up() -> None:
     cluster = cluster_with_spares()
     cluster.states["n3"] = "down"
     context = cluster.context()
-    with pytest.raises(ClusterError, match="n2 can't leave: of the others, n1 n3, no majority is up"):
+    with pytest.raises(
+        ClusterError, check=message_contains(snapshot("n2 can't leave: of the others, n1 n3, no majority is up"))
+    ):
         inject(context, "leave", target="n2")
     assert inject(context, "leave", 2, target="n3")[1].targets == ("n3",), "who is down may leave"
 

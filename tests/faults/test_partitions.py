@@ -5,6 +5,7 @@ from __future__ import annotations
 import random
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.faults.cluster import CLIENT, Condition, Link, Mode, all_links
 from rashomon.faults.fault import Injection, RunContext
@@ -17,6 +18,7 @@ from rashomon.faults.partitions import (
     split_around_bridge,
 )
 from tests.support.fake_cluster import FakeCluster
+from tests.support.snapshots import wording
 
 SIZES = range(2, 10)
 
@@ -155,7 +157,7 @@ def test_targets_of_a_partition_are_found_by_role() -> None:
 def test_clients_can_be_cut_off_alone() -> None:
     cluster, injection = inject(3, 1, shape="clients", target="n2")
     assert cluster.network.impaired_links() == {Link(CLIENT, "n2"): Condition(Mode.DROP)}
-    assert injection.description == "clients: cut off from n2, drop"
+    assert injection.description == snapshot("clients: cut off from n2, drop")
     assert problem(1, shape="clients") is None
 
 
@@ -170,9 +172,9 @@ def test_a_cluster_that_is_too_small_is_refused(shape: str) -> None:
 
 def test_impossible_options_are_refused() -> None:
     assert problem(5, shape="ring", clients=True) == (
-        "partition 'ring' has no side for the clients: leave `clients` out, or use shape 'isolate'"
+        snapshot("partition 'ring' has no side for the clients: leave `clients` out, or use shape 'isolate'")
     )
-    assert "did you mean 'n5'?" in str(problem(5, shape="isolate", target="n6"))
+    assert snapshot("did you mean 'n5'?") in wording(str(problem(5, shape="isolate", target="n6")))
     assert problem(5, shape="halves", target="primary") is None, "halves have no target"
 
 

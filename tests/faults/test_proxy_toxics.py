@@ -5,10 +5,12 @@ from __future__ import annotations
 import random
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.faults.proxy.address import join_address, split_address
 from rashomon.faults.proxy.errors import ApiError
 from rashomon.faults.proxy.toxics import NEVER, TOXIC_TYPES, Chunk, Effect, parse_toxic
+from tests.support.snapshots import message_matches
 
 
 def effect_of(kind: str, seed: int = 1, now: float = 0.0, **attributes: int) -> Effect:
@@ -112,18 +114,24 @@ def test_toxicity_is_the_share_of_affected_connections() -> None:
 @pytest.mark.parametrize(
     ("body", "sentence"),
     [
-        ({"type": "latency", "attributes": {"latency": -1}}, "latency must be a whole number, not negative"),
-        ({"type": "latency", "attributes": {"latency": True}}, "latency must be a whole number, not negative"),
-        ({"type": "latency", "attributes": {"latency": 10**30}}, "latency must be a whole number, not negative"),
-        ({"type": "latency", "attributes": []}, "attributes must be an object"),
-        ({"type": "slicer"}, "average_size must be greater than 0"),
-        ({"type": "noop", "toxicity": 2}, "toxicity must be a number from 0 to 1"),
-        ({"type": "noop", "name": 5}, "name must be a string"),
-        ({"type": ["noop"]}, "invalid toxic type"),
+        ({"type": "latency", "attributes": {"latency": -1}}, snapshot("latency must be a whole number, not negative")),
+        (
+            {"type": "latency", "attributes": {"latency": True}},
+            snapshot("latency must be a whole number, not negative"),
+        ),
+        (
+            {"type": "latency", "attributes": {"latency": 10**30}},
+            snapshot("latency must be a whole number, not negative"),
+        ),
+        ({"type": "latency", "attributes": []}, snapshot("attributes must be an object")),
+        ({"type": "slicer"}, snapshot("average_size must be greater than 0")),
+        ({"type": "noop", "toxicity": 2}, snapshot("toxicity must be a number from 0 to 1")),
+        ({"type": "noop", "name": 5}, snapshot("name must be a string")),
+        ({"type": ["noop"]}, snapshot("invalid toxic type")),
     ],
 )
 def test_invalid_toxics_are_refused(body: dict[str, object], sentence: str) -> None:
-    with pytest.raises(ApiError, match=sentence) as error:
+    with pytest.raises(ApiError, check=message_matches(sentence)) as error:
         parse_toxic(body)
     assert error.value.status == 400
 

@@ -6,10 +6,12 @@ import random
 from dataclasses import replace
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.faults.fault import RunContext
 from rashomon.faults.targets import TARGETS, candidates_of, choose_targets, names_role, target_problem, term_sort_key
 from tests.support.fake_cluster import FakeCluster
+from tests.support.snapshots import wording
 
 
 def setting(count: int = 5, leader_role: str | None = "leader") -> RunContext:
@@ -70,11 +72,11 @@ def test_every_role_of_a_system_is_a_target(monkeypatch: pytest.MonkeyPatch) -> 
     monkeypatch.setattr(cluster, "status", lambda replica: {"role": roles[replica]})
     run = replace(setting(4, "primary"), roles=("primary", "owner", "cache"))
     assert target_problem("owner", run) is None
-    assert "did you mean 'owner'?" in str(target_problem("ownr", run))
+    assert snapshot("did you mean 'owner'?") in wording(str(target_problem("ownr", run)))
     assert {pick("owner", cluster, seed) for seed in range(20)} == {("n2",), ("n4",)}
     assert candidates_of("owner", cluster, cluster.replicas) == ["n2", "n4"]
     roles.update(n2="cache", n4="cache")
-    assert choose_targets("owner", cluster, random.Random(1)).note == "no owner found, so any replica"
+    assert choose_targets("owner", cluster, random.Random(1)).note == snapshot("no owner found, so any replica")
 
 
 def test_a_system_has_its_own_word_for_the_leader() -> None:
@@ -86,8 +88,10 @@ def test_a_system_has_its_own_word_for_the_leader() -> None:
         assert pick(target, cluster) == ("n4",)
         assert names_role(target, cluster.replicas, cluster.parts.values())
     assert candidates_of("head", cluster, cluster.replicas) == ["n4"]
-    assert "did you mean 'head'?" in str(target_problem("haed", run))
-    assert "did you mean 'leader'?" in str(target_problem("head", replace(run, leader_role="leader")))
+    assert snapshot("did you mean 'head'?") in wording(str(target_problem("haed", run)))
+    assert snapshot("did you mean 'leader'?") in wording(
+        str(target_problem("head", replace(run, leader_role="leader")))
+    )
     for target in ("n4", "one", "minority of group 1", "group 2"):
         assert not names_role(target, cluster.replicas, cluster.parts.values())
 
@@ -98,7 +102,7 @@ def test_of_several_leaders_the_highest_term_is_chosen() -> None:
     cluster.terms.update(n1="9.n1", n3="10.n3")
     hit = choose_targets("leader", cluster, random.Random(1))
     assert hit.replicas == ("n3",)
-    assert hit.note == "2 replicas said they were the leader: n1 (term 9.n1), n3 (term 10.n3)"
+    assert hit.note == snapshot("2 replicas said they were the leader: n1 (term 9.n1), n3 (term 10.n3)")
 
 
 def test_of_several_leaders_without_terms_any_is_drawn() -> None:
@@ -116,7 +120,7 @@ def test_replicas_that_do_not_answer_are_not_said_to_be_no_leaders() -> None:
     cluster = FakeCluster(3)
     cluster.silent.update(cluster.replicas)
     hit = choose_targets("leader", cluster, random.Random(1))
-    assert hit.note == "no replica said what its role is, so any replica"
+    assert hit.note == snapshot("no replica said what its role is, so any replica")
 
 
 def test_without_a_leader_any_replica_is_chosen_with_a_note() -> None:
@@ -159,19 +163,19 @@ def test_all_targets_are_accepted_if_the_run_has_them() -> None:
         (
             "follower",
             setting(leader_role=None),
-            "target 'follower': some-protocol has no leader: use 'one' or a replica's name",
+            snapshot("target 'follower': some-protocol has no leader: use 'one' or a replica's name"),
         ),
-        ("laeder", setting(), "unknown target 'laeder' (the replicas are n1 to n5): did you mean 'leader'?"),
-        ("n6", setting(), "unknown target 'n6' (the replicas are n1 to n5): did you mean 'n5'?"),
+        ("laeder", setting(), snapshot("unknown target 'laeder' (the replicas are n1 to n5): did you mean 'leader'?")),
+        ("n6", setting(), snapshot("unknown target 'n6' (the replicas are n1 to n5): did you mean 'n5'?")),
         (
             "minority",
             setting(2),
-            "target 'minority': of 2 replicas no minority can fail: use 'one', or 3 replicas or more",
+            snapshot("target 'minority': of 2 replicas no minority can fail: use 'one', or 3 replicas or more"),
         ),
         (
             "follower",
             setting(1),
-            "target 'follower': a single replica has no followers: use 'one', or 2 replicas or more",
+            snapshot("target 'follower': a single replica has no followers: use 'one', or 2 replicas or more"),
         ),
     ],
 )
@@ -208,5 +212,5 @@ def test_a_minority_of_each_part_and_the_leader_of_one() -> None:
         assert set(pick("group 2", cluster, seed)) < {"n4", "n5", "n6"}
     for target in ("minority", "group 2", "leader of group 2", "majority of group 1"):
         assert target_problem(target, run) is None
-    assert "did you mean 'group 2'?" in str(target_problem("grup 2", run))
-    assert "unknown target 'leader of group 3'" in str(target_problem("leader of group 3", run))
+    assert snapshot("did you mean 'group 2'?") in wording(str(target_problem("grup 2", run)))
+    assert snapshot("unknown target 'leader of group 3'") in wording(str(target_problem("leader of group 3", run)))

@@ -8,13 +8,13 @@ from __future__ import annotations
 import contextlib
 import http.server
 import itertools
-import re
 import signal
 import socket
 import threading
 from collections.abc import Callable, Iterator, Sequence
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.faults.cluster import CLEAR, Condition, Link, Mode, Network, NetworkError
 from rashomon.faults.toxiproxy import ProxyAddress, ToxiproxyNetwork, wait_for_server
@@ -29,6 +29,7 @@ from tests.support.proxy import (
     eventually,
     real_server,
 )
+from tests.support.snapshots import matches, message_contains, message_matches, wording
 
 N1_N2, N2_N1, C_N1 = Link("n1", "n2"), Link("n2", "n1"), Link("client", "n1")
 LINKS = (N1_N2, N2_N1, C_N1)
@@ -178,7 +179,7 @@ def test_changes_by_another_client_are_corrected(lab: NetworkLab) -> None:
 
 
 def test_a_link_without_a_proxy_is_an_error(lab: NetworkLab) -> None:
-    with pytest.raises(NetworkError, match="no proxy for the link n7->n8"):
+    with pytest.raises(NetworkError, check=message_contains(snapshot("no proxy for the link n7->n8"))):
         lab.network.apply({Link("n7", "n8"): DROP})
 
 
@@ -300,7 +301,7 @@ class TestWatchdog:
         self.assert_as_before(lab, server)
         assert server.restarts == 1
         # Reset if the watchdog was just asking.
-        assert re.search("connection (refused|reset by peer)", lab.network.tainted or "")
+        assert matches(snapshot("connection (refused|reset by peer)"), lab.network.tainted or "")
 
     def test_lost_proxies_are_created_again_without_a_restart(self, lab: NetworkLab, server: RestartableServer) -> None:
         for link in LINKS:
@@ -325,7 +326,7 @@ class TestWatchdog:
         server.kill(signal.SIGSTOP)
         self.assert_as_before(lab, server)
         assert server.restarts == 1
-        assert "did not answer" in (lab.network.tainted or "")
+        assert snapshot("did not answer") in wording(lab.network.tainted or "")
 
     def test_without_a_way_to_restart_a_change_fails_with_one_sentence(
         self, server: RestartableServer, places: dict[Link, ProxyAddress]
@@ -333,7 +334,9 @@ class TestWatchdog:
         network = ToxiproxyNetwork("127.0.0.1", server.port, places)
         network.create()
         server.kill()
-        with pytest.raises(NetworkError, match=r"connection refused.*nothing here can restart it"):
+        with pytest.raises(
+            NetworkError, check=message_matches(snapshot(r"connection refused.*nothing here can restart it"))
+        ):
             network.apply({N1_N2: DROP})
         assert network.tainted
         network.close()
@@ -347,7 +350,7 @@ class TestWatchdog:
         network = ToxiproxyNetwork("127.0.0.1", server.port, places, fail)
         network.create()
         server.kill()
-        with pytest.raises(NetworkError, match="can't be restarted: no more processes"):
+        with pytest.raises(NetworkError, check=message_contains(snapshot("can't be restarted: no more processes"))):
             network.apply({N1_N2: DROP})
         network.close()
 
@@ -387,15 +390,15 @@ class TestOtherServers:
     @pytest.mark.parametrize(
         ("status", "body", "sentence"),
         [
-            (200, b"<html>", "not a Toxiproxy server: 200 <html>"),
-            (500, b'{"error": "out of order", "status": 500}', "failed at GET /version: 500 out of order"),
-            (404, b"nothing here", "refused GET /version: 404 nothing here"),
+            (200, b"<html>", snapshot("not a Toxiproxy server: 200 <html>")),
+            (500, b'{"error": "out of order", "status": 500}', snapshot("failed at GET /version: 500 out of order")),
+            (404, b"nothing here", snapshot("refused GET /version: 404 nothing here")),
         ],
     )
     def test_creating_fails_with_one_sentence(self, status: int, body: bytes, sentence: str) -> None:
         with self.stranger(status, body) as port:
             network = ToxiproxyNetwork("127.0.0.1", port, addresses("127.0.0.1:9"))
-            with pytest.raises(NetworkError, match=sentence):
+            with pytest.raises(NetworkError, check=message_matches(sentence)):
                 network.create()
 
 
@@ -404,5 +407,5 @@ def test_waiting_for_a_server_gives_its_version(process: ProxyProcess) -> None:
 
 
 def test_waiting_for_a_server_has_a_limit_of_time() -> None:
-    with pytest.raises(NetworkError, match=r"gave up after 0\.1 s"):
+    with pytest.raises(NetworkError, check=message_matches(snapshot(r"gave up after 0\.1 s"))):
         wait_for_server("127.0.0.1", free_port(), 0.1)

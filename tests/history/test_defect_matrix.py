@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon import check
 from rashomon.harness.checkers.models import MODELS
@@ -22,6 +23,7 @@ from rashomon.harness.errors import BadInput
 from rashomon.harness.history.formats import FORMATS, write_history
 from rashomon.harness.history.formats.text import SECOND
 from rashomon.harness.workloads import WORKLOADS
+from tests.support.snapshots import message_matches, wording
 
 Call = tuple[str, Any, Any]
 """A function, its value and its result."""
@@ -245,11 +247,13 @@ def time_runs_backwards(case: Case) -> None:
         first, second, last = rows_of(case.kind, is_valid)
         for unit in (SECOND, 1):
             if case.layout.has_events:
-                with pytest.raises(BadInput, match=r"history:\d+: .*time must not run back"):
+                with pytest.raises(BadInput, check=message_matches(snapshot(r"history:\d+: .*time must not run back"))):
                     case.check([last, first, second], unit)
             else:
                 assert case.check([last, first, second], unit).verdict == verdict
-        with pytest.raises(BadInput, match=r"history:\d+: .*(time must not run back|before its call)"):
+        with pytest.raises(
+            BadInput, check=message_matches(snapshot(r"history:\d+: .*(time must not run back|before its call)"))
+        ):
             case.check([first, second, replace(last, returned=last.call - 5)])
 
 
@@ -282,7 +286,7 @@ def rounded_times(case: Case) -> None:
         assert case.verdicts(rounded) == ["valid", "violation"]
     else:
         result = case.check(list(map(rounded, rows_of(case.kind, False))))
-        assert "most operations share their times" in result.statistics["warning"]
+        assert snapshot("most operations share their times") in wording(result.statistics["warning"])
 
 
 def epoch_milliseconds(case: Case) -> None:
@@ -301,7 +305,9 @@ def overlapping_calls(case: Case) -> None:
         case.file.write_text("".join(lines[:-5] + lines[-4:]))  # without the completion of the first operation
     else:
         case.layout.write([replace(first, returned=35), replace(second, process=0), last], SECOND, case.file)
-    with pytest.raises(BadInput, match=r"history:\d+: .*a process has one operation open at a time"):
+    with pytest.raises(
+        BadInput, check=message_matches(snapshot(r"history:\d+: .*a process has one operation open at a time"))
+    ):
         case.check_file()
 
 
@@ -312,7 +318,7 @@ def empty(case: Case) -> None:
     for result in (without_operations, case.check_file()):
         assert not result
         assert result.verdict != "violation"
-        assert "there is nothing to judge" in result.statistics["warning"]
+        assert snapshot("there is nothing to judge") in wording(result.statistics["warning"])
 
 
 DEFECTS = (

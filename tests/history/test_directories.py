@@ -5,8 +5,10 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon import BadInput, check
+from tests.support.snapshots import message_matches, wording
 from tests.support.typed_transactions import rashomon
 
 STALE = [(0, "invoke", "write", 5), (0, "ok", "write", 5), (1, "invoke", "read", "nil"), (1, "ok", "read", "nil")]
@@ -62,13 +64,15 @@ def test_a_copied_store_needs_no_links(store: Path) -> None:
         link.unlink()
     (store / "latest").symlink_to("/home/somebody/store/lin-kv/run")
     assert check(store).verdict == check(store / "lin-kv").verdict == "violation"
-    assert "this link leads to /home/somebody" in rashomon("check", store / "latest").stderr
+    assert snapshot("this link leads to /home/somebody") in wording(rashomon("check", store / "latest").stderr)
 
 
 def test_a_latest_run_without_a_history_is_not_replaced_by_an_older_one(store: Path) -> None:
     for name in ("history.edn", "history.txt"):
         (store / "latest" / name).unlink()
-    with pytest.raises(BadInput, match=r"no such history as history\.jsonl, history\.edn or history\.txt"):
+    with pytest.raises(
+        BadInput, check=message_matches(snapshot(r"no such history as history\.jsonl, history\.edn or history\.txt"))
+    ):
         check(store)
     (store / "latest" / "jepsen.log").write_text("")
     with pytest.raises(BadInput, match=r"name .*latest/jepsen\.log"):
@@ -76,7 +80,9 @@ def test_a_latest_run_without_a_history_is_not_replaced_by_an_older_one(store: P
 
 
 def test_the_results_of_jepsen_lead_to_the_history(store: Path) -> None:
-    with pytest.raises(BadInput, match=r"Jepsen's verdict, not a history: check .*latest/history\.edn"):
+    with pytest.raises(
+        BadInput, check=message_matches(snapshot(r"Jepsen's verdict, not a history: check .*latest/history\.edn"))
+    ):
         check(store / "latest" / "results.edn")
     (store / "latest" / "history.edn").unlink()
     with pytest.raises(BadInput, match=r"check .*latest/history\.txt"):

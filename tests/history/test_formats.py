@@ -13,6 +13,7 @@ import pytest
 from click.testing import CliRunner
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from inline_snapshot import snapshot
 
 from rashomon.harness.cli.main import main
 from rashomon.harness.errors import BadInput
@@ -25,6 +26,7 @@ from rashomon.harness.history.formats.table import format_cell, parse_cell
 from rashomon.harness.history.formats.text import BadLine
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations
 from tests.support.references import REFERENCES, random_history
+from tests.support.snapshots import message_contains, message_matches, wording
 
 JSONL = """\
 {"index":0,"time":5,"type":"invoke","process":0,"f":"write","key":"x","value":1,"replica":"n1"}
@@ -150,8 +152,8 @@ def test_edn_with_keys_in_its_values(tmp_path: Path) -> None:
         (1, "read", "8", None, None, "ok"),
         (0, "cas", "7", [3, 4], True, "ok"),
     ]
-    assert "/history:3: the value 3 is not a pair" in refused(
-        tmp_path, "\n\n{:type :ok :f :read :value 3 :process 0}", "edn-keyed"
+    assert snapshot("/history:3: the value 3 is not a pair") in wording(
+        refused(tmp_path, "\n\n{:type :ok :f :read :value 3 :process 0}", "edn-keyed")
     )
 
 
@@ -169,10 +171,12 @@ def test_log_lines(tmp_path: Path) -> None:
 def test_log_lines_aligned_with_blanks(tmp_path: Path) -> None:
     text = LOG.replace("\t", "   ").replace("[1 4]   :not", "[1 4] :not")
     assert read_logs(tmp_path, text) == read_logs(tmp_path, LOG)
-    assert "/history:13: the value is the file ends" in refused(
-        tmp_path, f"{text}INFO  jepsen.util - 0 :invoke :cas [3\n"
+    assert snapshot("/history:13: the value is the file ends") in wording(
+        refused(tmp_path, f"{text}INFO  jepsen.util - 0 :invoke :cas [3\n")
     )
-    assert "/history:13: not process, type, f and value" in refused(tmp_path, f"{text}INFO  jepsen.util - 0   :ok\n")
+    assert snapshot("/history:13: not process, type, f and value") in wording(
+        refused(tmp_path, f"{text}INFO  jepsen.util - 0   :ok\n")
+    )
 
 
 def read_logs(tmp_path: Path, text: str) -> tuple[list[Short], list[Short]]:
@@ -325,9 +329,9 @@ def test_a_table_of_operations_becomes_events(tmp_path: Path) -> None:
     told = CliRunner().invoke(main, ["convert", str(tmp_path / "in.csv"), str(tmp_path / "out.edn"), "--to", "edn"])
     assert told.exit_code == 0, told.output
     assert (tmp_path / "out.edn").read_text().splitlines()[2:5] == [
-        "{:process 1, :type :info, :f :write, :value 1, :time 2000000000, :index 2}",
-        "{:process 1, :type :invoke, :f :read, :value nil, :time 2000000000, :index 3}",
-        "{:process 1, :type :ok, :f :read, :value 1, :time 3000000000, :index 4}",
+        snapshot("{:process 1, :type :info, :f :write, :value 1, :time 2000000000, :index 2}"),
+        snapshot("{:process 1, :type :invoke, :f :read, :value nil, :time 2000000000, :index 3}"),
+        snapshot("{:process 1, :type :ok, :f :read, :value 1, :time 3000000000, :index 4}"),
     ]
     assert short(open_history(tmp_path / "out.edn").read().operations) == [
         (1, "write", "", 1, None, "info"),
@@ -340,12 +344,12 @@ def test_what_can_not_be_converted_leaves_no_file(tmp_path: Path) -> None:
     (tmp_path / "in.edn").write_text(EDN)
     told = CliRunner().invoke(main, ["convert", str(tmp_path / "in.edn"), str(tmp_path / "out"), "--to", "porcupine"])
     assert told.exit_code == 3
-    assert "knows get, put and append, not 'write'" in told.stderr
+    assert snapshot("knows get, put and append, not 'write'") in wording(told.stderr)
     assert [path.name for path in tmp_path.iterdir()] == ["in.edn"]
     (tmp_path / "in.edn").write_text("{:process")
     told = CliRunner().invoke(main, ["convert", str(tmp_path / "in.edn"), str(tmp_path / "out"), "--to", "csv"])
     assert told.exit_code == 3
-    assert "in.edn:1: the file ends in the middle of a value" in told.stderr
+    assert snapshot("in.edn:1: the file ends in the middle of a value") in wording(told.stderr)
 
 
 @pytest.mark.parametrize(
@@ -390,7 +394,7 @@ def test_who_converts_a_log_of_porcupine_is_told_the_initial_value(tmp_path: Pat
         '{:process 0, :type :invoke, :f :get, :key "a", :value nil}\n{:process 0, :type :ok, :f :get, :key "a", :value ""}\n'
     )
     told = CliRunner().invoke(main, ["convert", str(tmp_path / "in"), str(tmp_path / "out.jsonl"), "--to", "jsonl"])
-    assert "check it with --initial '\"\"'" in told.stderr
+    assert snapshot("check it with --initial '\"\"'") in wording(told.stderr)
     assert CliRunner().invoke(main, ["check", str(tmp_path / "out.jsonl"), "--initial", '""']).exit_code == 0
 
 
@@ -422,7 +426,9 @@ def test_numbers_that_are_given_to_processes_are_nobody_elses(tmp_path: Path) ->
     write_history([event(0), event("p-1"), event("a b"), event("7"), event(-2)], tmp_path / "out", "jepsen-log")
     found = open_history(tmp_path / "out", "jepsen-log").read().operations
     assert [one.process for one in found] == [0, "p-1", 1, 2, 3]
-    with pytest.raises(BadInput, match="event None is of process 0, but that number went to one whose name"):
+    with pytest.raises(
+        BadInput, check=message_contains(snapshot("event None is of process 0, but that number went to one whose name"))
+    ):
         write_history([event("a b"), event(0)], tmp_path / "out", "jepsen-log")
 
 
@@ -445,17 +451,25 @@ def test_porcupine_is_written_as_it_was_read(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("event", "format", "said"),
     [
-        ({"process": 0, "type": "info", "f": "put", "value": "1"}, "porcupine", "whose outcome is unknown"),
-        ({"process": 0, "type": "invoke", "f": "cas", "value": [1, 2]}, "porcupine", "get, put and append, not 'cas'"),
-        ({"process": 0, "type": "invoke", "f": "put", "value": 1}, "porcupine", "strings only, not 1"),
-        ({"process": 0, "type": "invoke", "f": "put", "key": "k", "value": 1}, "jepsen-log", "have no keys"),
-        ({"process": 0, "type": "invoke", "f": "put it", "value": 1}, "jepsen-log", "can't say the function 'put it'"),
-        ({"process": 0, "type": "invoke", "f": ":put", "value": 1}, "edn", "can't say the function ':put'"),
-        ({}, "xml", "unknown format 'xml'"),
+        ({"process": 0, "type": "info", "f": "put", "value": "1"}, "porcupine", snapshot("whose outcome is unknown")),
+        (
+            {"process": 0, "type": "invoke", "f": "cas", "value": [1, 2]},
+            "porcupine",
+            snapshot("get, put and append, not 'cas'"),
+        ),
+        ({"process": 0, "type": "invoke", "f": "put", "value": 1}, "porcupine", snapshot("strings only, not 1")),
+        ({"process": 0, "type": "invoke", "f": "put", "key": "k", "value": 1}, "jepsen-log", snapshot("have no keys")),
+        (
+            {"process": 0, "type": "invoke", "f": "put it", "value": 1},
+            "jepsen-log",
+            snapshot("can't say the function 'put it'"),
+        ),
+        ({"process": 0, "type": "invoke", "f": ":put", "value": 1}, "edn", snapshot("can't say the function ':put'")),
+        ({}, "xml", snapshot("unknown format 'xml'")),
     ],
 )
 def test_what_a_format_can_not_say_is_refused(tmp_path: Path, event: Event, format: str, said: str) -> None:
-    with pytest.raises(BadInput, match=said):
+    with pytest.raises(BadInput, check=message_matches(said)):
         write_history([event], tmp_path / "out", format)
 
 
@@ -466,60 +480,62 @@ OK_LINE = '{"type":"ok","process":0,"f":"read","result":1}\n'
     ("text", "format", "said"),
     [
         ("not json\n{}\n", "jsonl", "/history:1: not JSON"),
-        ("[1]\n", "jsonl", "/history:1: not a JSON object"),
+        ("[1]\n", "jsonl", snapshot("/history:1: not a JSON object")),
         ("[" * 100_000 + "\n", "jsonl", "/history:1: not JSON"),
-        ('{"value":' + "[" * 500 + "]" * 500 + "}\n", "jsonl", "/history:1: not JSON (it is nested too deeply)"),
-        ('{"value":NaN}\n', "jsonl", "/history:1: not JSON (NaN is not JSON)"),
-        (OK_LINE, "jsonl", "/history:1: not a history that can be judged: event 0: process 0 completes 'read', which"),
-        (JSONL.replace('"index":2', '"index":3'), "jsonl", "/history:3: event 3 is number 2 in the file"),
-        (JSONL.replace('"time":7', '"time":-7'), "jsonl", "time -7 is negative"),
-        (JSONL.replace('"time":7', '"time":4.5'), "jsonl", "/history:3: not a history that can be judged: event 2: time 4.5"),
-        (JSONL.replace('"time":9', '"time":1'), "jsonl", "time must not run back"),
-        (JSONL.replace('"time":9,', ""), "jsonl", "/history:6: not a history that can be judged: event 5 has no time"),
-        (JSONL.replace('"process":1', '"process":[1]'), "jsonl", "/history:5: not a history that can be judged: process"),
-        (JSONL.replace('"process":1', '"process":true'), "jsonl", "process true is neither a number nor a name"),
-        (JSONL.replace('null,"result":1', '1,"result":1'), "jsonl", "what came back belongs into `result`"),
-        (JSONL.replace('"type":"ok"', '"type":"fine"'), "jsonl", "type 'fine' is none of invoke, ok, fail, info"),
-        (JSONL.replace('"f":"write"', '"f":7'), "jsonl", "f 7 is not the name of a function"),
-        (EDN.replace(":process 2 :type :ok", ":process 1 :type :ok"), "edn", "/history:9: not a history that can be"),
-        (EDN.replace(":process 2 :type :invoke", ":process 1 :type :invoke"), "edn", "has one operation open at a time"),
+        ('{"value":' + "[" * 500 + "]" * 500 + "}\n", "jsonl", snapshot("/history:1: not JSON (it is nested too deeply)")),
+        ('{"value":NaN}\n', "jsonl", snapshot("/history:1: not JSON (NaN is not JSON)")),
+        (OK_LINE, "jsonl", snapshot("/history:1: not a history that can be judged: event 0: process 0 completes 'read', which")),
+        (JSONL.replace('"index":2', '"index":3'), "jsonl", snapshot("/history:3: event 3 is number 2 in the file")),
+        (JSONL.replace('"time":7', '"time":-7'), "jsonl", snapshot("time -7 is negative")),
+        (JSONL.replace('"time":7', '"time":4.5'), "jsonl", snapshot("/history:3: not a history that can be judged: event 2: time 4.5")),
+        (JSONL.replace('"time":9', '"time":1'), "jsonl", snapshot("time must not run back")),
+        (JSONL.replace('"time":9,', ""), "jsonl", snapshot("/history:6: not a history that can be judged: event 5 has no time")),
+        (JSONL.replace('"process":1', '"process":[1]'), "jsonl", snapshot("/history:5: not a history that can be judged: process")),
+        (JSONL.replace('"process":1', '"process":true'), "jsonl", snapshot("process true is neither a number nor a name")),
+        (JSONL.replace('null,"result":1', '1,"result":1'), "jsonl", snapshot("what came back belongs into `result`")),
+        (JSONL.replace('"type":"ok"', '"type":"fine"'), "jsonl", snapshot("type 'fine' is none of invoke, ok, fail, info")),
+        (JSONL.replace('"f":"write"', '"f":7'), "jsonl", snapshot("f 7 is not the name of a function")),
+        (EDN.replace(":process 2 :type :ok", ":process 1 :type :ok"), "edn", snapshot("/history:9: not a history that can be")),
+        (EDN.replace(":process 2 :type :invoke", ":process 1 :type :invoke"), "edn", snapshot("has one operation open at a time")),
         ("{:process 0 :type :invoke}", "edn", "/history:1: the operation"),
-        ("{:process 0\n :type", "edn", "/history:2: the file ends in the middle of a value"),
-        ("\n\n{:process 0 :type}", "edn", "/history:3: a map lacks the value of its last key"),
+        ("{:process 0\n :type", "edn", snapshot("/history:2: the file ends in the middle of a value")),
+        ("\n\n{:process 0 :type}", "edn", snapshot("/history:3: a map lacks the value of its last key")),
         ("{:process 0]", "edn", "/history:1: ']' closes nothing"),
-        ("[1 2]", "edn", "/history:1: 1 is not an operation map"),
-        ("(" * 1000, "edn", "/history:1: more than 100 brackets are open"),
+        ("[1 2]", "edn", snapshot("/history:1: 1 is not an operation map")),
+        ("(" * 1000, "edn", snapshot("/history:1: more than 100 brackets are open")),
         ('{:f "abc', "edn", "/history:1: not EDN"),
-        ("{:f " + "1" * 5000, "edn", "/history:1: the number 11111111111111111111... is too long"),
-        (LOG + "INFO  jepsen.util - 3\t:ok\n", "jepsen-log", "/history:13: not process, type, f and value between tabs"),
-        (LOG + "INFO  jepsen.util - 3\t:invoke\t:cas\t[1\n", "jepsen-log", "/history:13: the value is"),
-        (PORCUPINE + "{:process 0}\n", "porcupine", "/history:5: not an operation of a key-value log"),
-        ("a,b\n1,2\n", "csv", "/history:1: no column f and no column call and no column return"),
-        ("f,call,return,ret\n", "csv", "/history:1: it has 'ret', which is none of"),
-        ("f,call,call_ms,return\n", "csv", "two columns are called call"),
-        (CSV_OPERATIONS + "1,read,x\n", "csv", "/history:5: 3 cells, but the table has 7 columns"),
-        (CSV_OPERATIONS.replace("0.25", "soon"), "csv", "/history:2: return 'soon' is not a time"),
-        (CSV_OPERATIONS.replace("0.25", "inf"), "csv", "/history:2: return 'inf' is not a time"),
-        (CSV_OPERATIONS.replace("0.25", "0.1"), "csv", "/history:2: the operation returns at 0.1 s, before its call"),
-        (CSV_OPERATIONS.replace(",0,0.1", ",-1,0.1"), "csv", "/history:3: the time of the call, -1 s, is negative"),
-        (CSV_OPERATIONS.replace(",1,\n", ",0.05,0.2\n"), "csv", "/history:4: process 1 calls cas at 0.05 s, while"),
+        ("{:f " + "1" * 5000, "edn", snapshot("/history:1: the number 11111111111111111111... is too long")),
+        (LOG + "INFO  jepsen.util - 3\t:ok\n", "jepsen-log", snapshot("/history:13: not process, type, f and value between tabs")),
+        (LOG + "INFO  jepsen.util - 3\t:invoke\t:cas\t[1\n", "jepsen-log", snapshot("/history:13: the value is")),
+        (PORCUPINE + "{:process 0}\n", "porcupine", snapshot("/history:5: not an operation of a key-value log")),
+        ("a,b\n1,2\n", "csv", snapshot("/history:1: no column f and no column call and no column return")),
+        ("f,call,return,ret\n", "csv", snapshot("/history:1: it has 'ret', which is none of")),
+        ("f,call,call_ms,return\n", "csv", snapshot("two columns are called call")),
+        (CSV_OPERATIONS + "1,read,x\n", "csv", snapshot("/history:5: 3 cells, but the table has 7 columns")),
+        (CSV_OPERATIONS.replace("0.25", "soon"), "csv", snapshot("/history:2: return 'soon' is not a time")),
+        (CSV_OPERATIONS.replace("0.25", "inf"), "csv", snapshot("/history:2: return 'inf' is not a time")),
+        (CSV_OPERATIONS.replace("0.25", "0.1"), "csv", snapshot("/history:2: the operation returns at 0.1 s, before its call")),
+        (CSV_OPERATIONS.replace(",0,0.1", ",-1,0.1"), "csv", snapshot("/history:3: the time of the call, -1 s, is negative")),
+        (CSV_OPERATIONS.replace(",1,\n", ",0.05,0.2\n"), "csv", snapshot("/history:4: process 1 calls cas at 0.05 s, while")),
         (CSV_OPERATIONS.replace('"[1, ""a""]",0.2', '"[1,0.2'), "csv", "not CSV"),
-        ("f,type,call,return\nread,ok,1,\n", "csv", "/history:2: an operation that is ok returned, but the time"),
-        (CSV_EVENTS.replace("ok;deq", "done;deq"), "csv", "type 'done' is none of"),
+        ("f,type,call,return\nread,ok,1,\n", "csv", snapshot("/history:2: an operation that is ok returned, but the time")),
+        (CSV_EVENTS.replace("ok;deq", "done;deq"), "csv", snapshot("type 'done' is none of")),
     ],
 )  # fmt: skip
 def test_what_is_wrong_is_told_with_file_and_line(tmp_path: Path, text: str, format: str, said: str) -> None:
-    assert said in refused(tmp_path, text, format)
+    assert said in wording(refused(tmp_path, text, format))
 
 
 @pytest.mark.parametrize("text", ["what is this\n", "\x00\x01\x02", "<html>", "a,b,c\n1,2,3\n"])
 def test_what_is_no_history_at_all_is_refused_with_the_formats(tmp_path: Path, text: str) -> None:
-    assert "the formats are jsonl, edn, edn-keyed, jepsen-log, porcupine, csv" in refused(tmp_path, text)
+    assert snapshot("the formats are jsonl, edn, edn-keyed, jepsen-log, porcupine, csv") in wording(
+        refused(tmp_path, text)
+    )
 
 
 @pytest.mark.parametrize("text", ["# Title\n", "#!/bin/sh\n", "#include <stdio.h>\n", "## 1. (first)\n"])
 def test_a_text_that_begins_with_a_hash_is_not_taken_for_edn(tmp_path: Path, text: str) -> None:
-    assert "not a history in any known format" in refused(tmp_path, text)
+    assert snapshot("not a history in any known format") in wording(refused(tmp_path, text))
     assert "not a history in any known format" not in refused(tmp_path, text, "edn")
     assert "not a history in any known format" not in refused(tmp_path, text, name="history.edn")
 
@@ -545,15 +561,15 @@ def test_junk_is_refused_or_empty_in_every_format(tmp_path: Path, format: str) -
 def test_a_file_without_line_breaks_does_not_fill_the_memory(tmp_path: Path, format: str, monkeypatch: Any) -> None:
     monkeypatch.setattr(lines, "MAX_LINE_LENGTH", 1 << 20)
     monkeypatch.setattr(edn, "MAX_LINE_LENGTH", 1 << 20)
-    assert "longer than 1 MB" in refused(tmp_path, '"' + "a" * (3 << 20), format)
+    assert snapshot("longer than 1 MB") in wording(refused(tmp_path, '"' + "a" * (3 << 20), format))
 
 
 def test_files_that_can_not_be_read_are_told(tmp_path: Path) -> None:
-    with pytest.raises(BadInput, match="No such file"):
+    with pytest.raises(BadInput, check=message_contains(snapshot("No such file"))):
         open_history(tmp_path / "nowhere")
-    with pytest.raises(BadInput, match="can't be read"):
+    with pytest.raises(BadInput, check=message_contains(snapshot("can't be read"))):
         open_history(tmp_path / "nowhere", "edn").read()
-    with pytest.raises(BadInput, match="unknown format 'ednn': did you mean 'edn'"):
+    with pytest.raises(BadInput, check=message_contains(snapshot("unknown format 'ednn': did you mean 'edn'"))):
         open_history(tmp_path / "nowhere", "ednn")
 
 
@@ -645,7 +661,7 @@ def test_the_short_way_through_flat_maps_gives_what_the_long_one_gives(monkeypat
 
 def test_edn_of_two_values_is_not_one() -> None:
     for text in ("1 2", "", "#_ 1"):
-        with pytest.raises(BadLine, match="not one EDN value"):
+        with pytest.raises(BadLine, check=message_contains(snapshot("not one EDN value"))):
             edn.loads(text)
 
 
@@ -685,18 +701,21 @@ def test_plain_lists() -> None:
 @pytest.mark.parametrize(
     ("items", "said"),
     [
-        ([{"f": "read", "call": 1, "ret": 2}], "operation 0 of the history: it has 'ret', which is none of"),
-        ([{"f": "read", "call": "1"}], "its call is '1', not a number of seconds"),
-        ([{"f": "read", "call": float("nan")}], "its call is nan"),
-        ([{"call": 1}], "f None is not the name of a function"),
-        ([{"f": "read", "call": 1, "type": "ok"}], "is ok returned, but the time of its return is missing"),
-        ([{"f": "write", "value": {1, 2}, "call": 1}], "is not a JSON value"),
-        ([{"f": "read", "call": 2, "return": 1}], "before its call"),
-        ([{"f": "r", "call": 1, "return": 3, "process": 1}, {"f": "r", "call": 2, "process": 1}], "one operation open"),
-        ([("read", 1)], "is not a mapping"),
-        ([{"f": "read", "type": "ok", "process": 1}], "which it did not invoke"),
+        ([{"f": "read", "call": 1, "ret": 2}], snapshot("operation 0 of the history: it has 'ret', which is none of")),
+        ([{"f": "read", "call": "1"}], snapshot("its call is '1', not a number of seconds")),
+        ([{"f": "read", "call": float("nan")}], snapshot("its call is nan")),
+        ([{"call": 1}], snapshot("f None is not the name of a function")),
+        ([{"f": "read", "call": 1, "type": "ok"}], snapshot("is ok returned, but the time of its return is missing")),
+        ([{"f": "write", "value": {1, 2}, "call": 1}], snapshot("is not a JSON value")),
+        ([{"f": "read", "call": 2, "return": 1}], snapshot("before its call")),
+        (
+            [{"f": "r", "call": 1, "return": 3, "process": 1}, {"f": "r", "call": 2, "process": 1}],
+            snapshot("one operation open"),
+        ),
+        ([("read", 1)], snapshot("is not a mapping")),
+        ([{"f": "read", "type": "ok", "process": 1}], snapshot("which it did not invoke")),
     ],
 )
 def test_what_is_wrong_with_a_plain_list_is_told(items: list[Any], said: str) -> None:
-    with pytest.raises(BadInput, match=said):
+    with pytest.raises(BadInput, check=message_matches(said)):
         record_from(items)

@@ -9,9 +9,11 @@ import weakref
 from pathlib import Path
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.harness.history.events import BadHistory, HistoryWriter, read_history
 from rashomon.harness.history.garbage import garbage_collection_paused
+from tests.support.snapshots import message_matches, wording
 
 
 def test_an_event_is_in_the_file_when_append_returns(tmp_path: Path) -> None:
@@ -92,7 +94,7 @@ def test_a_full_disk_ends_the_record_at_a_whole_line(tmp_path: Path, monkeypatch
     monkeypatch.undo()
     assert "index" not in lost
     assert history.error is not None
-    assert "No space left on device" in history.error
+    assert snapshot("No space left on device") in wording(history.error)
     assert "index" not in history.append({"value": "third"})
     history.close()
     assert [event["value"] for event in read_history(history.path)] == ["first"]
@@ -104,10 +106,10 @@ def test_a_torn_last_line_is_left_out_and_any_other_is_refused(tmp_path: Path) -
     path.write_text('{"index":0}\n\n{"index":1}\n{"ind', "utf-8")
     assert [event["index"] for event in read_history(path)] == [0, 1]
     path.write_text('{"index":0}\n{"ind\n{"index":2}\n', "utf-8")
-    with pytest.raises(BadHistory, match=r"history\.jsonl:2: not JSON"):
+    with pytest.raises(BadHistory, check=message_matches(snapshot(r"history\.jsonl:2: not JSON"))):
         list(read_history(path))
     path.write_text('{"index":0}\n7\n', "utf-8")
-    with pytest.raises(BadHistory, match=r"history\.jsonl:2: not a JSON object"):
+    with pytest.raises(BadHistory, check=message_matches(snapshot(r"history\.jsonl:2: not a JSON object"))):
         list(read_history(path))
 
 

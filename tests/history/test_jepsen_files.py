@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
+from inline_snapshot import snapshot
 
 from rashomon.harness.checkers.check import check
 from rashomon.harness.cli.main import main
@@ -17,6 +18,7 @@ from rashomon.harness.history.formats import edn, events_of, open_history, write
 from rashomon.harness.history.formats.python import record_from
 from rashomon.harness.history.operations import HistoryOperation
 from tests.support.references import REFERENCES, random_history
+from tests.support.snapshots import wording
 
 HISTORY = "0 :invoke :write 1|0 :ok :write 1|:nemesis :info :start nil|1 :invoke :read nil|1 :ok :read 1"
 """Operations as Jepsen logs them, with a blank for a tab and `|` for a line break."""
@@ -193,7 +195,7 @@ def test_the_binary_file_of_jepsen_is_named(tmp_path: Path) -> None:
     (tmp_path / "test.jepsen").write_bytes(b"JEPSEN\x00\x00\x00\x01" + bytes(range(256)))
     told = CliRunner().invoke(main, ["check", str(tmp_path / "test.jepsen")])
     assert told.exit_code == 3
-    assert "check the history.edn beside it" in told.stderr
+    assert snapshot("check the history.edn beside it") in wording(told.stderr)
 
 
 @pytest.mark.parametrize(

@@ -5,10 +5,12 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.harness.history.events import BadHistory, Event
 from rashomon.harness.history.operations import pair_events, set_positions_by_time
 from tests.support.brute import operation
+from tests.support.snapshots import message_contains, wording
 
 
 def events(*rows: tuple[str, Any, dict[str, Any]]) -> list[Event]:
@@ -67,11 +69,14 @@ def test_events_of_nemesis_and_harness_are_passed_over() -> None:
 @pytest.mark.parametrize(
     ("rows", "said"),
     [
-        ([("invoke", 1, WRITE), ("invoke", 1, WRITE)], "event 1: process 1 invokes while its operation of event 0"),
-        ([("ok", 1, WRITE)], "event 0: process 1 completes 'write', which it did not invoke"),
-        ([("invoke", 1, WRITE), ("ok", 1, READ)], "completes 'read', which it did not invoke"),
+        (
+            [("invoke", 1, WRITE), ("invoke", 1, WRITE)],
+            snapshot("event 1: process 1 invokes while its operation of event 0"),
+        ),
+        ([("ok", 1, WRITE)], snapshot("event 0: process 1 completes 'write', which it did not invoke")),
+        ([("invoke", 1, WRITE), ("ok", 1, READ)], snapshot("completes 'read', which it did not invoke")),
         ([("invoke", 1, WRITE | {"time": -5})], "time -5"),
-        ([("invoke", 1, WRITE | {"time": 9}), ("ok", 1, WRITE | {"time": 8})], "time must not run back"),
+        ([("invoke", 1, WRITE | {"time": 9}), ("ok", 1, WRITE | {"time": 8})], snapshot("time must not run back")),
         ([("done", 1, WRITE)], "type 'done'"),
         ([("invoke", None, WRITE)], "process None"),
         ([("invoke", 1, {"f": 7})], "f 7"),
@@ -80,7 +85,7 @@ def test_events_of_nemesis_and_harness_are_passed_over() -> None:
 def test_histories_that_cannot_be(rows, said: str) -> None:
     with pytest.raises(BadHistory) as caught:
         pair_events(events(*rows))
-    assert said in str(caught.value)
+    assert said in wording(str(caught.value))
 
 
 def test_intervals_that_touch_are_concurrent() -> None:
@@ -97,7 +102,7 @@ def test_intervals_that_touch_are_concurrent() -> None:
 
 
 def test_an_interval_ends_after_it_begins() -> None:
-    with pytest.raises(BadHistory, match="before its invocation"):
+    with pytest.raises(BadHistory, check=message_contains(snapshot("before its invocation"))):
         set_positions_by_time([operation(1, "write", 1, None, 10, 9)])
 
 

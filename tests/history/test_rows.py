@@ -13,12 +13,14 @@ from typing import Any
 
 import pytest
 from click.testing import CliRunner
+from inline_snapshot import snapshot
 
 from rashomon import check
 from rashomon.harness.cli.main import main
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.formats import open_history, write_history
 from rashomon.harness.history.operations import PairedOperations
+from tests.support.snapshots import message_contains, wording
 
 STALE = "process,f,value,result,call,return\nc1,write,1,,0,1\nc1,write,2,,2,3\nc2,read,,1,4,5\n"
 """A stale read."""
@@ -77,7 +79,7 @@ def test_a_text_that_looks_like_an_error_is_a_value_if_somebody_wrote_it(tmp_pat
     table = "f,value,result,call,return\nwrite,{},,0,1\nwrite,2,,2,3\nread,,{},4,5\n"
     assert judge(tmp_path, table.format("failed", "failed"))[0] == 1
     code, _, told = judge(tmp_path, table.format("1", "failed"))
-    assert (code, told) == (0, 'rashomon: history.csv: result "failed" = unknown outcome')
+    assert (code, told) == (0, snapshot('rashomon: history.csv: result "failed" = unknown outcome'))
     door = [{"f": "cas", "value": ["ok", "failed"], "result": True, "call": 0, "return": 1}]
     door += [{"f": "read", "result": "failed", "call": 2, "return": 3}]
     assert check(door, initial="ok").verdict == "valid"
@@ -105,7 +107,10 @@ def test_a_write_that_was_answered_with_an_error_may_not_have_happened(result):
 def test_a_word_for_nothing_that_was_written_is_refused_if_it_matters(tmp_path):
     table = "f,value,result,call,return\nwrite,None,,0,1\nread,,{},2,3\n"
     code, _, told = judge(tmp_path, table.format("None"))
-    assert (code, "history.csv:2: 'None' may be a text or nothing: write null for nothing" in told) == (3, True)
+    assert (
+        code,
+        snapshot("history.csv:2: 'None' may be a text or nothing: write null for nothing") in wording(told),
+    ) == (3, True)
     assert judge(tmp_path, table.format(""))[0] == 3
     assert judge(tmp_path, table.format("7"))[0] == 1
     quoted = table.replace("None", '"""None"""')
@@ -141,7 +146,7 @@ def test_a_word_for_nothing_that_was_written_is_refused_if_it_matters(tmp_path):
 )  # fmt: skip
 def test_tables_as_people_have_them(tmp_path, text, notes):
     code, said, told = judge(tmp_path, text)
-    assert (code, "stale read: c2 began to read at 4.000 s" in said) == (1, True), told
+    assert (code, snapshot("stale read: c2 began to read at 4.000 s") in wording(said)) == (1, True), told
     assert told == (notes and f"rashomon: history.csv: {notes}")
     (tmp_path / "anything").write_bytes(text if isinstance(text, bytes) else text.encode())
     assert open_history(tmp_path / "anything").format == "csv"
@@ -180,27 +185,31 @@ def test_times_are_recognized_and_count_from_the_first(tmp_path, spell, notes):
 @pytest.mark.parametrize(
     ("text", "said"),
     [
-        (times(lambda time: f"01/02/2024 10:00:0{time}"), ":2: call '01/02/2024 10:00:00' is not a time: day and month may"),
-        (times(lambda time: f"10:00:0{time}"), ":2: call '10:00:00' is not a time: it lacks its date"),
-        (times(lambda time: "1.234" if time == 1 else time), ":2: the time 1.234 may have thousands or decimals"),
-        (times(lambda time: "1.234" if time == 1 else f"{time},5"), "may have thousands or decimals"),
-        (times(lambda time: "2026-03-02T10:00:00Z" if time > 3 else time), "the time 2026-03-02T10:00:00Z is a date with"),
-        (times(lambda time: f"2026-03-02T10:00:0{time}{'' if time else 'Z'}"), "a date without a time zone, but the first"),
-        (STALE.replace("4,5", '"4,0","5,0"'), ":4: call '4,0' is not a time: write numbers without thousands"),
-        (STALE.replace("process", "txn"), ":1: it has 'txn', which is none of process, type, f, key, value, result,"),
-        (STALE.replace("process,", "process,client,").replace("c1,", "c1,c1,"), "two columns are called process: process and"),
-        ("," + STALE.replace("\nc", "\nx,c"), ":2: 'x' is in a column without a name"),
-        (STALE.replace("c2,read", "c2,read,read"), ":4: 7 cells, but the table has 6 columns"),
+        (times(lambda time: f"01/02/2024 10:00:0{time}"), snapshot(":2: call '01/02/2024 10:00:00' is not a time: day and month may")),
+        (times(lambda time: f"10:00:0{time}"), snapshot(":2: call '10:00:00' is not a time: it lacks its date")),
+        (times(lambda time: "1.234" if time == 1 else time), snapshot(":2: the time 1.234 may have thousands or decimals")),
+        (times(lambda time: "1.234" if time == 1 else f"{time},5"), snapshot("may have thousands or decimals")),
+        (times(lambda time: "2026-03-02T10:00:00Z" if time > 3 else time), snapshot("the time 2026-03-02T10:00:00Z is a date with")),
+        (times(lambda time: f"2026-03-02T10:00:0{time}{'' if time else 'Z'}"), snapshot("a date without a time zone, but the first")),
+        (STALE.replace("4,5", '"4,0","5,0"'), snapshot(":4: call '4,0' is not a time: write numbers without thousands")),
+        (STALE.replace("process", "txn"), snapshot(":1: it has 'txn', which is none of process, type, f, key, value, result,")),
+        (STALE.replace("process,", "process,client,").replace("c1,", "c1,c1,"), snapshot("two columns are called process: process and")),
+        ("," + STALE.replace("\nc", "\nx,c"), snapshot(":2: 'x' is in a column without a name")),
+        (STALE.replace("c2,read", "c2,read,read"), snapshot(":4: 7 cells, but the table has 6 columns")),
     ],
 )  # fmt: skip
 def test_what_can_be_read_in_two_ways_is_refused(tmp_path, text, said):
     code, _, told = judge(tmp_path, text)
-    assert (code, said in told) == (3, True), told
+    assert (code, said in wording(told)) == (3, True), told
 
 
 def test_times_that_most_operations_share_are_a_warning(tmp_path):
     code, _, told = judge(tmp_path, times(lambda time: "1.76648E+12").replace("call;return", "call_ms;return_ms"))
-    assert (code, "warning: most operations share their times" in told, "format these cells" in told) == (0, True, True)
+    assert (
+        code,
+        snapshot("warning: most operations share their times") in wording(told),
+        snapshot("format these cells") in wording(told),
+    ) == (0, True, True)
 
 
 @pytest.mark.parametrize("size", [1 << 16, 50])
@@ -215,15 +224,17 @@ def test_lists_in_json(tmp_path, monkeypatch, size):
     texts += ["\n".join(json.dumps(item, indent=2) for item in items), lines := "\n".join(map(json.dumps, items))]
     for text in texts:
         code, said, told = judge(tmp_path, text, "history.json")
-        assert (code, "stale read: p0 began to read at 4.000 s" in said) == (1, True), text
-        assert told == "rashomon: history.json: client = process"
+        assert (code, snapshot("stale read: p0 began to read at 4.000 s") in wording(said)) == (1, True), text
+        assert told == snapshot("rashomon: history.json: client = process")
         cut = judge(tmp_path, text[:-9], "history.json")
         assert (cut[0], "it was left out" in cut[2]) == (0, text != lines), text
     assert check(items).statistics["read_as"] == "client = process"
     broken = json.dumps(items, indent=0).replace('"f": "read"', '"f": read')
-    assert "history.json:18: not JSON (Expecting value)" in judge(tmp_path, broken, "history.json")[2]
+    assert snapshot("history.json:18: not JSON (Expecting value)") in wording(
+        judge(tmp_path, broken, "history.json")[2]
+    )
     code, _, told = judge(tmp_path, json.dumps({"meta": {}, "ops": items}, indent=1), "history.json")
-    assert (code, "an object with the list 'ops'" in told) == (3, True)
+    assert (code, snapshot("an object with the list 'ops'") in wording(told)) == (3, True)
 
 
 def test_events_in_json_whose_value_is_the_result(tmp_path):
@@ -239,7 +250,7 @@ def test_events_in_json_whose_value_is_the_result(tmp_path):
             (tmp_path / "history.json").write_text(text)
             assert check(tmp_path / "history.json").verdict == verdict
     events[1]["result"] = None
-    with pytest.raises(BadInput, match="what came back belongs into `result`"):
+    with pytest.raises(BadInput, check=message_contains(snapshot("what came back belongs into `result`"))):
         check(events)
 
 
@@ -278,11 +289,15 @@ def test_texts_of_windows_stay_different(tmp_path):
 
 @pytest.mark.parametrize(
     ("magic", "said"),
-    [(b"\x1f\x8b\x08", "unpack it"), (b"PK\x03\x04", "save the sheet as CSV"), (b"\xd0\xcf\x11\xe0", "as CSV")],
+    [
+        (b"\x1f\x8b\x08", "unpack it"),
+        (b"PK\x03\x04", snapshot("save the sheet as CSV")),
+        (b"\xd0\xcf\x11\xe0", "as CSV"),
+    ],
 )
 def test_what_is_no_text_is_refused_with_the_remedy(tmp_path, magic, said):
     code, _, told = judge(tmp_path, magic + b"\x00\xff", "history.csv")
-    assert (code, said in told) == (3, True)
+    assert (code, said in wording(told)) == (3, True)
 
 
 @pytest.mark.slow
@@ -396,7 +411,7 @@ def test_operation_maps_without_a_last_line_break_keep_their_times(tmp_path):
     ]
     events += ["invoke :f :read :value nil", "ok :f :read :value 1"]
     text = "\n".join(f"{{:process 0 :type :{event} :time {time}000000000}}" for time, event in enumerate(events, 1))
-    assert "began to read at 5.000 s" in judge(tmp_path, text, "history.edn")[1]
+    assert snapshot("began to read at 5.000 s") in wording(judge(tmp_path, text, "history.edn")[1])
     reader = open_history(tmp_path / "history.edn")
     assert [[one.call_ns for one in reader.read(whole=whole).operations] for whole in (True, False)] == [
         [10**9, 3 * 10**9, 5 * 10**9]

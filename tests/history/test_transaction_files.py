@@ -3,17 +3,18 @@
 from __future__ import annotations
 
 import random
-import re
 import sys
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon import check
 from rashomon.harness.errors import BadInput
 from tests.support.mutate import mutate_bytes, mutate_value
+from tests.support.snapshots import matches, message_contains, message_matches, wording
 from tests.support.typed_transactions import SKEW, events, rashomon, write
 
 
@@ -54,7 +55,7 @@ def test_a_table_that_a_person_types_is_judged(tmp_path: Path, text: str) -> Non
     told = rashomon("check", tmp_path / "history.csv")
     assert told.exit_code == 0, told.output
     assert told.stdout.startswith("strongest: strong-session-snapshot-isolation\n")
-    assert re.search(r"T1 \(line \d\) must come before T2 \(line \d\)", " ".join(told.stdout.split()))
+    assert matches(snapshot(r"T1 \(line \d\) must come before T2 \(line \d\)"), " ".join(told.stdout.split()))
     assert rashomon("check", tmp_path / "history.csv", "--model", "serializable").exit_code == 1
 
 
@@ -84,15 +85,15 @@ def test_nothing_strong_is_said_without_times(tmp_path: Path) -> None:
     (tmp_path / "history.csv").write_text(TABLE)
     told = rashomon("check", tmp_path / "history.csv", "--model", "strict-serializable")
     assert told.exit_code == 3
-    assert "add the times of calls and returns" in told.stderr
+    assert snapshot("add the times of calls and returns") in wording(told.stderr)
 
 
 BAD = {
-    "unknown step": ([["add", "x", 1]], "has the step .* but only append, w and r are known"),
-    "half a step": ([["append", "x"]], "is no step such as"),
-    "no steps": (7, "is no transaction: its value is a list of steps"),
-    "written twice": ([["append", "x", 1]], r"1 is written to .x. twice \(line 2 and line 4\)"),
-    "two kinds": ([["w", "x", 2]], r"\(line 2\).*\(line 4\): a key is either a list"),
+    "unknown step": ([["add", "x", 1]], snapshot("has the step .* but only append, w and r are known")),
+    "half a step": ([["append", "x"]], snapshot("is no step such as")),
+    "no steps": (7, snapshot("is no transaction: its value is a list of steps")),
+    "written twice": ([["append", "x", 1]], snapshot(r"1 is written to .x. twice \(line 2 and line 4\)")),
+    "two kinds": ([["w", "x", 2]], snapshot(r"\(line 2\).*\(line 4\): a key is either a list")),
 }
 
 
@@ -101,23 +102,23 @@ def test_bad_input_is_one_sentence_with_its_line(tmp_path: Path, name: str) -> N
     value, problem = BAD[name]
     history = [{"process": 0, "type": kind, "value": [["append", "x", 1]]} for kind in ("invoke", "ok")]
     history += [{"process": 0, "type": kind, "value": value} for kind in ("invoke", "ok")]
-    with pytest.raises(BadInput, match=problem):
+    with pytest.raises(BadInput, check=message_matches(problem)):
         check(write(tmp_path, "jsonl", history), "isolation")
 
 
 @pytest.mark.parametrize(
     ("row", "problem"),
     [
-        ("ann,jump x 1", "csv:2: a transaction has the step"),
-        ("ann,append x", "csv:2: .* lacks the value that it writes"),
-        ("ann,r x 1 2", "csv:2: .* a list needs brackets"),
-        ("ann,r x [1,2]", "csv:2: 3 cells, but the table has 2 columns"),
-        ("ann,nonsense", "csv:2: .* is no step"),
+        ("ann,jump x 1", snapshot("csv:2: a transaction has the step")),
+        ("ann,append x", snapshot("csv:2: .* lacks the value that it writes")),
+        ("ann,r x 1 2", snapshot("csv:2: .* a list needs brackets")),
+        ("ann,r x [1,2]", snapshot("csv:2: 3 cells, but the table has 2 columns")),
+        ("ann,nonsense", snapshot("csv:2: .* is no step")),
     ],
 )
 def test_a_bad_row_of_a_table_is_named(tmp_path: Path, row: str, problem: str) -> None:
     (tmp_path / "history.csv").write_text(f"client,transaction\n{row}\n")
-    with pytest.raises(BadInput, match=problem):
+    with pytest.raises(BadInput, check=message_matches(problem)):
         check(tmp_path / "history.csv")
 
 
@@ -139,7 +140,10 @@ def test_damaged_histories_are_judged_or_refused(tmp_path: Path, kind: str) -> N
 def test_a_process_has_one_transaction_at_a_time(tmp_path: Path) -> None:
     begun = {"process": 0, "type": "invoke", "value": [["append", "x", 1]]}
     file = write(tmp_path, "jsonl", [begun, {**begun, "value": [["append", "x", 2]]}])
-    with pytest.raises(BadInput, match=r"jsonl:2: .* process 0 invokes while its operation of event 0 is open"):
+    with pytest.raises(
+        BadInput,
+        check=message_matches(snapshot(r"jsonl:2: .* process 0 invokes while its operation of event 0 is open")),
+    ):
         check(file)
 
 
@@ -152,7 +156,7 @@ def test_missing_packages_are_named(monkeypatch: pytest.MonkeyPatch) -> None:
     for name in [name for name in sys.modules if name.startswith("rashomon.harness.checkers.isolation.")]:
         monkeypatch.delitem(sys.modules, name)
     monkeypatch.setitem(sys.modules, "numpy", None)
-    with pytest.raises(BadInput, match="pip install scipy python-sat"):
+    with pytest.raises(BadInput, check=message_contains(snapshot("pip install scipy python-sat"))):
         check(events(SKEW), "serializable")
 
 
@@ -172,9 +176,9 @@ def test_elle_gets_keywords_and_numbers(tmp_path: Path) -> None:
     (tmp_path / "table.csv").write_text(TABLE)
     assert rashomon("convert", tmp_path / "table.csv", tmp_path / "out.edn", "--to", "edn").exit_code == 0
     assert (tmp_path / "out.edn").read_text().splitlines() == [
-        '{:process 0, :type :ok, :f :txn, :value [[:append "x" 1] [:r "y" []]], :index 0}',
-        '{:process 1, :type :ok, :f :txn, :value [[:append "y" 2] [:r "x" []]], :index 1}',
-        '{:process 0, :type :ok, :f :txn, :value [[:r "x" [1]]], :index 2}',
+        snapshot('{:process 0, :type :ok, :f :txn, :value [[:append "x" 1] [:r "y" []]], :index 0}'),
+        snapshot('{:process 1, :type :ok, :f :txn, :value [[:append "y" 2] [:r "x" []]], :index 1}'),
+        snapshot('{:process 0, :type :ok, :f :txn, :value [[:r "x" [1]]], :index 2}'),
     ]
 
 
@@ -205,5 +209,5 @@ def test_transactions_keep_their_replicas(tmp_path: Path) -> None:
 def test_joined_logs_of_transactions_that_overlap_are_rejected() -> None:
     """In the order of the lines, the read would begin after the append had returned."""
     history = [{**event, "time": time} for event, time in zip(events("+x1 | x=", False), (10, 35, 20, 40), strict=True)]
-    with pytest.raises(BadInput, match="time must not run back"):
+    with pytest.raises(BadInput, check=message_contains(snapshot("time must not run back"))):
         check(history, "strict-serializable")

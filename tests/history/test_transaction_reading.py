@@ -10,6 +10,7 @@ from typing import Any
 
 import numpy as np
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon import BadInput, check
 from rashomon.harness.checkers.checker import Limits
@@ -20,6 +21,7 @@ from rashomon.harness.history.formats import open_history
 from rashomon.harness.history.formats.python import record_from
 from rashomon.harness.history.formats.steps import StepParser
 from tests.support.mutate import mutate_value
+from tests.support.snapshots import message_contains, message_matches, wording
 from tests.support.typed_transactions import events, rashomon, write
 
 STRICT = "strict-serializable"
@@ -103,13 +105,13 @@ def test_steps_are_parsed(text: str, steps: list[Any]) -> None:
     ],
 )
 def test_steps_that_could_be_misread_are_rejected(text: str) -> None:
-    with pytest.raises(BadInput, match="operation 1 of the history"):
+    with pytest.raises(BadInput, check=message_contains(snapshot("operation 1 of the history"))):
         check([{"transaction": "w x 1"}, {"transaction": text}])
 
 
 def test_a_read_that_did_not_commit_has_no_result(tmp_path: Path) -> None:
     assert check_text(tmp_path, "transaction,type\nr x; w x 1,fail\nr x; w x 2,info\nr x 2,ok\n").verdict == "valid"
-    with pytest.raises(BadInput, match=r"history:3: the step 'r x=1' has a sign"):
+    with pytest.raises(BadInput, check=message_contains(snapshot(r"history:3: the step 'r x=1' has a sign"))):
         check_text(tmp_path, "client,transaction\nann,w x 1\nbob,r x=1\n")
 
 
@@ -152,13 +154,13 @@ def test_numbers_of_numpy_are_numbers() -> None:
         {**event, "process": np.int64(event["process"]), "time": np.int64(at)} for at, event in enumerate(history)
     ]
     assert check(history).statistics["strongest"] == [STRICT]
-    with pytest.raises(BadInput, match=r"event 1: .* is not a JSON value"):
+    with pytest.raises(BadInput, check=message_matches(snapshot(r"event 1: .* is not a JSON value"))):
         check(serial([["w", "x", object()]]))
 
 
 def test_values_that_are_nested_too_deeply_are_rejected(tmp_path: Path) -> None:
     deep = json.loads("[" * 150 + "]" * 150)
-    with pytest.raises(BadInput, match="nested too deeply"):
+    with pytest.raises(BadInput, check=message_contains(snapshot("nested too deeply"))):
         check(write(tmp_path, "jsonl", serial([["w", "x", 1]], [["append", "y", deep]])))
 
 
@@ -166,7 +168,7 @@ def test_values_that_are_nested_too_deeply_are_rejected(tmp_path: Path) -> None:
 def test_null_is_an_unwritten_value_if_registers_hold_another_at_first(initial: Any) -> None:
     assert check(serial([["r", "x", initial]], [["w", "x", None]], [["r", "x", None]]), STRICT, initial=initial)
     lost = check(serial([["r", "x", initial]], [["r", "x", None]]), STRICT, initial=initial)
-    assert anomalies(lost) == ["value from nowhere"]
+    assert anomalies(lost) == [snapshot("value from nowhere")]
     assert lost.findings[0].operations[0]["value"] == [["r", "x", None]]
 
 
@@ -199,7 +201,9 @@ def test_a_completion_has_the_writes_of_its_invocation(tmp_path: Path, kind: str
     invocation, completion = serial([["append", "x", 1], ["append", "y", 2]])
     history = [invocation, {**completion, "value": completed}]
     for source in (history, write(tmp_path, kind, history)):
-        with pytest.raises(BadInput, match="a completion must repeat every write of its invocation"):
+        with pytest.raises(
+            BadInput, check=message_contains(snapshot("a completion must repeat every write of its invocation"))
+        ):
             check(source)
 
 
@@ -210,21 +214,23 @@ def test_events_need_no_process_unless_they_overlap(tmp_path: Path, kind: str) -
         return write(tmp_path, kind, [{"type": event["type"], "value": event["value"]} for event in history])
 
     assert check(anonymous(False), "serializable").verdict == "violation"
-    with pytest.raises(BadInput, match="give every event a process"):
+    with pytest.raises(BadInput, check=message_contains(snapshot("give every event a process"))):
         check(anonymous(True))
 
 
 def test_a_completion_needs_an_invocation_if_others_have_one() -> None:
     history = serial([["w", "x", 1]], [["r", "x", 1]])
     assert check(history[1::2], "serializable")
-    with pytest.raises(BadInput, match="event 0: process 0 completes 'txn', which it did not invoke"):
+    with pytest.raises(
+        BadInput, check=message_contains(snapshot("event 0: process 0 completes 'txn', which it did not invoke"))
+    ):
         check(history[1:], "serializable")
 
 
 def test_indexes_may_have_gaps_in_the_histories_of_elle_only(tmp_path: Path) -> None:
     history = [{**event, "index": 2 * at + 1} for at, event in enumerate(serial([["w", "x", 1]], [["r", "x", 1]]))]
     assert check(write(tmp_path, "jsonl", history), STRICT)
-    with pytest.raises(BadInput, match="events are missing"):
+    with pytest.raises(BadInput, check=message_contains(snapshot("events are missing"))):
         check(write(tmp_path, "jsonl", [{**event, "f": "transaction"} for event in history]), STRICT)
 
 
@@ -308,8 +314,10 @@ def test_an_unknown_outcome_may_hide_a_computed_write(invoked: list[Any]) -> Non
         return [{**first, "value": invoked}, *rest]
 
     assert check(history("info", 1), STRICT)
-    assert anomalies(check(history("fail", 2), STRICT)) == ["value from nowhere"]
-    with pytest.raises(BadInput, match="may come from a transaction with an unknown outcome"):
+    assert anomalies(check(history("fail", 2), STRICT)) == [snapshot("value from nowhere")]
+    with pytest.raises(
+        BadInput, check=message_contains(snapshot("may come from a transaction with an unknown outcome"))
+    ):
         check(history("info", 2), STRICT)
 
 
@@ -324,7 +332,7 @@ def test_indexes_may_have_gaps_after_an_event_of_jepsens_nemesis(tmp_path: Path)
 @pytest.mark.parametrize("header", ["txn,steps", "transaction,steps", "txn,transaction"])
 def test_a_column_next_to_the_steps_may_be_an_identifier(tmp_path: Path, header: str) -> None:
     result = check_text(tmp_path, f"client,{header}\nann,1,w x 1\nbob,2,r x 7\n")
-    assert anomalies(result) == ["value from nowhere"]
+    assert anomalies(result) == [snapshot("value from nowhere")]
     assert f"ignored: {header.partition(',')[0]}" in result.statistics["read_as"]
 
 
@@ -336,7 +344,7 @@ def test_keys_may_contain_signs(tmp_path: Path, key: str) -> None:
 
 
 def test_a_sign_in_a_write_is_a_typing_error_if_reads_lack_it(tmp_path: Path) -> None:
-    with pytest.raises(BadInput, match="history:2: the step 'w x= 1' has a sign"):
+    with pytest.raises(BadInput, check=message_contains(snapshot("history:2: the step 'w x= 1' has a sign"))):
         check_text(tmp_path, "transaction\nw x= 1\nr x 1\n")
 
 
@@ -344,11 +352,11 @@ def test_a_sign_in_a_write_is_a_typing_error_if_reads_lack_it(tmp_path: Path) ->
 def test_a_read_without_a_value_read_null(tmp_path: Path, key: str) -> None:
     result = check_text(tmp_path, f"transaction\nr {key}; w {key} 1\nr {key}; w {key} 2\n")
     assert anomalies(result) == ["lost update"]
-    assert "without a value = read of null" in result.statistics["read_as"]
+    assert snapshot("without a value = read of null") in wording(result.statistics["read_as"])
 
 
 def test_a_missing_column_is_named_without_a_model(tmp_path: Path) -> None:
-    with pytest.raises(BadInput, match="history:1: no column return"):
+    with pytest.raises(BadInput, check=message_contains(snapshot("history:1: no column return"))):
         check_text(tmp_path, "client,transaction,call\nann,w x 1,0\n", "auto")
 
 
@@ -359,7 +367,7 @@ def test_outcomes_may_be_the_words_of_databases(tmp_path: Path, word: str) -> No
 
 
 def test_an_aborted_single_operation_is_not_taken_for_a_failure(tmp_path: Path) -> None:
-    with pytest.raises(BadInput, match="'aborted' is none of"):
+    with pytest.raises(BadInput, check=message_contains(snapshot("'aborted' is none of"))):
         check_text(tmp_path, "f,value,status,call,return\nwrite,1,aborted,0,1\n", "register")
 
 
@@ -388,17 +396,20 @@ def test_rows_have_the_times_and_errors_of_other_tables(tmp_path: Path, table: s
 @pytest.mark.parametrize(
     ("table", "problem"),
     [
-        ("client,transaction,call,return\nann,w x 1,0,1\nTotal,,0,1\n", "history:3: .*row of totals"),
-        ("client,transaction\nann,\nbob,\n", "history:2: the transaction has no steps"),
-        ("client,transaction,call\nann,w x 1,0\n", "history:1: no column return"),
-        ("client,transaction,result\nann,w x 1,5\n", "history:1: it has 'result'"),
-        ("transaction,call,return\nw x 1,0,1e999999999\n", "history:2: return '1e999999999' is not a time"),
-        ('{"transaction": "w x 1", "call": 0, "return": 1}\n{"transaction": "r x 1"}\n', "history:2: it has no `call`"),
-        ('{"process": 0, "type": "ok", "value": []}\n', "no committed transaction has a step"),
+        ("client,transaction,call,return\nann,w x 1,0,1\nTotal,,0,1\n", snapshot("history:3: .*row of totals")),
+        ("client,transaction\nann,\nbob,\n", snapshot("history:2: the transaction has no steps")),
+        ("client,transaction,call\nann,w x 1,0\n", snapshot("history:1: no column return")),
+        ("client,transaction,result\nann,w x 1,5\n", snapshot("history:1: it has 'result'")),
+        ("transaction,call,return\nw x 1,0,1e999999999\n", snapshot("history:2: return '1e999999999' is not a time")),
+        (
+            '{"transaction": "w x 1", "call": 0, "return": 1}\n{"transaction": "r x 1"}\n',
+            snapshot("history:2: it has no `call`"),
+        ),
+        ('{"process": 0, "type": "ok", "value": []}\n', snapshot("no committed transaction has a step")),
     ],
 )
 def test_rows_that_are_no_transactions_are_rejected(tmp_path: Path, table: str, problem: str) -> None:
-    with pytest.raises(BadInput, match=problem):
+    with pytest.raises(BadInput, check=message_matches(problem)):
         check_text(tmp_path, table)
 
 
@@ -470,4 +481,6 @@ def test_values_survive_a_conversion_to_csv(tmp_path: Path, text: str) -> None:
 
 def test_a_key_that_csv_cannot_hold_is_rejected(tmp_path: Path) -> None:
     source = write(tmp_path, "jsonl", [{"f": "read", "key": "a\0b", "call": 0, "return": 1}])
-    assert "CSV can't express the key" in rashomon("convert", source, tmp_path / "out", "--to", "csv").stderr
+    assert snapshot("CSV can't express the key") in wording(
+        rashomon("convert", source, tmp_path / "out", "--to", "csv").stderr
+    )

@@ -6,9 +6,11 @@ from collections.abc import Callable
 from typing import Any
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.validate import validate
+from tests.support.snapshots import wording
 
 
 def client(index: int, kind: str, process: int = 0, **more: Any) -> Event:
@@ -59,29 +61,44 @@ def with_more(*more: Event) -> Callable[[list[Event]], list[Event]]:
 
 
 BREACHES = {
-    "time runs back": (change(3, time=19), "time runs back, from 20 to 19"),
-    "time is no number": (change(3, time="soon"), "its time is 'soon'"),
-    "an index is skipped": (change(11, index=12), "it is number 11 in the file"),
-    "an index is repeated": (change(5, index=4), "it is number 5 in the file"),
-    "a type is unknown": (change(3, type="done"), "its type is 'done'"),
-    "a process is unknown": (change(11, process="me"), "its process is 'me'"),
-    "a process is missing": (change(11, process=None), "its process is None"),
-    "a function is missing": (change(11, f=None), "its f is None"),
-    "two operations of a process are open": (change(2, process=0), "begins an operation while its operation 0 is open"),
-    "a completion without invocation": (without(0), "completes an operation that it didn't begin"),
-    "a completion of another function": (change(3, f="read"), "completes another operation"),
-    "a completion of another key": (change(3, key="y"), "completes another operation"),
-    "a completion of another value": (change(3, value=True), "completes another operation"),
-    "a process goes on after info": (with_more(client(12, "invoke", 1)), "process 1 goes on although"),
+    "time runs back": (change(3, time=19), snapshot("time runs back, from 20 to 19")),
+    "time is no number": (change(3, time="soon"), snapshot("its time is 'soon'")),
+    "an index is skipped": (change(11, index=12), snapshot("it is number 11 in the file")),
+    "an index is repeated": (change(5, index=4), snapshot("it is number 5 in the file")),
+    "a type is unknown": (change(3, type="done"), snapshot("its type is 'done'")),
+    "a process is unknown": (change(11, process="me"), snapshot("its process is 'me'")),
+    "a process is missing": (change(11, process=None), snapshot("its process is None")),
+    "a function is missing": (change(11, f=None), snapshot("its f is None")),
+    "two operations of a process are open": (
+        change(2, process=0),
+        snapshot("begins an operation while its operation 0 is open"),
+    ),
+    "a completion without invocation": (without(0), snapshot("completes an operation that it didn't begin")),
+    "a completion of another function": (change(3, f="read"), snapshot("completes another operation")),
+    "a completion of another key": (change(3, key="y"), snapshot("completes another operation")),
+    "a completion of another value": (change(3, value=True), snapshot("completes another operation")),
+    "a process goes on after info": (with_more(client(12, "invoke", 1)), snapshot("process 1 goes on although")),
     "a completion twice": (
         with_more(client(12, "ok"), client(13, "ok")),
-        "completes an operation that it didn't begin",
+        snapshot("completes an operation that it didn't begin"),
     ),
-    "the nemesis does something else": (change(8, f="rest"), "the nemesis does 'rest'"),
-    "the nemesis heals what it didn't inject": (change(8, number=2), "heals number 2, which it didn't inject"),
-    "the nemesis injects twice": (with_more(nemesis(12, "invoke", "inject")), "begins to inject number 1 twice"),
-    "the nemesis completes twice": (with_more(nemesis(12, "ok", "inject")), "completes to inject number 1 twice"),
-    "the nemesis completes the unbegun": (with_more(nemesis(12, "ok", "inject", 2)), "number 2 without having begun"),
+    "the nemesis does something else": (change(8, f="rest"), snapshot("the nemesis does 'rest'")),
+    "the nemesis heals what it didn't inject": (
+        change(8, number=2),
+        snapshot("heals number 2, which it didn't inject"),
+    ),
+    "the nemesis injects twice": (
+        with_more(nemesis(12, "invoke", "inject")),
+        snapshot("begins to inject number 1 twice"),
+    ),
+    "the nemesis completes twice": (
+        with_more(nemesis(12, "ok", "inject")),
+        snapshot("completes to inject number 1 twice"),
+    ),
+    "the nemesis completes the unbegun": (
+        with_more(nemesis(12, "ok", "inject", 2)),
+        snapshot("number 2 without having begun"),
+    ),
 }
 
 
@@ -89,7 +106,7 @@ BREACHES = {
 def test_every_rule_notices_its_breach(breach: str) -> None:
     spoil, words = BREACHES[breach]
     problems = validate(spoil(good()))
-    assert any(words in problem for problem in problems), problems
+    assert words in wording("\n".join(problems)), problems
     assert all(problem.startswith("event ") for problem in problems)
 
 

@@ -10,12 +10,14 @@ from typing import Any
 
 import pytest
 from flask.testing import FlaskClient
+from inline_snapshot import snapshot
 
 from rashomon.node.app import NESTING_LIMIT, control_app, public_app
 from rashomon.node.journal import JournalCorrupt
 from rashomon.node.links import TOKEN_HEADER
 from rashomon.node.replica import ProvisionCorrupt, Replica
 from rashomon.node.runtime import Busy
+from tests.support.snapshots import wording
 from tests.support.waiting import wait_for
 
 TOKEN = {TOKEN_HEADER: "secret"}
@@ -86,7 +88,7 @@ def definite(answer: Any) -> tuple[int, str]:
 
 
 def test_a_replica_that_is_not_provisioned_fails_definitely(apps: ReplicaApps) -> None:
-    assert definite(apps.op()) == (503, "n1 is not provisioned")
+    assert definite(apps.op()) == (503, snapshot("n1 is not provisioned"))
 
 
 def test_an_operation_of_another_run_never_reaches_the_protocol(running: ReplicaApps) -> None:
@@ -152,7 +154,7 @@ def test_too_busy_is_definite(running: ReplicaApps, monkeypatch: pytest.MonkeyPa
         raise Busy("224 requests are open already")
 
     monkeypatch.setattr(running.replica.running.runtime, "perform", busy)
-    assert definite(running.op()) == (503, "n1 is too busy: 224 requests are open already")
+    assert definite(running.op()) == (503, snapshot("n1 is too busy: 224 requests are open already"))
 
 
 def test_an_answer_that_does_not_come_is_info(apps: ReplicaApps) -> None:
@@ -307,15 +309,15 @@ def test_the_public_port_has_no_control(apps: ReplicaApps) -> None:
 @pytest.mark.parametrize(
     ("changes", "expected"),
     [
-        ({"protocol": "multi-paxso"}, "did you mean 'multi-paxos'"),
+        ({"protocol": "multi-paxso"}, snapshot("did you mean 'multi-paxos'")),
         ({"protocol": "tests.support.replica_protocols:Nothing"}, "cannot import"),
         ({"protocol": "rashomon.node.machines.kv:KeyValue"}, "not a protocol"),
-        ({"machine": "kw"}, "did you mean 'kv'"),
+        ({"machine": "kw"}, snapshot("did you mean 'kv'")),
         ({"options": {"speed": 9}}, "speed"),
-        ({"replicas": ["n2"]}, "n1 is not among"),
-        ({"replicas": ["n1", "n2"]}, "peers of n1 must be n2, and are none"),
+        ({"replicas": ["n2"]}, snapshot("n1 is not among")),
+        ({"replicas": ["n1", "n2"]}, snapshot("peers of n1 must be n2, and are none")),
         ({"replicas": ["n1", "two"]}, "replicas.1"),
-        ({"replicas": ["n1", "n2"], "peers": {"n2": "nowhere"}}, "'nowhere' is not the address"),
+        ({"replicas": ["n1", "n2"], "peers": {"n2": "nowhere"}}, snapshot("'nowhere' is not the address")),
         ({"seed": "x"}, "seed"),
         ({"run": ""}, "run"),
         ({"colour": "red"}, "colour"),
@@ -328,7 +330,7 @@ def test_a_provision_that_makes_no_sense_changes_nothing(
     answer = running.provision(**changes)
     assert answer.status_code == 400
     error = answer.get_json()["error"]
-    assert expected in error and "\n" not in error
+    assert expected in wording(error) and "\n" not in error
     assert running.op("read", value=None).get_json()["result"] == 7
 
 
@@ -344,7 +346,7 @@ def test_members_are_changed_by_the_control_port(apps: ReplicaApps) -> None:
     assert change(f="leave").get_json() == {"type": "ok", "result": None}, "it is no member already"
     assert change().get_json()["type"] == "info", "nobody is there to agree"
     assert apps.replica.status()["members"] == ["n1", "n2"]
-    assert "the leader can't leave" in change(f="leave", replica="n1").get_json()["error"]
+    assert snapshot("the leader can't leave") in wording(change(f="leave", replica="n1").get_json()["error"])
     assert change(replica="n9").status_code == change(f="go").status_code == 400
     assert apps.control.post("/control/members", json={}).status_code == 403
 

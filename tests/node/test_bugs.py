@@ -5,6 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.errors import BadInput
@@ -15,6 +16,7 @@ from rashomon.node.registry import UnknownName
 from rashomon.node.replica import BadProvision, Provision, ResolvedProvision
 from tests.support.fake_network import FakeNetwork
 from tests.support.faulty_runs import faulty_run_spec, find_problem
+from tests.support.snapshots import message_contains, wording
 
 NO_ORDER = "no order explains the operations"
 TELLS_ITS_DISK = "what an acceptor tells is what it has on disk"
@@ -155,21 +157,21 @@ def test_several_bugs_go_together_and_the_name_stays() -> None:
 @pytest.mark.parametrize(
     ("protocol", "bug", "sentence"),
     [
-        ("multi-paxos", "promise-not-persistent", "did you mean 'promise-not-persisted'?"),
-        ("multi-paxos", "no-idempotence", "unknown bug of multi-paxos 'no-idempotence'"),
+        ("multi-paxos", "promise-not-persistent", snapshot("did you mean 'promise-not-persisted'?")),
+        ("multi-paxos", "no-idempotence", snapshot("unknown bug of multi-paxos 'no-idempotence'")),
         (
             "multi-paxos",
             "rashomon.node.bugs.primary_backup:NoIdempotence",
-            "is a bug of PrimaryBackup and not of multi-paxos",
+            snapshot("is a bug of PrimaryBackup and not of multi-paxos"),
         ),
-        ("multi-paxos", "rashomon.node.protocols.multi_paxos:MultiPaxos", "is not a bug"),
-        ("multi-paxos", "rashomon.node.bugs.nowhere:Nothing", "cannot import bug"),
+        ("multi-paxos", "rashomon.node.protocols.multi_paxos:MultiPaxos", snapshot("is not a bug")),
+        ("multi-paxos", "rashomon.node.bugs.nowhere:Nothing", snapshot("cannot import bug")),
     ],
 )
 def test_what_is_no_bug_of_a_protocol_is_refused_in_one_sentence(protocol: str, bug: str, sentence: str) -> None:
     with pytest.raises(UnknownName) as refused:
         with_bugs(protocol, [bug])
-    assert sentence in str(refused.value) and "\n" not in str(refused.value)
+    assert sentence in wording(str(refused.value)) and "\n" not in str(refused.value)
 
 
 def test_bugs_of_the_host_fit_every_protocol() -> None:
@@ -182,7 +184,7 @@ def test_a_replica_is_provisioned_with_bugs() -> None:
     plain = {"run": "r", "protocol": "multi-paxos", "machine": "kv", "seed": 1, "replicas": ["n1"]}
     hosted = ResolvedProvision("n1", Provision.model_validate({**plain, "bugs": ["sync-skipped"]}))
     assert hosted.protocol is not MultiPaxos and issubclass(hosted.protocol, MultiPaxos)
-    with pytest.raises(BadProvision, match="did you mean 'sync-skipped'"):
+    with pytest.raises(BadProvision, check=message_contains(snapshot("did you mean 'sync-skipped'"))):
         ResolvedProvision("n1", Provision.model_validate({**plain, "bugs": ["sync-skiped"]}))
 
 
@@ -197,9 +199,9 @@ def test_a_campaign_names_bugs_and_its_cases_tell(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("bugs", "sentence"),
     [
-        ("[sync-skiped]", "did you mean 'sync-skipped'?"),
-        ("{sync-skipped: true}", "`bugs` is a list of names"),
-        ("[3]", "`bugs` is a list of names"),
+        ("[sync-skiped]", snapshot("did you mean 'sync-skipped'?")),
+        ("{sync-skipped: true}", snapshot("`bugs` is a list of names")),
+        ("[3]", snapshot("`bugs` is a list of names")),
     ],
 )
 def test_a_campaign_with_bugs_that_cannot_be_meant_is_refused(tmp_path: Path, bugs: str, sentence: str) -> None:
@@ -207,7 +209,7 @@ def test_a_campaign_with_bugs_that_cannot_be_meant_is_refused(tmp_path: Path, bu
     file.write_text(f"systems:\n  - multi-paxos: {{bugs: {bugs}}}\n")
     with pytest.raises(BadInput, match=r"bugs\.yaml") as refused:
         load_campaign(file)
-    assert sentence in str(refused.value)
+    assert sentence in wording(str(refused.value))
 
 
 # ---- what they say of themselves

@@ -7,6 +7,7 @@ from collections import Counter
 from typing import Any
 
 import pytest
+from inline_snapshot import snapshot
 from pydantic import ValidationError
 
 from rashomon.harness.campaign.checks import check_options
@@ -22,6 +23,7 @@ from rashomon.node.protocols.cached.options import CachedOptions
 from rashomon.node.protocols.cached.protocol import Cached
 from rashomon.node.protocols.cached.server import CacheServer
 from tests.support.fake_network import FakeNetwork
+from tests.support.snapshots import message_matches
 from tests.support.stress import RandomFaults
 from tests.support.transaction_clients import LIMITS, TransactionClients
 
@@ -178,7 +180,7 @@ def test_a_transaction_says_whose_answer_it_has_waited_for() -> None:
     net = network(server="single")
     transact(net, "n2", ["r", "x", None])
     net.kill("n2")
-    assert transact(net, "n3", ["w", "x", 1]) == Outcome.fail("n2 holds x, and hasn't answered the callback")
+    assert transact(net, "n3", ["w", "x", 1]) == Outcome.fail(snapshot("n2 holds x, and hasn't answered the callback"))
     assert transact(net, "n3", ["w", "y", 1]).type == "ok"
 
 
@@ -187,7 +189,7 @@ def test_a_cache_that_is_heard_but_deaf_loses_its_items() -> None:
     transact(net, "n2", ["r", "x", None])
     net.cut("n1", "n2")
     assert "ok" in [transact(net, "n3", ["w", "x", value]).type for value in range(6)]
-    assert transact(net, "n2", ["r", "x", None]) == Outcome.fail("the cache has no lease")
+    assert transact(net, "n2", ["r", "x", None]) == Outcome.fail(snapshot("the cache has no lease"))
 
 
 def test_a_cache_that_has_restarted_gives_back_what_it_owned() -> None:
@@ -204,7 +206,9 @@ def test_a_cache_that_has_restarted_does_not_return_to_an_earlier_server() -> No
     net.run(0.2)
     net.kill("n2")
     net.restart("n2")
-    assert transact(net, "n2", ["r", "x", None]) == Outcome.fail("no server has asked this cache what it holds")
+    assert transact(net, "n2", ["r", "x", None]) == Outcome.fail(
+        snapshot("no server has asked this cache what it holds")
+    )
 
 
 def test_a_cache_that_is_cut_off_keeps_a_limited_number_of_messages() -> None:
@@ -231,15 +235,18 @@ def test_an_overloaded_cache_runs_the_newest_transaction_first() -> None:
 @pytest.mark.parametrize(
     ("options", "reason"),
     [
-        ({"lock_order": True}, "take no locks"),
-        ({"concurrency": "locking", "cache": "none"}, "states of cached items"),
-        ({"client_log": "replicated"}, "only caches that commit alone"),
-        ({"client_log": "replicated", "cache": "write-back", "server": "single"}, "a single server gives none"),
-        ({"lease_seconds": 0.2}, "ends before it is renewed"),
+        ({"lock_order": True}, snapshot("take no locks")),
+        ({"concurrency": "locking", "cache": "none"}, snapshot("states of cached items")),
+        ({"client_log": "replicated"}, snapshot("only caches that commit alone")),
+        (
+            {"client_log": "replicated", "cache": "write-back", "server": "single"},
+            snapshot("a single server gives none"),
+        ),
+        ({"lease_seconds": 0.2}, snapshot("ends before it is renewed")),
     ],
 )
 def test_options_that_contradict_each_other_are_refused(options: dict[str, Any], reason: str) -> None:
-    with pytest.raises(ValidationError, match=reason):
+    with pytest.raises(ValidationError, check=message_matches(reason)):
         CachedOptions(**options)
 
 

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.checkers.invariants import SIMULATION_CHECKERS
@@ -81,9 +82,11 @@ def test_what_a_protocol_cannot_carry_it_refuses_with_the_reason() -> None:
         for machine, functions in (protocol.machines or {}).items():
             assert machine in MACHINES and functions <= set(MACHINES[machine].functions), name
     assert PROTOCOLS["paxos"].unsupported_reason(MACHINES["kv"]) == (
-        "paxos can't replicate 'kv', only 'write-once': each key is one decision, once and for ever"
+        snapshot("paxos can't replicate 'kv', only 'write-once': each key is one decision, once and for ever")
     )
     assert PROTOCOLS["quorum"].unsupported_reason(MACHINES["kv"], ["read", "cas"]) == (
-        "quorum has no 'cas' of 'kv', only 'read' and 'write': whatever depends on what is there already would need "
-        "agreement"
+        snapshot(
+            "quorum has no 'cas' of 'kv', only 'read' and 'write': whatever depends on what is there already would need "
+            "agreement"
+        )
     )

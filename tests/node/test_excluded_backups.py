@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 import yaml
+from inline_snapshot import snapshot
 
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.explore.shrink.shrink import shrink
@@ -17,6 +18,7 @@ from rashomon.harness.explore.simulate_and_check import check_run
 from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec import RunSpec
 from rashomon.node.protocols.primary_backup import PrimaryBackup
+from tests.support.snapshots import wording
 
 SCENARIOS = """
 cluster: simulated
@@ -127,7 +129,7 @@ def test_a_protocol_that_gives_up_who_it_hears_does_not_switch_off_the_invariant
     name = f"{__name__}:{GivesUpHeardBackups.__name__}"
     spec = load(tmp_path, SCENARIOS.replace("[primary-backup, log-shipping]", name))[0]
     found = findings(spec)
-    assert any("a new primary knows everything that was acknowledged before" in sentence for sentence in found), found
+    assert snapshot("a new primary knows everything that was acknowledged before") in wording("\n".join(found)), found
 
 
 def test_shrinking_adds_no_fault_that_the_protocol_does_not_survive(tmp_path: Path) -> None:

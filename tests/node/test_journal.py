@@ -8,10 +8,12 @@ import random
 from pathlib import Path
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.node import journal as module
 from rashomon.node.journal import Journal, JournalCorrupt, JournalFailed
 from tests.support.mutations import INPUTS, ODD_VALUES, SEED, damage
+from tests.support.snapshots import message_contains
 
 RECORDS = [{"type": "first", "n": 1}, {"type": "second", "text": "größer"}, {"type": "third", "list": [1, None, True]}]
 
@@ -240,7 +242,7 @@ def test_a_full_disk_is_told_in_one_sentence_and_never_tried_again(path: Path, m
         raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
 
     monkeypatch.setattr(os, "write", full)
-    with pytest.raises(JournalFailed, match="No space left on device"):
+    with pytest.raises(JournalFailed, check=message_contains(snapshot("No space left on device"))):
         journal.sync()
     monkeypatch.undo()
     with pytest.raises(JournalFailed, match="failed before"):

@@ -5,10 +5,12 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.node.machine import Machine, Operation
 from rashomon.node.machines import MACHINES
 from rashomon.node.machines.kv import KeyValue, json_equal
+from tests.support.snapshots import wording
 
 
 def operation(f: str, key: Any = "x", value: Any = None) -> Operation:
@@ -125,7 +127,7 @@ def test_its_operations_have_no_problem(f: str) -> None:
     ("wrong", "word"),
     [
         (operation("increment"), "increment"),
-        (operation("read", "x", 1), "read takes no value"),
+        (operation("read", "x", 1), snapshot("read takes no value")),
         (operation("cas", "x", 1), "[from, to]"),
         (operation("cas", "x", [1, 2, 3]), "[from, to]"),
         (operation("cas", "x", None), "[from, to]"),
@@ -136,4 +138,4 @@ def test_its_operations_have_no_problem(f: str) -> None:
 )
 def test_a_wrong_operation_is_told_in_one_sentence(wrong: Operation, word: str) -> None:
     problem = KeyValue().problem(wrong)
-    assert problem is not None and word in problem and "\n" not in problem
+    assert problem is not None and word in wording(problem) and "\n" not in problem

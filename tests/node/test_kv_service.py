@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.node import kv_service
 from rashomon.node.app import public_app
 from rashomon.node.replica import Provision, Replica
+from tests.support.snapshots import wording
 from tests.support.waiting import wait_for
 
 ALONE = {"run": "r1", "protocol": "multi-paxos", "machine": "kv", "seed": 1, "replicas": ("n1",)}
@@ -39,4 +41,4 @@ def test_without_a_leader_nothing_happens_and_the_answer_says_so(replica, monkey
     peers = {"n2": "http://127.0.0.1:9", "n3": "http://127.0.0.1:9"}
     replica.provision(Provision(**{**ALONE, "replicas": ("n1", "n2", "n3"), "peers": peers}))
     answer = public_app(replica).test_client().put("/kv/x", data="5")
-    assert answer.status_code == 503 and answer.json["error"].startswith("it did not happen")
+    assert answer.status_code == 503 and wording(answer.json["error"]).startswith(snapshot("it did not happen"))

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.node.bugs import bugs_of, with_bugs
 from rashomon.node.protocol import Protocol
@@ -13,6 +14,7 @@ from rashomon.node.protocols.leased_primary import LeasedPrimary
 from tests.support.fake_clients import Clients
 from tests.support.fake_network import FakeNetwork
 from tests.support.raft_invariants import RaftInvariants
+from tests.support.snapshots import message_contains
 from tests.support.stress import ProtocolViolation, RandomFaults, assert_bug_is_found, runs_until_found, stress
 from tests.support.tiers import first_is_fast
 
@@ -86,7 +88,7 @@ def test_it_is_registered_and_has_a_leader_role() -> None:
 
 
 def test_a_lease_that_cannot_be_renewed_in_time_is_refused() -> None:
-    with pytest.raises(ValueError, match="lease_seconds must be larger"):
+    with pytest.raises(ValueError, check=message_contains(snapshot("lease_seconds must be larger"))):
         LeasedPrimary.Options(lease_seconds=0.05)
 
 

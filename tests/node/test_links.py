@@ -10,12 +10,14 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.node import links as module
 from rashomon.node.links import Sender, check_address, ping
 from tests.support.ports import free_port
 from tests.support.replica_peer import Peer
 from tests.support.replica_protocols import FakeTime
+from tests.support.snapshots import message_contains
 from tests.support.waiting import wait_for
 
 
@@ -251,5 +253,5 @@ def test_a_ping_is_ok_only_if_the_replica_answers(answer: bytes, expected: str) 
 
 @pytest.mark.parametrize("address", ["", "127.0.0.1:80", "http://:80", "http://n2", "https://n2:80", "http://n2:x"])
 def test_what_is_no_address_of_a_replica_is_told_in_one_sentence(address: str) -> None:
-    with pytest.raises(ValueError, match="not the address of a replica"):
+    with pytest.raises(ValueError, check=message_contains(snapshot("not the address of a replica"))):
         check_address(address)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.node.bugs import bugs_of, with_bugs
 from rashomon.node.protocol import Protocol
@@ -12,6 +13,7 @@ from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.protocols.log_shipping import LogShipping
 from tests.support.fake_network import FakeNetwork
 from tests.support.faulty_runs import faulty_run_spec, find_problem
+from tests.support.snapshots import message_contains
 
 BUSY: dict[str, Any] = {"heartbeat_seconds": 0.05, "failure_timeout_seconds": 0.3}
 NEVER: dict[str, Any] = {**BUSY, "apply_seconds": 1000.0}
@@ -173,7 +175,7 @@ def test_a_checkpoint_that_comes_late_takes_nothing_back() -> None:
 
 
 def test_passive_backups_cannot_answer_reads() -> None:
-    with pytest.raises(ValueError, match="reads has to be primary"):
+    with pytest.raises(ValueError, check=message_contains(snapshot("reads has to be primary"))):
         LogShipping.Options(passive=True, reads="any")
 
 

@@ -7,12 +7,14 @@ import random
 from typing import Any
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.history.operations import HistoryOperation as Judged
 from rashomon.node.machine import Machine, Operation
 from rashomon.node.machines import MACHINES
 from tests.support.brute import operation as judged
+from tests.support.snapshots import wording
 
 NAMES = ["a", "b"]
 KEYED = [name for name in MACHINES if name != "transactions"]
@@ -118,38 +120,50 @@ def test_what_a_machine_answers(name: str, steps: list[tuple[str, Any, Any]]) ->
 @pytest.mark.parametrize(
     ("name", "operation", "sentence"),
     [
-        ("lock", op("acquire"), "acquire needs the owner as its value"),
-        ("lock", op("grab", "p1"), "lock has no function 'grab': use one of acquire, release"),
-        ("queue", op("enqueue"), "null can't be enqueued"),
-        ("queue", op("dequeue", 1), "a dequeue takes no value, not 1"),
-        ("queue", op("dequeue", None, ""), "queue needs a key that is a string and not empty"),
-        ("counter", op("add", True), "an add takes a whole number of at most 64 bits, not True"),
-        ("counter", op("add", 2**63), "an add takes a whole number of at most 64 bits, not 9223372036854775808"),
-        ("log", op("read", 1), "a read takes no value"),
-        ("write-once", op("write"), "null can't be written"),
-        ("auction", op("register", ["ann"]), "register takes a name"),
-        ("auction", op("bid", ["ann", "vase"]), "bid takes [person, auction, amount]"),
-        ("auction", op("bid", ["ann", "vase", 0]), "a bid is a whole number above 0, not 0"),
-        ("auction", op("open", ["ann", 1]), "open takes [person, auction], not"),
-        ("mailbox", op("send", 1), "send takes the name of a message, not 1"),
-        ("transactions", op("read", [["r", "x", None]], ""), "transactions has no function 'read': use 'transaction'"),
-        ("transactions", {"f": "transaction", "key": "x", "value": [["r", "x", None]]}, "a transaction names its keys"),
-        ("transactions", op("transaction", []), "a transaction is a list of steps"),
-        ("transactions", op("transaction", {"r": "x"}), "a transaction is a list of steps"),
+        ("lock", op("acquire"), snapshot("acquire needs the owner as its value")),
+        ("lock", op("grab", "p1"), snapshot("lock has no function 'grab': use one of acquire, release")),
+        ("queue", op("enqueue"), snapshot("null can't be enqueued")),
+        ("queue", op("dequeue", 1), snapshot("a dequeue takes no value, not 1")),
+        ("queue", op("dequeue", None, ""), snapshot("queue needs a key that is a string and not empty")),
+        ("counter", op("add", True), snapshot("an add takes a whole number of at most 64 bits, not True")),
+        (
+            "counter",
+            op("add", 2**63),
+            snapshot("an add takes a whole number of at most 64 bits, not 9223372036854775808"),
+        ),
+        ("log", op("read", 1), snapshot("a read takes no value")),
+        ("write-once", op("write"), snapshot("null can't be written")),
+        ("auction", op("register", ["ann"]), snapshot("register takes a name")),
+        ("auction", op("bid", ["ann", "vase"]), snapshot("bid takes [person, auction, amount]")),
+        ("auction", op("bid", ["ann", "vase", 0]), snapshot("a bid is a whole number above 0, not 0")),
+        ("auction", op("open", ["ann", 1]), snapshot("open takes [person, auction], not")),
+        ("mailbox", op("send", 1), snapshot("send takes the name of a message, not 1")),
+        (
+            "transactions",
+            op("read", [["r", "x", None]], ""),
+            snapshot("transactions has no function 'read': use 'transaction'"),
+        ),
+        (
+            "transactions",
+            {"f": "transaction", "key": "x", "value": [["r", "x", None]]},
+            snapshot("a transaction names its keys"),
+        ),
+        ("transactions", op("transaction", []), snapshot("a transaction is a list of steps")),
+        ("transactions", op("transaction", {"r": "x"}), snapshot("a transaction is a list of steps")),
         (
             "transactions",
             op("transaction", [["r", "x", None], ["cas", "x", [1, 2]]]),
-            "['cas', 'x', [1, 2]] is no step",
+            snapshot("['cas', 'x', [1, 2]] is no step"),
         ),
-        ("transactions", op("transaction", [["r", "x"]]), "['r', 'x'] is no step"),
-        ("transactions", op("transaction", [["w", 1, 1]]), "['w', 1, 1] is no step"),
-        ("transactions", op("transaction", [[["r"], "x", None]]), "[['r'], 'x', None] is no step"),
-        ("transactions", op("transaction", [["r", "x", 5]]), "a read takes no value, not 5"),
+        ("transactions", op("transaction", [["r", "x"]]), snapshot("['r', 'x'] is no step")),
+        ("transactions", op("transaction", [["w", 1, 1]]), snapshot("['w', 1, 1] is no step")),
+        ("transactions", op("transaction", [[["r"], "x", None]]), snapshot("[['r'], 'x', None] is no step")),
+        ("transactions", op("transaction", [["r", "x", 5]]), snapshot("a read takes no value, not 5")),
     ],
 )
 def test_what_a_machine_refuses(name: str, operation: Operation, sentence: str) -> None:
     problem = MACHINES[name]().problem(operation)
-    assert problem is not None and problem.startswith(sentence)
+    assert problem is not None and wording(problem).startswith(sentence)
 
 
 def something_to_do(name: str, rng: random.Random, number: int) -> tuple[str, Any]:

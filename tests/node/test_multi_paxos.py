@@ -6,6 +6,7 @@ import json
 from typing import Any
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.node.protocol import Message, Outcome, Request
 from rashomon.node.protocols import PROTOCOLS
@@ -67,7 +68,7 @@ def test_the_lowest_numbered_replica_leads_and_operations_are_executed_everywher
 def test_a_follower_refuses_for_certain_and_says_who_leads() -> None:
     net = network()
     outcome = net.call("n3", "c", 1, "write", "x", 5)
-    assert (outcome.type, outcome.error, outcome.leader) == ("fail", "not the leader", "n1")
+    assert (outcome.type, outcome.error, outcome.leader) == ("fail", snapshot("not the leader"), "n1")
     assert net["n3"].status()["leader"] == "n1"
 
 
@@ -377,7 +378,7 @@ def test_a_deposed_leader_that_proposed_a_request_learns_what_came_of_it() -> No
     assert proposed.outcome is None
     net.heal()
     assert wait_for_answer(net, proposed).type == "ok"
-    assert value_at(net, "n2") == "finished by another"
+    assert value_at(net, "n2") == snapshot("finished by another")
 
 
 # ---- who leads

@@ -6,6 +6,7 @@ import json
 import random
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.node.protocols.multi_paxos import MultiPaxos
 from tests.support.fake_clients import Clients
@@ -74,7 +75,7 @@ def test_a_replica_without_its_disk_is_a_new_one():
     assert net.run_until(lambda: bool(net.leaders()), 5.0)
     refused = net.change(net.leaders()[0], "join", "n3")
     net.run(0.1)
-    assert refused.outcome.error == "n3 has lost its disk: it has to leave before it joins again"
+    assert refused.outcome.error == snapshot("n3 has lost its disk: it has to leave before it joins again")
     assert net.change_for_good("leave", "n3")
     assert net.change_for_good("join", "n3")
     net.kill("n2")
@@ -147,7 +148,7 @@ def test_a_member_without_its_disk_is_no_part_of_the_majority_that_would_be_left
     net.run(2.0)
     answer = net.change("n1", "leave", "n2")
     net.run(2.0)
-    assert answer.outcome.error == "n2 can't leave: n1 hears no majority of the others"
+    assert answer.outcome.error == snapshot("n2 can't leave: n1 hears no majority of the others")
     assert call(net, 2, "read") == 5
 
 
@@ -158,8 +159,8 @@ def test_what_cannot_be_done_is_refused():
     answers = [net.change("n1", f, member) for f, member in [("join", "n5"), ("leave", "n2"), ("leave", "n4")]]
     net.run(0.1)
     assert [(answer.outcome.type, answer.outcome.error) for answer in answers] == [
-        ("fail", "n5 can't join: n1 doesn't hear it"),
-        ("fail", "n2 can't leave: n1 hears no majority of the others"),
+        ("fail", snapshot("n5 can't join: n1 doesn't hear it")),
+        ("fail", snapshot("n2 can't leave: n1 hears no majority of the others")),
         ("ok", None),
     ]
 

@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterable
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.harness.explore.selftest.cases import promised_cases
 from rashomon.harness.invariants.observations import InvariantChecker
@@ -80,12 +81,12 @@ def test_every_protocol_has_a_promised_case() -> None:
         ("entry", [2, ["p3", 7, {"f": "write", "key": "k0", "value": 17}]], "p3's write k0 17 (term 2)"),
         ("entry", [2, None], "a no-op (term 2)"),
         ("view-rank", (3, 1), "view 3 of n1"),
-        ("view-rank", (0, 0), "view 0 of nobody"),
+        ("view-rank", (0, 0), snapshot("view 0 of nobody")),
         ("effect", ["k0", 17], "k0: 17"),
         ("effect", None, "no change"),
-        ("state-digest", "abc", "a state with digest abc"),
-        ("state-digest", ["abc", 17], "a machine with digest abc and a client table with digest 00000011"),
-        ("entry", "of another form", "of another form"),
+        ("state-digest", "abc", snapshot("a state with digest abc")),
+        ("state-digest", ["abc", 17], snapshot("a machine with digest abc and a client table with digest 00000011")),
+        ("entry", "of another form", snapshot("of another form")),
     ],
 )
 def test_a_value_in_words(format: str, value: object, words: str) -> None:

@@ -7,6 +7,7 @@ from collections.abc import Collection, Mapping
 from typing import Any
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.harness.campaign.checks import check_options
 from rashomon.harness.campaign.load import load_campaign, shipped_campaigns
@@ -20,6 +21,7 @@ from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.protocols.partitioned.placement import MAP, SHARES, first_owners, groups_of, share_of
 from rashomon.node.protocols.partitioned.protocol import Partitioned
 from tests.support.fake_network import FakeNetwork
+from tests.support.snapshots import message_contains, message_matches
 from tests.support.stress import ProtocolViolation, RandomFaults, assert_bug_is_found
 from tests.support.transaction_clients import LIMITS, TransactionClients
 
@@ -88,20 +90,20 @@ def test_replicas_without_parts_are_divided(replicas: int, sizes: list[int]) -> 
 
 
 def test_parts_without_a_map_are_refused() -> None:
-    with pytest.raises(ValueError, match="a part 'map' and others, not group 1, group 2"):
+    with pytest.raises(ValueError, check=message_contains(snapshot("a part 'map' and others, not group 1, group 2"))):
         FakeNetwork(Partitioned, 6, 1, machine=Transactions, parts={"group 1": 3, "group 2": 3})
 
 
 @pytest.mark.parametrize(
     ("ranges", "problem"),
     [
-        ({"group 3": (0, 9)}, "there is no 'group 3', only group 1, group 2"),
-        ({"group 1": (9, 60)}, "from 0 to 59, not 9 and 60"),
-        ({"group 1": (0, 9), "group 2": (9, 12)}, "share 9 belongs to group 1 and to group 2"),
+        ({"group 3": (0, 9)}, snapshot("there is no 'group 3', only group 1, group 2")),
+        ({"group 1": (9, 60)}, snapshot("from 0 to 59, not 9 and 60")),
+        ({"group 1": (0, 9), "group 2": (9, 12)}, snapshot("share 9 belongs to group 1 and to group 2")),
     ],
 )
 def test_wrong_ranges_are_refused(ranges: Any, problem: str) -> None:
-    with pytest.raises(ValueError, match=problem):
+    with pytest.raises(ValueError, check=message_matches(problem)):
         first_owners({"map": ("n1",), "group 1": ("n2",), "group 2": ("n3",)}, ranges)
 
 
@@ -171,7 +173,7 @@ def test_transactions_wait_for_a_single_coordinator() -> None:
     assert not net.run_until(lambda: answer.outcome is not None, 5.0)
     assert coordinator == ["n1"]
     blocked = transact(net, ["r", X, None], replica="n2", client="d")
-    assert (blocked.type, blocked.error) == ("fail", "waited 0.5 s for writer/1 of coordinator")
+    assert (blocked.type, blocked.error) == ("fail", snapshot("waited 0.5 s for writer/1 of coordinator"))
     net.restart("n1")
     assert net.run_until(lambda: answer.outcome is not None, 3.0)
     assert answer.outcome == Outcome.ok([["w", X, 1], ["w", Y, 1]])
@@ -208,7 +210,7 @@ def test_a_map_that_nobody_can_read() -> None:
     net = network(answer_seconds=2.0)
     net.kill("n1", "n2", "n3")
     outcome = transact(net, ["w", X, 1], replica="n5")
-    assert outcome == Outcome.fail("no replica could be asked for the map")
+    assert outcome == Outcome.fail(snapshot("no replica could be asked for the map"))
 
 
 def move(net: FakeNetwork, keys: Collection[str], to: str) -> None:

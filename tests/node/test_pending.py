@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.node.protocol import Outcome, Request
 from rashomon.node.protocols.client_table import ClientTable
@@ -95,9 +96,9 @@ def test_only_requests_in_the_log_expire_and_their_outcome_is_unknown(replica: R
     young = replica.add("c", 1, 4)
     replica.io.time = 10.5
     replica.pending.expire(10.0, "not yet decided")
-    assert replica.io.replies == {placed: Outcome.info("not yet decided", leader="n2")}
+    assert replica.io.replies == {placed: Outcome.info(snapshot("not yet decided"), leader="n2")}
     replica.pending.fail(("b", 1), "not the leader")
-    assert replica.io.replies[queued] == Outcome.fail("not the leader", leader="n2")
+    assert replica.io.replies[queued] == Outcome.fail(snapshot("not the leader"), leader="n2")
     replica.pending.fail(("nobody", 1), "not the leader")
     replica.apply("a", 1, 1)  # it was answered already
     assert young not in replica.io.replies and len(replica.pending) == 1

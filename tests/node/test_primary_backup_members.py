@@ -5,6 +5,7 @@ from __future__ import annotations
 import random
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.node.protocols.log_shipping import LogShipping
 from rashomon.node.protocols.primary_backup import PrimaryBackup
@@ -80,7 +81,10 @@ def test_the_last_member_stays_also_if_the_primary_is_about_to_leave():
     assert (members(net), net["n1"].status()["members"]) == (["n1", "n2"], ["n2"])
     leaves = net.change(net.leaders()[0], "leave", "n2")
     net.run(3.0)
-    assert (leaves.outcome.error, net["n1"].status()["members"]) == ("n2 can't leave: it is the last member", ["n2"])
+    assert (leaves.outcome.error, net["n1"].status()["members"]) == (
+        snapshot("n2 can't leave: it is the last member"),
+        ["n2"],
+    )
     assert net.call(net.leaders()[0], "c", 1, "write", "x", 5).type == "ok"
 
 
@@ -102,8 +106,8 @@ def test_a_primary_does_not_leave_before_another_member_knows_it(protocol):
 def test_what_cannot_be_done_is_refused():
     net = network({"server": 1, "spare": 1})
     for f, member, reason in [
-        ("leave", "n1", "n1 can't leave: it is the last member"),
-        ("join", "n2", "n2 can't join: n1 doesn't hear it"),
+        ("leave", "n1", snapshot("n1 can't leave: it is the last member")),
+        ("join", "n2", snapshot("n2 can't join: n1 doesn't hear it")),
     ]:
         net.kill("n2")
         net.run(2.0)
@@ -117,7 +121,7 @@ def test_one_change_at_a_time():
     net.cut("n1", "n4")  # n4 is heard, and can't be sent the state
     first, second, same = (net.change("n1", "join", member) for member in ("n4", "n5", "n4"))
     net.run(0.1)
-    assert second.outcome.error == "n4 is about to join: only one member can change at a time"
+    assert second.outcome.error == snapshot("n4 is about to join: only one member can change at a time")
     assert first.outcome is same.outcome is None
     net.heal()
     net.run(1.0)

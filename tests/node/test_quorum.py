@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.node.bugs import bugs_of, with_bugs
 from rashomon.node.protocol import Protocol
@@ -12,6 +13,7 @@ from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.protocols.quorum import Quorum
 from tests.support.fake_clients import Clients
 from tests.support.fake_network import FakeNetwork
+from tests.support.snapshots import wording
 from tests.support.steps import read, wait_for_answer
 from tests.support.stress import ProtocolViolation, RandomFaults, assert_bug_is_found, stress
 from tests.support.tiers import first_is_fast
@@ -130,7 +132,7 @@ def test_a_read_that_meets_an_unfinished_write_finishes_it() -> None:
 def test_without_write_back_the_new_value_is_read_before_the_old_one() -> None:
     first, second, violated = two_reads(with_bugs("quorum", ["no-write-back"]))
     assert (first, second) == ("new", "old")
-    assert "what is answered is on the disks of a write quorum" in violated
+    assert snapshot("what is answered is on the disks of a write quorum") in wording(violated)
 
 
 def test_a_write_that_is_sent_again_elsewhere_is_done_once() -> None:

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from typing import Any
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.node.bugs import bugs_of, with_bugs
 from rashomon.node.protocol import Message, Protocol
@@ -16,6 +17,7 @@ from rashomon.node.protocols.raft_log import RaftLog
 from tests.support.fake_clients import Clients
 from tests.support.fake_network import FakeNetwork, PacketFaults
 from tests.support.raft_invariants import RaftInvariants
+from tests.support.snapshots import message_contains, wording
 from tests.support.steps import assert_progress, collect_messages, isolate, value_at, wait_for_answer, wait_until_equal
 from tests.support.stress import ProtocolViolation, RandomFaults, runs_until_found, stress
 from tests.support.tiers import first_is_fast
@@ -75,7 +77,7 @@ def test_it_is_registered_and_has_a_leader_role() -> None:
 
 
 def test_options_that_elect_all_the_time_are_refused() -> None:
-    with pytest.raises(ValueError, match="election_seconds must be larger"):
+    with pytest.raises(ValueError, check=message_contains(snapshot("election_seconds must be larger"))):
         Raft.Options(heartbeat_seconds=1.0)
 
 
@@ -99,7 +101,7 @@ def test_a_follower_refuses_for_certain_and_says_who_leads() -> None:
     net = network()
     for f in ("write", "read"):
         outcome = net.call("n3", "c", 1, f, "x", 5 if f == "write" else None)
-        assert (outcome.type, outcome.error, outcome.leader) == ("fail", "not the leader", "n1")
+        assert (outcome.type, outcome.error, outcome.leader) == ("fail", snapshot("not the leader"), "n1")
 
 
 @pytest.mark.slow
@@ -482,7 +484,7 @@ def test_an_entry_of_an_earlier_term_is_not_committed_by_counting() -> None:
     net = figure_eight(Raft)
     assert value_at(net, "n3") == "rival" and not net.invariants.violations, "gone, and nobody was told otherwise"
     wrong = figure_eight(with_bugs("raft", ["commits-by-counting"]))
-    assert wrong.invariants.violations[0].invariant == "an index holds one entry, which a majority has"
+    assert wrong.invariants.violations[0].invariant == snapshot("an index holds one entry, which a majority has")
 
 
 def second_vote(protocol: type[Protocol]) -> FakeNetwork:
@@ -510,7 +512,7 @@ def test_a_vote_is_given_once_in_a_term_and_not_once_in_a_life() -> None:
     assert second_vote(Raft).leaders() == ["n1"]
     net = second_vote(with_bugs("raft", ["votes-twice"]))
     assert net.leaders() == ["n1", "n2"] and net["n1"].term == net["n2"].term
-    assert "no such vote on disk" in net.invariants.violations[0].sentence
+    assert snapshot("no such vote on disk") in wording(net.invariants.violations[0].sentence)
 
 
 # ---- at length

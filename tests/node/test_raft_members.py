@@ -8,6 +8,7 @@ from functools import partial
 from typing import Any, Literal
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.node.bugs import bugs_of, with_bugs
 from rashomon.node.protocol import Message, Outcome, Protocol
@@ -16,6 +17,7 @@ from rashomon.node.protocols.raft import Raft
 from tests.node.test_raft import FAST
 from tests.support.fake_network import FakeNetwork
 from tests.support.raft_invariants import RaftInvariants
+from tests.support.snapshots import wording
 from tests.support.stress import ProtocolViolation, RandomFaults, all_caught_up, assert_bug_is_found, stress
 
 THREE_AND_TWO = {"server": 3, "spare": 2}
@@ -248,7 +250,7 @@ def test_a_change_that_cannot_be_is_refused_in_a_sentence() -> None:
     others = " ".join(name for name in net.replicas[:3] if name != second)
     assert change(net, "leave", second).error == f"only {first} would answer of {others}, and that is no majority"
     assert change(net, "leave", third).type == change(net, "leave", second).type == "ok"
-    assert change(net, "leave", first).error == "nobody would be left"
+    assert change(net, "leave", first).error == snapshot("nobody would be left")
     assert keeps_all_invariants(net)
 
 
@@ -273,7 +275,7 @@ def test_a_new_leader_changes_nothing_before_its_first_commit() -> None:
     second, third = (second, third) if net.leaders() == [second] else (third, second)
     net.cut(third, second)
     net.run(0.02)
-    assert "has not committed an entry of its own term" in str(change(net, "join", "n4").error)
+    assert snapshot("has not committed an entry of its own term") in wording(str(change(net, "join", "n4").error))
 
 
 def test_a_change_nobody_decides_is_answered_in_the_end() -> None:

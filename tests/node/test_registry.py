@@ -5,6 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.models import MODELS
@@ -13,6 +14,7 @@ from rashomon.harness.workloads import WORKLOADS
 from rashomon.node.machines import MACHINES
 from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.registry import Registry, UnknownName
+from tests.support.snapshots import message_contains, message_matches
 
 GROUPS = {
     "rashomon.checkers": CHECKERS,
@@ -63,13 +65,18 @@ def test_a_built_in_name_cannot_be_replaced() -> None:
 
 @pytest.mark.usefixtures("installed")
 def test_an_entry_point_that_cannot_be_imported_is_one_sentence() -> None:
-    with pytest.raises(UnknownName, match=r"cannot import checker 'tickets:Gone': module 'tickets' has no attribute"):
+    with pytest.raises(
+        UnknownName,
+        check=message_contains(snapshot(r"cannot import checker 'tickets:Gone': module 'tickets' has no attribute")),
+    ):
         fresh(CHECKERS)["broken"]
 
 
 @pytest.mark.usefixtures("installed")
 def test_a_name_that_is_nearly_right_is_answered_with_the_right_one() -> None:
-    with pytest.raises(UnknownName, match="unknown workload 'tickts': did you mean 'tickets'"):
+    with pytest.raises(
+        UnknownName, check=message_contains(snapshot("unknown workload 'tickts': did you mean 'tickets'"))
+    ):
         fresh(WORKLOADS)["tickts"]
 
 
@@ -78,20 +85,23 @@ def test_faults_are_found_in_the_same_way() -> None:
     faults = fresh(FAULTS)
     assert "cut-power" in faults
     assert faults["tickets:CutPower"] is faults["cut-power"]
-    with pytest.raises(UnknownName, match="'tickets:Tickets' is not a fault"):
+    with pytest.raises(UnknownName, check=message_contains(snapshot("'tickets:Tickets' is not a fault"))):
         make_fault("tickets:Tickets", {})
 
 
 def test_any_class_can_be_named_by_its_module() -> None:
     assert CHECKERS["tests.support.made_up_checkers:AlwaysValid"].name == "always-valid"
-    with pytest.raises(UnknownName, match="cannot import checker 'nowhere:Checker'"):
+    with pytest.raises(UnknownName, check=message_contains(snapshot("cannot import checker 'nowhere:Checker'"))):
         CHECKERS["nowhere:Checker"]
 
 
 def test_a_module_with_a_mistake_is_one_sentence(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "with_a_mistake.py").write_text("def (\n")
     monkeypatch.syspath_prepend(tmp_path)
-    with pytest.raises(UnknownName, match=r"cannot import checker 'with_a_mistake:Checker' \(SyntaxError: invalid"):
+    with pytest.raises(
+        UnknownName,
+        check=message_matches(snapshot(r"cannot import checker 'with_a_mistake:Checker' \(SyntaxError: invalid")),
+    ):
         CHECKERS["with_a_mistake:Checker"]
 
 

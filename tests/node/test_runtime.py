@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.node.journal import Journal, JournalFailed
 from rashomon.node.protocol import Outcome, Request
@@ -206,7 +207,7 @@ def test_a_sync_that_fails_ends_the_replica_and_nothing_gets_out(tmp_path: Path)
         fixture.protocol.on_each = on_each
         client = in_thread(perform, fixture)
         wait_for(lambda: fixture.crashes)
-        assert fixture.crashes == [(EXIT_JOURNAL_FAILED, "the disk is full")]
+        assert fixture.crashes == [(EXIT_JOURNAL_FAILED, snapshot("the disk is full"))]
         assert fixture.links["n2"].sent == []
         fixture.runtime.stop()
         assert client.result(20)["type"] == "info"
@@ -225,7 +226,9 @@ def test_a_handler_that_raises_ends_the_replica_and_nothing_of_its_turn_gets_out
         fixture.protocol.on_each = on_each
         fixture.runtime.deliver("n2", [{"n": 1}, {"n": 2}, {"n": 3}])
         wait_for(lambda: fixture.crashes)
-        assert fixture.crashes == [(EXIT_HANDLER_RAISED, "a handler of the protocol raised ValueError: broken")]
+        assert fixture.crashes == [
+            (EXIT_HANDLER_RAISED, snapshot("a handler of the protocol raised ValueError: broken"))
+        ]
         assert fixture.links["n2"].sent == []
         assert stored(fixture) == []
         assert len(fixture.protocol.seen) == (2 if late else 1)
@@ -256,7 +259,7 @@ def test_recovery_that_raises_ends_the_replica(tmp_path: Path) -> None:
     fixture = RuntimeFixture(tmp_path, Hopeless)
     fixture.runtime.start([])
     assert fixture.crashes == [
-        (EXIT_HANDLER_RAISED, "a handler of the protocol raised LookupError: nothing makes sense")
+        (EXIT_HANDLER_RAISED, snapshot("a handler of the protocol raised LookupError: nothing makes sense"))
     ]
     fixture.runtime.stop()
 
@@ -281,7 +284,7 @@ def test_a_request_that_is_never_answered_becomes_info(tmp_path: Path) -> None:
     with RuntimeFixture(tmp_path, NeverAnswers) as fixture:
         assert perform(fixture, timeout_seconds=0.05) == {
             "type": "info",
-            "error": "no answer within 0.05 s",
+            "error": snapshot("no answer within 0.05 s"),
             "leader": None,
         }
         assert fixture.runtime.host_status()["open_requests"] == 0

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.harness.campaign.checks import check_options
 from rashomon.harness.checkers import CHECKERS
@@ -18,6 +19,7 @@ from rashomon.node.protocols.two_phase_commit import TwoPhaseCommit
 from tests.support.fake_clients import Clients
 from tests.support.fake_network import FakeNetwork, PacketFaults
 from tests.support.simulations import simulated_spec
+from tests.support.snapshots import message_contains, wording
 from tests.support.steps import wait_for_answer
 from tests.support.stress import RandomFaults, assert_bug_is_found, stress
 
@@ -86,7 +88,7 @@ def test_one_dead_replica_is_enough_to_abort_and_everybody_goes_on_to_read() -> 
     assert net.call("n1", "c", 1, "write", "x", "old").type == "ok"
     net.kill("n3")
     outcome = wait_for_answer(net, net.ask("n1", "c", 2, "write", "x", "new"))
-    assert outcome.type == "fail" and "no vote of n3" in str(outcome.error)
+    assert outcome.type == "fail" and snapshot("no vote of n3") in wording(str(outcome.error))
     assert [read(net, name).result for name in ("n1", "n2")] == ["old", "old"]
     again = wait_for_answer(net, net.ask("n1", "c", 2, "write", "x", "new"))
     assert again.type == "fail" and "aborted" in str(again.error), "an aborted request stays aborted"
@@ -117,7 +119,7 @@ def test_the_last_of_several_requests_of_a_client_that_were_aborted_stays_so() -
     net.restart("n3")
     net.run(0.5)
     again = net.call("n1", "c", 2, "write", "x", 2)
-    assert (again.type, again.error) == ("fail", "it was aborted")
+    assert (again.type, again.error) == ("fail", snapshot("it was aborted"))
     assert read(net, "n1").result is None
 
 
@@ -257,7 +259,7 @@ def test_a_replica_that_lost_its_disk_is_given_the_state() -> None:
 
 
 def test_voting_faster_than_one_asks_again_is_refused_in_one_sentence() -> None:
-    with pytest.raises(ValueError, match="vote_seconds must be larger than retry_seconds"):
+    with pytest.raises(ValueError, check=message_contains(snapshot("vote_seconds must be larger than retry_seconds"))):
         TwoPhaseCommit.Options(retry_seconds=1.0)
 
 

@@ -6,10 +6,12 @@ from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
+from inline_snapshot import snapshot
 
 from rashomon.harness.cli.main import main
 from rashomon.harness.report.compare import ComparedStep, align, find_parting
 from rashomon.harness.report.story import Moment
+from tests.support.snapshots import wording
 
 ASKED = Moment(1, "request", "client asks n1: read x", "n1")
 KILLED = Moment(0, "fault", "n1 is killed", "n1")
@@ -77,12 +79,12 @@ def test_other_systems_can_be_named(tmp_path):
 
 def test_what_can_not_be_compared_is_refused(tmp_path):
     for arguments, sentence in (
-        (["quickstart", "--systems", "raft,multi-paxos"], "has no `scenario`"),
-        (["lost-write", "--systems", "raft"], "two systems that play it"),
-        (["lost-write", "--systems", "raft,etcd"], "has no simulated cluster"),
-        ([str(tmp_path)], "name the folders of two runs"),
-        ([str(tmp_path), str(tmp_path)], "is not the folder of a run"),
-        (["a", "b", "c"], "name the folders of two runs"),
+        (["quickstart", "--systems", "raft,multi-paxos"], snapshot("has no `scenario`")),
+        (["lost-write", "--systems", "raft"], snapshot("two systems that play it")),
+        (["lost-write", "--systems", "raft,etcd"], snapshot("has no simulated cluster")),
+        ([str(tmp_path)], snapshot("name the folders of two runs")),
+        ([str(tmp_path), str(tmp_path)], snapshot("is not the folder of a run")),
+        (["a", "b", "c"], snapshot("name the folders of two runs")),
     ):
         done = CliRunner().invoke(main, ["compare", *arguments])
-        assert done.exit_code == 3 and sentence in done.output, done.output
+        assert done.exit_code == 3 and sentence in wording(done.output), done.output

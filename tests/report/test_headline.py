@@ -5,6 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.report.fault_timeline import RoleInterval
@@ -41,16 +42,16 @@ def cut_off(replica, began, healed):
 
 def test_who_took_over_without_the_write_is_named():
     roles = [leads("n1", 0, 4), leads("n2", 5, 10)]
-    assert title("violation", read(finding()), roles=roles) == "A write was lost: n2 took over without it"
+    assert title("violation", read(finding()), roles=roles) == snapshot("A write was lost: n2 took over without it")
 
 
 def test_of_several_leaders_only_terms_say_who_took_over():
     """Without them each may lead a part of the keys, and another one than that of this key may have taken over."""
     for others in ([leads("n3", 0, 4)], [leads("n3", 0, 10)], [leads("n1", 4, 10)]):
         roles = [leads("n1", 0, 4), leads("n2", 5, 10), *others]
-        assert title("violation", read(finding()), roles=roles) == "A write was lost"
+        assert title("violation", read(finding()), roles=roles) == snapshot("A write was lost")
     roles = [leads("n3", 0, 4, "1"), leads("n1", 0, 4, "2"), leads("n2", 5, 10, "3")]
-    assert title("violation", read(finding()), roles=roles) == "A write was lost: n2 took over without it"
+    assert title("violation", read(finding()), roles=roles) == snapshot("A write was lost: n2 took over without it")
 
 
 @pytest.mark.parametrize(
@@ -59,26 +60,28 @@ def test_of_several_leaders_only_terms_say_who_took_over():
 )
 def test_without_a_takeover_after_the_write_the_headline_says_only_what_was_seen(roles):
     gone = "at least 13 acknowledged writes are gone (keys x; acknowledged at 2.0 s)"
-    assert title("violation", read(finding()), gone, roles=roles) == "At least 13 acknowledged writes are gone"
-    assert title("violation", read(finding()), roles=roles) == "A write was lost"
+    assert title("violation", read(finding()), gone, roles=roles) == snapshot(
+        "At least 13 acknowledged writes are gone"
+    )
+    assert title("violation", read(finding()), roles=roles) == snapshot("A write was lost")
 
 
 def test_a_stale_read_of_a_replica_that_was_cut_off():
     cut = cut_off("n2", 3, 9)
     stale = read(finding("stale read"))
-    assert title("violation", stale, faults=[cut]) == "An old value was read: n2 was cut off"
+    assert title("violation", stale, faults=[cut]) == snapshot("An old value was read: n2 was cut off")
     assert title("violation", stale) == "Stale read"
     slow = RecordedInjection(2, "clock", begun_at=2, applied_at=2, healed_at=9, targets=["n2"])
     assert title("violation", stale, faults=[slow]) == "Stale read"
-    assert title("violation", stale, faults=[slow, cut]) == "Old value read: n2 was cut off, its clock wrong"
+    assert title("violation", stale, faults=[slow, cut]) == snapshot("Old value read: n2 was cut off, its clock wrong")
     missed = read(finding())
-    assert title("violation", missed, faults=[cut]) == "An old value was read: n2 was cut off"
-    assert title("violation", missed, faults=[cut], gone_keys={"x"}) == "A write was lost", "by everybody"
+    assert title("violation", missed, faults=[cut]) == snapshot("An old value was read: n2 was cut off")
+    assert title("violation", missed, faults=[cut], gone_keys={"x"}) == snapshot("A write was lost"), "by everybody"
 
 
 def test_a_write_that_a_primary_acknowledged_while_it_was_cut_off():
     cut = cut_off("n1", 1, 9)
-    expected = "n1 acknowledged a write while it was cut off"
+    expected = snapshot("n1 acknowledged a write while it was cut off")
     for anomaly in ("stale read", "lost write"):
         assert title("violation", read(finding(anomaly)), roles=[leads("n2", 1, 10)], faults=[cut]) == expected
 
@@ -89,11 +92,13 @@ def test_a_write_that_a_primary_acknowledged_while_it_was_cut_off():
 def test_of_two_primaries_the_one_that_was_cut_off_may_stay():
     lost, cut, gone = read(finding()), [cut_off("n2", 1, 5)], {"x"}
     roles = [leads("n2", 0, 3, "1"), leads("n2", 3, 10, "3"), leads("n1", 2, 6, "2")]
-    assert title("violation", lost, roles=roles, faults=cut) == "A write was lost: n2 stayed leader without it"
-    assert title("violation", lost, roles=roles) == "A write was lost", "n2 wasn't cut off"
+    assert title("violation", lost, roles=roles, faults=cut) == snapshot(
+        "A write was lost: n2 stayed leader without it"
+    )
+    assert title("violation", lost, roles=roles) == snapshot("A write was lost"), "n2 wasn't cut off"
     still_cut = [cut_off("n2", 1, 10)]
-    assert title("violation", lost, roles=roles, faults=still_cut) == "An old value was read: n2 was cut off"
-    assert title("violation", lost, roles=roles[:1], faults=cut, gone_keys=gone) == "A write was lost"
+    assert title("violation", lost, roles=roles, faults=still_cut) == snapshot("An old value was read: n2 was cut off")
+    assert title("violation", lost, roles=roles[:1], faults=cut, gone_keys=gone) == snapshot("A write was lost")
 
 
 def test_a_replica_that_still_reaches_a_majority_was_not_cut_off():
@@ -137,10 +142,10 @@ def test_a_stale_read_that_missed_a_write_which_is_gone_is_called_a_lost_write(t
     run = RunFolder(tmp_path, events=events, results={"checks": [check]})
     late, lost = read_causes(run).findings
     assert (late.anomaly, late.sentence) == ("stale read", "...")
-    assert (lost.anomaly, lost.sentence) == ("lost write", "...; the final reads miss it too")
+    assert (lost.anomaly, lost.sentence) == ("lost write", snapshot("...; the final reads miss it too"))
 
 
 def test_other_verdicts():
-    assert title("valid", [], kept={"replicas": ["n2", "n3"]}) == "The write was kept: n2 and n3 had it"
-    assert title("valid", []) == "All answers fit together"
+    assert title("valid", [], kept={"replicas": ["n2", "n3"]}) == snapshot("The write was kept: n2 and n3 had it")
+    assert title("valid", []) == snapshot("All answers fit together")
     assert title("unknown", []) == "No verdict"

@@ -6,9 +6,11 @@ import json
 from pathlib import Path
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.report.log_summary import is_warning, line_of_stall, new_warnings, warning_sentences
+from tests.support.snapshots import wording
 
 SECOND = 1_000_000_000
 
@@ -57,9 +59,9 @@ def test_new_warnings_come_commonest_first_with_the_faults_before_them(tmp_path:
     kill = RecordedInjection(1, "kill", 2 * SECOND, healed_at=4 * SECOND, targets=["n3"])
     pause = RecordedInjection(2, "pause", 6 * SECOND, healed_at=7 * SECOND, targets=["n1"])
     assert warning_sentences({"log_warnings": new_warnings(tmp_path, [kill, pause])}) == [
-        "n1, n2 logged 3 times, first at 2.5 s, after kill n3: ERROR lost n3",
-        "n1 logged once at 0.5 s, before any fault: WARN slow",
-        "n1 logged once at 9.0 s, after pause n1: ERROR torn",
+        snapshot("n1, n2 logged 3 times, first at 2.5 s, after kill n3: ERROR lost n3"),
+        snapshot("n1 logged once at 0.5 s, before any fault: WARN slow"),
+        snapshot("n1 logged once at 9.0 s, after pause n1: ERROR torn"),
     ]
 
 
@@ -71,7 +73,7 @@ def test_the_traceback_of_another_thread_is_no_part_of_a_warning(tmp_path: Path)
 def test_a_log_that_is_too_long_is_counted_in_part(tmp_path: Path) -> None:
     write_logs(tmp_path, n1=[(0, "up"), (1, "\n".join(["WARN " + "x" * 994] * 5000))])
     (sentence,) = warning_sentences({"log_warnings": new_warnings(tmp_path, [])})
-    assert sentence.startswith("n1 logged 4,000 times or more") and len(sentence) < 300
+    assert wording(sentence).startswith(snapshot("n1 logged 4,000 times or more")) and len(sentence) < 300
 
 
 def test_the_line_of_a_standstill_is_new_and_common_to_all(tmp_path: Path) -> None:
@@ -85,7 +87,7 @@ def test_the_line_of_a_standstill_is_new_and_common_to_all(tmp_path: Path) -> No
     ]
     write_logs(tmp_path, n1=[*common[:4], (5.2, "ERROR only here"), *common[4:]], n2=common)
     assert line_of_stall(tmp_path, ["n1", "n2"], 4 * SECOND) == (
-        'the last success was at 4.0 s, and from 6.0 s on all replicas logged "WARN stuck at 7"'
+        snapshot('the last success was at 4.0 s, and from 6.0 s on all replicas logged "WARN stuck at 7"')
     )
     assert line_of_stall(tmp_path, ["n1", "n2"], 8 * SECOND) is None
 
@@ -95,4 +97,4 @@ def test_lines_of_a_late_start_do_not_displace_warnings(tmp_path: Path) -> None:
     start = [(0.1, f"7:C 25 Dec 2026 18:58:22.553 # {line}") for line in [*banner, "WARNING no overcommit"] * 2]
     write_logs(tmp_path, n1=[(0, "INFO up"), *start, (3, "ERROR lost n3")])
     warnings = new_warnings(tmp_path, [], first_success=SECOND)
-    assert [warning["text"] for warning in warnings] == ["ERROR lost n3", "WARNING no overcommit"]
+    assert [warning["text"] for warning in warnings] == ["ERROR lost n3", snapshot("WARNING no overcommit")]

@@ -14,6 +14,7 @@ from typing import Any
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
+from inline_snapshot import snapshot
 
 from rashomon.harness.history.faults import RecordedInjection, find_injections
 from rashomon.harness.report import write_report
@@ -25,6 +26,7 @@ from rashomon.harness.report.page_data import script_json
 from rashomon.harness.report.run_folder import LOG_LINES, read_run_folder
 from rashomon.harness.report.summary import read_summary
 from tests.support.sample_run import KINDS, NASTY, SampleRun, some_faults
+from tests.support.snapshots import wording
 
 VOID = {"meta", "img", "br", "link", "input", "hr"}
 FILES = ("run.yaml", "history.jsonl", "statuses.jsonl", "results.json")
@@ -82,7 +84,7 @@ def test_errors_of_the_client_are_counted_and_its_mistakes_come_first(violation:
     results["client_errors"] = [{**mistake, "is_mistake": True}, {"f": "write", "text": "TimeoutError", "count": 3}, 5]
     (folder / "results.json").write_text(json.dumps(results), "utf-8")
     page = read_page(folder)
-    assert "A mistake of the client: 1,771 read operations ended with </script>" in page.text
+    assert snapshot("A mistake of the client: 1,771 read operations ended with </script>") in wording(page.text)
     assert "TimeoutError" in page.text
     del results["client_errors"]  # as of an earlier version
     (folder / "results.json").write_text(json.dumps(results), "utf-8")
@@ -93,7 +95,7 @@ def test_the_verdict_the_findings_and_the_command_are_shown(violation: Path) -> 
     page = read_page(violation)
     finding = json.loads((violation / "results.json").read_text("utf-8"))["checks"][0]["findings"][0]
     assert finding["sentence"] in page.text
-    assert "violation" in page.text and "not as expected: the expected verdict is valid" in page.text
+    assert "violation" in page.text and snapshot("not as expected: the expected verdict is valid") in wording(page.text)
     assert "rashomon replay results/sample/20260131T093000-multi-paxos" in page.text
     assert "4 of 6" in page.text
     for operation in finding["operations"]:
@@ -103,10 +105,9 @@ def test_the_verdict_the_findings_and_the_command_are_shown(violation: Path) -> 
 
 def test_the_parts_of_the_run_are_named(violation: Path) -> None:
     words = " ".join(read_page(violation).text.split())
-    assert (
+    assert snapshot(
         "System multi-paxos snapshot_every=500 State machine kv Workload register Faults everything partition, kill"
-        in words
-    )
+    ) in wording(words)
 
 
 def test_a_seeded_bug_is_named(violation: Path, tmp_path: Path) -> None:
@@ -114,7 +115,7 @@ def test_a_seeded_bug_is_named(violation: Path, tmp_path: Path) -> None:
     results = json.loads((folder / "results.json").read_text("utf-8"))
     results["system"]["bugs"] = ["replies-before-commit"]
     (folder / "results.json").write_text(json.dumps(results), "utf-8")
-    assert "seeded bug: replies-before-commit, snapshot_every=500" in read_page(folder).text
+    assert snapshot("seeded bug: replies-before-commit, snapshot_every=500") in wording(read_page(folder).text)
 
 
 def test_messages_are_described_in_the_words_of_the_protocol(violation: Path, tmp_path: Path) -> None:
@@ -122,7 +123,7 @@ def test_messages_are_described_in_the_words_of_the_protocol(violation: Path, tm
     message = {"type": "accept", "ballot": [1, 1], "entries": []}
     step = {"time": 5, "what": "send", "replica": "n1", "peer": "n2", "key": "n1->n2 accept 1", "message": message}
     (folder / "trace.jsonl").write_text(json.dumps(step) + "\n", "utf-8")
-    assert "accept: nothing (ballot 1.1)" in read_page(folder).text
+    assert snapshot("accept: nothing (ballot 1.1)") in wording(read_page(folder).text)
 
 
 def test_the_verdict_comes_before_everything_else(violation: Path) -> None:
@@ -148,7 +149,7 @@ def test_a_page_is_one_well_formed_file_that_loads_nothing(tmp_path: Path, kind:
 @pytest.mark.slow
 def test_strings_from_a_history_are_shown_and_nothing_more(tmp_path: Path) -> None:
     page = read_page(KINDS["nasty"](tmp_path))
-    assert "</script><img src=x onerror=alert(1)>" in page.text
+    assert snapshot("</script><img src=x onerror=alert(1)>") in wording(page.text)
     assert "\u202e" not in page.text and "\x00" not in page.text
     assert any("onerror=alert(1)" in key for key in page.data["texts"]["key"])
     assert "<" not in page.scripts[0]
@@ -227,7 +228,7 @@ def test_a_malformed_line_ends_the_history_and_is_shown(violation: Path, tmp_pat
     lines = (folder / "history.jsonl").read_text("utf-8").splitlines()
     (folder / "history.jsonl").write_text("\n".join([*lines[:100], "nonsense", *lines[100:]]) + "\n", "utf-8")
     page = read_page(folder)
-    assert "history.jsonl is damaged" in page.text and "101" in page.text
+    assert snapshot("history.jsonl is damaged") in wording(page.text) and "101" in page.text
     assert 0 < len(page.data["operations"]["call"]) <= 100
 
 
@@ -244,15 +245,15 @@ def test_results_with_old_keys_are_read(tmp_path: Path) -> None:
 
 def test_a_run_that_failed_shows_its_error_and_its_log(tmp_path: Path) -> None:
     page = read_page(KINDS["failed"](tmp_path))
-    assert "port 21001 is taken: stop what listens there, or free it" in page.text
+    assert snapshot("port 21001 is taken: stop what listens there, or free it") in wording(page.text)
     assert "bringing up n1" in page.text
     assert "unknown" in page.text
 
 
 def test_a_run_without_results_has_no_verdict(tmp_path: Path) -> None:
     page = read_page(KINDS["empty"](tmp_path))
-    assert "The run ended before its history was checked, so there is no verdict." in page.text
-    assert "not as expected" in page.text
+    assert snapshot("The run ended before its history was checked, so there is no verdict.") in wording(page.text)
+    assert snapshot("not as expected") in wording(page.text)
 
 
 def test_interruption_taint_and_a_broken_history_are_shown_at_the_top(violation: Path, tmp_path: Path) -> None:
@@ -266,10 +267,10 @@ def test_interruption_taint_and_a_broken_history_are_shown_at_the_top(violation:
     )
     (folder / "results.json").write_text(json.dumps(results), "utf-8")
     text = read_page(folder).text
-    assert "The run was interrupted" in text
-    assert "the proxy server was restarted" in text
-    assert "process 3 has two open operations" in text
-    assert "No operation succeeded during 2 of 2 kill" in text
+    assert snapshot("The run was interrupted") in wording(text)
+    assert snapshot("the proxy server was restarted") in wording(text)
+    assert snapshot("process 3 has two open operations") in wording(text)
+    assert snapshot("No operation succeeded during 2 of 2 kill") in wording(text)
 
 
 def test_the_rate_during_a_fault_comes_with_the_time_in_which_it_was_counted(violation: Path, tmp_path: Path) -> None:
@@ -337,7 +338,7 @@ def test_faults_with_their_evidence() -> None:
     )
     assert (fault.began, fault.ended, fault.targets_with_roles) == (20, 100, "n1 (leader)")
     assert (fault.proof, fault.detail) == ("verified", "n1 is down")
-    assert (fault.healing, fault.healing_detail) == ("failed", "n1 does not answer")
+    assert (fault.healing, fault.healing_detail) == ("failed", snapshot("n1 does not answer"))
 
 
 def test_a_fault_that_was_never_healed_stays_open() -> None:
@@ -383,7 +384,7 @@ def test_a_killed_replica_is_down_from_the_kill_on() -> None:
 
 def test_notes_and_the_final_reads(violation: Path) -> None:
     notes = read_notes(read_run_folder(violation).events)
-    assert [note.text for note in notes] == ["the clients' work is over", "the final reads begin"]
+    assert [note.text for note in notes] == [snapshot("the clients' work is over"), snapshot("the final reads begin")]
     assert read_page(violation).data["finalReads"] == 20_300_000
 
 
@@ -459,7 +460,7 @@ def test_arrows_lead_from_a_transaction_to_those_that_come_later() -> None:
         replace(operation("1", 1100, 50), name="T3", before=("T1",)),
     ]
     first, back, same = draw_picture(proof, [], []).arrows
-    assert first.title == "T1 must come before T2"
+    assert first.title == snapshot("T1 must come before T2")
     assert first.top < first.bottom and back.top > back.bottom
     assert first.left != back.left
     assert same.top == same.bottom and same.left > same.right

@@ -9,9 +9,11 @@ from typing import Any
 from xml.etree import ElementTree
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.harness.report import write_index, write_junit, write_report
 from tests.support.sample_run import KINDS, NASTY, SampleRun
+from tests.support.snapshots import wording
 
 
 def write_results(folder: Path, **results: Any) -> Path:
@@ -32,7 +34,7 @@ def test_a_run_as_expected_passes(tmp_path: Path) -> None:
     write_report(tmp_path)
     case = case_of(tmp_path / "junit.xml")
     assert case.find("failure") is None and case.find("error") is None
-    assert case.get("classname") == "sample" and case.get("name") == "multi-paxos register everything seed 1"
+    assert case.get("classname") == "sample" and case.get("name") == snapshot("multi-paxos register everything seed 1")
     properties = {entry.get("name"): entry.get("value") for entry in case.iter("property")}
     assert properties["seed"] == "1" and properties["verdict"] == "valid"
     assert properties["system"] == "multi-paxos(snapshot_every=500)"
@@ -43,7 +45,7 @@ def test_a_violation_fails_with_the_sentences_of_its_findings(tmp_path: Path) ->
     write_report(tmp_path)
     failure = case_of(tmp_path / "junit.xml").find("failure")
     assert failure is not None and failure.get("type") == "violation"
-    assert "had been acknowledged" in (failure.text or "")
+    assert snapshot("had been acknowledged") in wording(failure.text or "")
     assert "rashomon replay results/sample/" in (failure.text or "")
 
 
@@ -82,8 +84,8 @@ def test_what_could_not_be_judged_is_an_error_with_the_reason(tmp_path: Path) ->
     assert suite is not None
     assert (suite.get("tests"), suite.get("errors"), suite.get("failures")) == ("3", "3", "0")
     messages = [problem.get("message") or "" for problem in suite.iter("error")]
-    assert any("no fault took effect" in message for message in messages)
-    assert any("port 21001 is taken" in (problem.text or "") for problem in suite.iter("error"))
+    assert snapshot("no fault took effect") in wording("\n".join(messages))
+    assert snapshot("port 21001 is taken") in wording("\n".join(problem.text or "" for problem in suite.iter("error")))
 
 
 def test_any_character_makes_valid_xml(tmp_path: Path) -> None:
@@ -104,7 +106,7 @@ def test_an_index_lists_every_run_newest_first_and_links_its_report(tmp_path: Pa
     (campaign / "latest").symlink_to("20260101T100500-second")
     (campaign / "notes").mkdir()
     html = write_index(campaign).read_text("utf-8")
-    assert "2 of 3 runs did not have the expected verdict." in html
+    assert snapshot("2 of 3 runs did not have the expected verdict.") in wording(html)
     assert html.index("third") < html.index("had been acknowledged") < html.index("first #1")
     assert 'href="20260101T100000-first%20%231/report.html"' in html
     assert "(no report)" in html
@@ -112,4 +114,4 @@ def test_an_index_lists_every_run_newest_first_and_links_its_report(tmp_path: Pa
 
 
 def test_an_index_of_nothing_says_so(tmp_path: Path) -> None:
-    assert "This campaign has no runs yet." in write_index(tmp_path).read_text("utf-8")
+    assert snapshot("This campaign has no runs yet.") in wording(write_index(tmp_path).read_text("utf-8"))

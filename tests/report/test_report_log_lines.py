@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.harness.clusters.hosts.docker.engine import save_log
 from rashomon.harness.engine.monitor import Sample, append_samples, log_samples, time_logs
@@ -14,6 +15,7 @@ from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.report import write_report
 from rashomon.harness.report.log_lines import Entry, chronicle, read_log_lines, readable
 from rashomon.harness.workloads.client_process import Wait
+from tests.support.snapshots import wording
 
 SECOND = 1_000_000_000
 
@@ -36,7 +38,7 @@ def test_the_time_of_a_line_is_when_the_log_first_had_it(tmp_path: Path) -> None
     assert [(line.time / SECOND, line.replica, line.text) for line in lines] == [
         (1, "n1", "first"),
         (1.5, "n2", "from n2"),
-        (2, "n1", "half of a line"),
+        (2, "n1", snapshot("half of a line")),
         (3, "n1", "énd"),
     ]
 
@@ -107,12 +109,12 @@ def test_of_many_lines_those_stay_that_say_something_new_or_follow_a_fault(tmp_p
     fault = RecordedInjection(1, "partition", begun_at=5 * SECOND, healed_at=7 * SECOND, description="n1 | n2 n3")
     found = read_log_lines(tmp_path, [fault], most=20)
     assert (len(found.lines), found.left_out) == (20, 882)
-    assert min(found.lines, key=lambda line: line.rank).text == "lost leadership in term 4"
+    assert min(found.lines, key=lambda line: line.rank).text == snapshot("lost leadership in term 4")
     assert "snapshot written" in [line.text for line in found.lines]
 
     entries = chronicle(read_log_lines(tmp_path, [fault]).lines, [Entry("fault", fault.began, "partition begins")])
     place = [entry.text for entry in entries].index("partition begins")
-    assert "lost leadership in term 4" in [entry.text for entry in entries[place : place + 4]]
+    assert snapshot("lost leadership in term 4") in wording([entry.text for entry in entries[place : place + 4]])
     assert len(entries) < 100, "the others are folded"
     shown = sum(max(1, len(entry.folded)) for entry in entries)
     assert shown == 401
@@ -122,10 +124,13 @@ def test_of_many_lines_those_stay_that_say_something_new_or_follow_a_fault(tmp_p
     ("line", "text"),
     [
         ("6:M 23 Dec 2026 12:34:40.458 # Server initialized", "Server initialized"),
-        ("raft2026/12/23 12:54:23 INFO: 9b became leader", "raft INFO: 9b became leader"),
+        ("raft2026/12/23 12:54:23 INFO: 9b became leader", snapshot("raft INFO: 9b became leader")),
         ("2026-12-23T12:53:52.827Z n1 stops leading", "n1 stops leading"),
         ("2026-12-23 12:00:00.123 UTC [17] LOG:  starting", "[17] LOG:  starting"),
-        ('{"level": "info", "ts": "2026-12-23T12:53:52.827Z", "msg": "lost leader", "term": 3}', "lost leader term=3"),
+        (
+            '{"level": "info", "ts": "2026-12-23T12:53:52.827Z", "msg": "lost leader", "term": 3}',
+            snapshot("lost leader term=3"),
+        ),
         ('{"msg": 5}', '{"msg": 5}'),
         ("{not JSON", "{not JSON"),
         ("12 of 13 votes", "12 of 13 votes"),
@@ -145,7 +150,7 @@ def test_a_log_can_do_no_harm(tmp_path: Path) -> None:
     ]
     append_samples(tmp_path / "log-times.jsonl", samples)
     page = write_report(tmp_path).read_text("utf-8")
-    assert "What the replicas wrote" in page
+    assert snapshot("What the replicas wrote") in wording(page)
     assert "<img src=x" not in page
     assert "<script>alert" not in page
     assert "\x1b" not in page

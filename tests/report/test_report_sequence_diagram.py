@@ -6,6 +6,8 @@ import json
 from pathlib import Path
 from typing import Any
 
+from inline_snapshot import snapshot
+
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.report.sequence_diagram import MOST_ARROWS, Diagram, read_diagram
 
@@ -42,7 +44,11 @@ def test_a_message_is_an_arrow_from_lane_to_lane_downwards(tmp_path: Path) -> No
     lanes = {name: x for x, name in diagram.lanes}
     assert list(lanes) == ["clients", "n1", "n2"]
     assert (arrow.x1, arrow.x2) == (lanes["n1"], lanes["n2"]) and arrow.y1 < arrow.y2 < diagram.height
-    assert arrow.delivery == "on-time" and arrow.label == "accept: nothing (ballot 1.1)" and "n1 to n2" in arrow.title
+    assert (
+        arrow.delivery == "on-time"
+        and arrow.label == snapshot("accept: nothing (ballot 1.1)")
+        and "n1 to n2" in arrow.title
+    )
     assert [text for _, text in diagram.times] == ["0.001 s", "0.002 s"]
 
 
@@ -99,7 +105,7 @@ def test_crashes_are_marked_and_long_pauses_are_shown(tmp_path: Path) -> None:
     assert [(mark.kind, mark.text) for mark in diagram.marks] == [
         ("kill", "killed"),
         ("start", "restarted"),
-        ("broken", "an invariant: <b>bad</b>"),
+        ("broken", snapshot("an invariant: <b>bad</b>")),
     ]
     assert {line.state for line in diagram.lines} == {"up", "down"}
     assert [text for _, text in diagram.gaps] == ["3.00 s later"]
@@ -147,7 +153,7 @@ def test_a_fault_of_links_is_a_line_across_all_lanes_and_a_first_start_is_nothin
     diagram = read_diagram(tmp_path, "multi-paxos", REPLICAS, 50, faults)
     assert diagram is not None
     (mark,) = diagram.marks
-    assert (mark.kind, mark.text) == ("fault", "partition begins: isolate: n1 | n2")
+    assert (mark.kind, mark.text) == ("fault", snapshot("partition begins: isolate: n1 | n2"))
     assert mark.y < diagram.arrows[0].y1
 
 

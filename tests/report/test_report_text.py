@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.harness.history.values import visible
 from rashomon.harness.report import text
@@ -12,7 +13,7 @@ from rashomon.harness.report import text
 
 def test_what_cannot_be_seen_is_written_as_an_escape() -> None:
     assert visible("a\x00b\u202ec\x1b[31m\ud800") == r"a\u0000b\u202ec\u001b[31m\ud800"
-    assert visible("tabs\tand\nlines stay, é and 漢 too") == "tabs\tand\nlines stay, é and 漢 too"
+    assert visible("tabs\tand\nlines stay, é and 漢 too") == snapshot("tabs\tand\nlines stay, é and 漢 too")
 
 
 def test_values_are_json_and_long_ones_say_how_long_they_are() -> None:
@@ -25,7 +26,7 @@ def test_a_value_that_nests_too_deeply_is_named_instead_of_shown() -> None:
     nested: Any = None
     for _ in range(200_000):
         nested = [nested]
-    assert text.value_text(nested) == "(nested too deeply to be shown)"
+    assert text.value_text(nested) == snapshot("(nested too deeply to be shown)")
     while nested:  # taken apart by hand: letting go of it at once would recurse as deeply
         nested = nested[0]
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.harness.campaign.checks import check_options, make_checkers, run_checkers
 from rashomon.harness.checkers.checker import Checker, CheckOptions
@@ -14,6 +15,7 @@ from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.operation_errors import ENDED
 from rashomon.harness.history.operations import pair_events
+from tests.support.snapshots import wording
 from tests.support.specs import spec_of
 
 BUG = "IndexError (mistake in client.py:9): list index out of range"
@@ -54,7 +56,7 @@ def results_of(history: Sequence[Event]) -> dict[str, CheckResult]:
 def test_a_stall_with_a_bug_of_the_client_is_unknown(bug: str, timeouts: int) -> None:
     liveness = results_of(stalled_history([*[TIMEOUT] * timeouts, bug]))["liveness"]
     assert (liveness.verdict, liveness.findings) == ("unknown", [])
-    assert "error in the client's own code" in liveness.sentence
+    assert snapshot("error in the client's own code") in wording(liveness.sentence)
 
 
 @pytest.mark.parametrize(

@@ -10,10 +10,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.harness.campaign.load import parse_campaign
 from rashomon.harness.cli.replay import replay_run
 from rashomon.harness.runs.run import NoProgress, run
+from tests.support.snapshots import wording
 
 Lines = list[dict[str, Any]]
 
@@ -45,18 +47,28 @@ def with_field(field: str, value: Any) -> Callable[[Lines], Lines]:
 @pytest.mark.parametrize(
     ("file", "change", "code", "printed"),
     [
-        ("statuses.jsonl", without("member"), 0, "same: statuses.jsonl is the same in all that both runs record"),
-        ("statuses.jsonl", with_field("term", 99), 0, "note: statuses.jsonl differs from line 1 on"),
-        ("history.jsonl", lambda lines: [{**line, "old": 1} for line in lines], 0, "same: history.jsonl has the same"),
+        (
+            "statuses.jsonl",
+            without("member"),
+            0,
+            snapshot("same: statuses.jsonl is the same in all that both runs record"),
+        ),
+        ("statuses.jsonl", with_field("term", 99), 0, snapshot("note: statuses.jsonl differs from line 1 on")),
+        (
+            "history.jsonl",
+            lambda lines: [{**line, "old": 1} for line in lines],
+            0,
+            snapshot("same: history.jsonl has the same"),
+        ),
         (
             "history.jsonl",
             lambda lines: [line for line in lines if line["process"] != "harness"],
             0,
-            "same: history.jsonl has the same",
+            snapshot("same: history.jsonl has the same"),
         ),
-        ("history.jsonl", without("result"), 4, "differs: history.jsonl differs from line"),
-        ("history.jsonl", with_field("result", 7), 4, "same: statuses.jsonl is byte-identical"),
-        ("history.jsonl", with_field("targets", ["n9"]), 4, "differs: history.jsonl differs from line"),
+        ("history.jsonl", without("result"), 4, snapshot("differs: history.jsonl differs from line")),
+        ("history.jsonl", with_field("result", 7), 4, snapshot("same: statuses.jsonl is byte-identical")),
+        ("history.jsonl", with_field("targets", ["n9"]), 4, snapshot("differs: history.jsonl differs from line")),
     ],
 )
 def test_only_what_clients_saw_and_the_faults_decide(
@@ -72,4 +84,4 @@ def test_only_what_clients_saw_and_the_faults_decide(
     lines = change([json.loads(line) for line in path.read_text().splitlines()])
     path.write_text("".join(f"{json.dumps(line)}\n" for line in lines))
     assert replay_run(path.parent, None, tmp_path / "results", threading.Event()) == code
-    assert printed in " ".join(capsys.readouterr().out.split())
+    assert printed in wording(" ".join(capsys.readouterr().out.split()))

@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 import yaml
 from click.testing import CliRunner, Result
+from inline_snapshot import snapshot
 
 from rashomon.harness.cli.main import main
 from rashomon.harness.errors import BadInput
@@ -19,6 +20,7 @@ from rashomon.harness.report.server import make_app
 from rashomon.harness.runs.replay import compare_runs, find_code_again, read_spec
 from rashomon.harness.spec import FORMAT, NemesisSpec
 from tests.support.sample_run import SampleRun, sample_spec, some_faults
+from tests.support.snapshots import message_contains, wording
 
 CODE = 'print("code from a run folder")\nclass X: pass\n'
 
@@ -55,7 +57,7 @@ def test_whatever_run_yaml_lacks_it_is_not_repeated(folder: Path) -> None:
     )
     result = rashomon("replay", folder)
     assert result.exit_code == 3
-    assert "'nemesis' is missing, so the run can't be repeated" in result.output
+    assert snapshot("'nemesis' is missing, so the run can't be repeated") in wording(result.output)
     assert rashomon("check", folder).exit_code == 3
 
 
@@ -66,7 +68,7 @@ def test_whatever_run_yaml_lacks_it_is_not_repeated(folder: Path) -> None:
     [
         ({"system": {"name": "multi-paxos", "options": {"snapshot_every": 0}, "bugs": []}}, "snapshot_every 0"),
         ({"system": {"name": "multi-paxos", "options": {}, "bugs": ["none"]}}, "unknown bug"),
-        ({"machine": "nothing"}, "unknown machine 'nothing'"),
+        ({"machine": "nothing"}, snapshot("unknown machine 'nothing'")),
         ({"workload": {"name": "register", "options": {"x": 1}}}, "'x'"),
     ],
 )
@@ -80,7 +82,7 @@ def test_values_that_no_campaign_could_have_are_one_sentence(
     change(folder, cluster="simulated", **merged)
     result = rashomon(command, folder)
     assert (result.exit_code, len(result.output.splitlines())) == (3, 1), result.output
-    assert said in result.output
+    assert said in wording(result.output)
 
 
 FORMAT_1 = """
@@ -129,7 +131,11 @@ def test_a_run_of_format_1_opens_in_present_words(tmp_path: Path) -> None:
     folder.mkdir(parents=True)
     (folder / "run.yaml").write_text(FORMAT_1)
     spec = read_spec(folder)
-    assert (spec.case, spec.machine, spec.workload.name) == ("primary-backup, once, script", "write-once", "write-once")
+    assert (spec.case, spec.machine, spec.workload.name) == (
+        snapshot("primary-backup, once, script"),
+        "write-once",
+        "write-once",
+    )
     options = {"replication": "async", "failure_timeout_seconds": 0.75, "replication_interval_seconds": 0.1}
     assert (spec.system.options, spec.system.bugs) == (options, ["no-idempotence"])
     trigger = spec.nemesis.streams[0].trigger
@@ -164,11 +170,16 @@ def test_a_scenario_of_format_1_is_checked_and_repeated(tmp_path: Path) -> None:
     lines = [json.dumps({"index": index, **event}) for index, event in enumerate(history)]
     (folder / "history.jsonl").write_text("\n".join(lines) + "\n")
     checked = rashomon("check", folder)
-    assert (checked.exit_code, "valid (invariants): no law was broken" in checked.output) == (0, True), checked.output
+    assert (checked.exit_code, snapshot("valid (invariants): no law was broken") in wording(checked.output)) == (
+        0,
+        True,
+    ), checked.output
     assert "warning" not in checked.output
     assert rashomon("report", folder).exit_code == 0
     repeated = rashomon("replay", folder, "--results", tmp_path)
-    assert (repeated.exit_code, "2 operations in all" in repeated.output) == (0, True), repeated.output
+    assert (repeated.exit_code, snapshot("2 operations in all") in wording(repeated.output)) == (0, True), (
+        repeated.output
+    )
 
 
 def test_earlier_formats_are_checked_but_not_repeated(folder: Path) -> None:
@@ -176,7 +187,7 @@ def test_earlier_formats_are_checked_but_not_repeated(folder: Path) -> None:
     assert rashomon("check", folder).exit_code == 0
     assert rashomon("report", folder).exit_code == 0
     result = rashomon("replay", folder)
-    assert (result.exit_code, "the run has format 1" in result.output) == (3, True)
+    assert (result.exit_code, snapshot("the run has format 1") in wording(result.output)) == (3, True)
     change(folder, format=FORMAT + 1)
     assert "update Rashomon" in rashomon("check", folder).output
 
@@ -188,7 +199,7 @@ def test_a_run_differs_from_one_with_other_injections(folder: Path, tmp_path: Pa
         change(path, nemesis=NemesisSpec().model_dump(), duration_seconds=5.0)
     comparison = compare_runs(folder, other)
     assert not comparison.same
-    assert "partition 1 was injected in one of the runs only" in comparison.sentences
+    assert snapshot("partition 1 was injected in one of the runs only") in wording(comparison.sentences)
 
 
 @pytest.mark.slow
@@ -222,7 +233,7 @@ def test_code_is_run_if_it_is_the_same_as_before(tmp_path: Path, monkeypatch: py
     spec = read_spec(folder)
     find_code_again(spec, folder, spec.code_of_others())
     module.write_text(CODE + "# changed\n")
-    with pytest.raises(BadInput, match="is not the file that it used, or has changed"):
+    with pytest.raises(BadInput, check=message_contains(snapshot("is not the file that it used, or has changed"))):
         find_code_again(spec, folder, spec.code_of_others())
     assert "of_my_own" not in sys.modules
 
@@ -255,7 +266,7 @@ def test_own_classes_are_found_beside_the_campaign_and_later_where_they_were(tmp
     for command in ("check", "replay"):
         told = call(command, "results/latest")
         assert told.returncode == 0, told.stderr
-    assert "nothing to shrink" in call("shrink", "results/latest").stderr
+    assert snapshot("nothing to shrink") in wording(call("shrink", "results/latest").stderr)
     (tmp_path / "mine" / "of_mine.py").write_text(OWN_WORKLOAD + "# changed")
     for command in ("check", "replay", "shrink"):
         told = call(command, "results/latest")
@@ -312,9 +323,9 @@ def test_aliases_that_multiply_are_refused(tmp_path: Path) -> None:
         file.write_text(bomb)
         result = rashomon("run", file, "--dry-run")
         assert result.exit_code == 3
-        assert "stand for too many values" in result.output
+        assert snapshot("stand for too many values") in wording(result.output)
         (tmp_path / "run.yaml").write_text(bomb)
-        assert "stand for too many values" in rashomon("replay", tmp_path).output
+        assert snapshot("stand for too many values") in wording(rashomon("replay", tmp_path).output)
 
 
 def test_a_run_whose_system_is_not_described_any_more_says_where_copies_are(folder: Path, tmp_path: Path) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.harness.campaign.load import Overrides, find_campaign, load_campaign
 from rashomon.harness.runs.kept_write import find_kept_write, without_disks
@@ -55,7 +56,7 @@ def test_the_sentence_says_who_had_the_write_before_the_answer():
     spec = scenario("raft")
     result = simulate(spec, trace=True)
     kept = find_kept_write(spec, result.events, result.trace)
-    expected = "n2 and n3 had the write on disk before n1 answered; one of them would have been enough"
+    expected = snapshot("n2 and n3 had the write on disk before n1 answered; one of them would have been enough")
     assert kept.sentence == expected
 
 

@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 from click.testing import CliRunner
+from inline_snapshot import snapshot
 
 from rashomon.harness.cli import replay as command
 from rashomon.harness.cli.main import main
@@ -17,6 +18,7 @@ from rashomon.harness.runs.ordering_from_simulation import adapt_to_cluster
 from rashomon.harness.runs.replay import compare_runs, read_spec
 from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec import RunSpec
+from tests.support.snapshots import wording
 
 SCRIPT: dict[str, Any] = {
     "operations": [
@@ -122,7 +124,7 @@ def test_runs_that_show_the_bug_are_counted(
     folder = saved(spec(), tmp_path / "run")
     assert command.replay_several_times(folder, "local", 3, tmp_path, threading.Event()) == 0
     said = capsys.readouterr().out
-    assert "2 of 3 runs on local replicas ended in a violation: stale read 2, lost write 1" in said
+    assert snapshot("2 of 3 runs on local replicas ended in a violation: stale read 2, lost write 1") in wording(said)
     assert all(one.scenario and one.scenario.order for one in played)
     outcomes = [outcome()] * 5
     played.clear()
@@ -139,8 +141,8 @@ def test_the_command_says_what_real_replicas_can_not_repeat(
     (folder / "results.json").write_text(json.dumps(inside), "utf-8")
     command.replay_several_times(folder, "local", 1, tmp_path, threading.Event())
     said = " ".join(capsys.readouterr().out.split())
-    assert "1 lost, late or duplicated message can't be repeated on real replicas" in said
-    assert "made by looking inside the simulated replicas" in said
+    assert snapshot("1 lost, late or duplicated message can't be repeated on real replicas") in wording(said)
+    assert snapshot("made by looking inside the simulated replicas") in wording(said)
 
 
 @pytest.mark.slow
@@ -155,7 +157,7 @@ def test_a_replica_with_the_same_role_counts_as_the_same_target(tmp_path: Path) 
     second = history(saved(adapt_to_cluster(spec(), "local"), tmp_path / "local"), "n3")
     comparison = compare_runs(first, second)
     assert comparison.same, comparison.sentences
-    assert "the same schedule of 1 fault, of which both runs injected 1" in comparison.sentences
+    assert snapshot("the same schedule of 1 fault, of which both runs injected 1") in wording(comparison.sentences)
     by_time = history(saved(spec(cluster="local"), tmp_path / "by-time"), "n3")
     assert not compare_runs(first, by_time).same
 
@@ -166,4 +168,4 @@ def test_a_bug_shows_on_local_replicas(tmp_path: Path) -> None:
     command = ["replay", str(folder), "--cluster", "local", "--times", "1", "--results", str(tmp_path)]
     ended = CliRunner().invoke(main, command)
     assert ended.exit_code in (0, 2), ended.output
-    assert "of 1 runs on local replicas ended in a violation" in ended.output
+    assert snapshot("of 1 runs on local replicas ended in a violation") in wording(ended.output)

@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 from click.testing import CliRunner
+from inline_snapshot import snapshot
 
 from rashomon.faults.fault import RunContext
 from rashomon.faults.processes import Kill
@@ -18,6 +19,7 @@ from rashomon.harness.runs.replay import compare_runs, read_spec
 from rashomon.harness.runs.run import NoProgress, run
 from rashomon.harness.spec import RunSpec
 from tests.support.simulations import STORM, simulated_spec
+from tests.support.snapshots import wording
 
 LOSES_WRITES: dict[str, Any] = {
     "system": {"name": "primary-backup", "options": {"replication": "async"}},
@@ -101,10 +103,13 @@ def test_a_run_that_is_interrupted_is_judged_by_what_there_is(tmp_path: Path) ->
     assert results["interrupted"] and results["error"] is None
     assert 0 < results["operations"]["ok"] < 60
     sentences = {check["checker"]: check["sentence"] for check in results["checks"]}
-    assert "let it finish" in sentences["invariants"] and "--cluster simulated" not in sentences["invariants"]
+    assert (
+        snapshot("let it finish") in wording(sentences["invariants"])
+        and "--cluster simulated" not in sentences["invariants"]
+    )
     carried_out(simulated_spec(), tmp_path / "whole")
     comparison = compare_runs(tmp_path / "cut", tmp_path / "whole")
-    assert comparison.same and "as far as both go" in comparison.sentences[0]
+    assert comparison.same and snapshot("as far as both go") in wording(comparison.sentences[0])
 
 
 def test_a_case_that_can_not_be_simulated_is_refused(tmp_path: Path) -> None:
@@ -139,7 +144,7 @@ def test_any_campaign_runs_simulated_and_is_replayed_exactly(tmp_path: Path) -> 
     [folder] = [path.parent for path in results.glob("virtual/*/run.yaml")]
     code, output = rashomon("replay", str(folder), "--results", str(results))
     assert code == 0, output
-    assert "history.jsonl is byte-identical" in " ".join(output.split())
+    assert snapshot("history.jsonl is byte-identical") in wording(" ".join(output.split()))
 
 
 class GarbledHeaders(Kill):
@@ -160,7 +165,7 @@ def test_a_fault_that_cannot_be_simulated_is_refused_with_another_cluster_named(
     assert code == 0, output
     for command in (["run", str(campaign), "--cluster", "simulated"], ["explore", str(campaign), "--runs", "1"]):
         code, output = rashomon(*command, "--results", str(tmp_path / "results"))
-        assert code == 3 and "don't speak HTTP: use `cluster: local`" in " ".join(output.split())
+        assert code == 3 and snapshot("don't speak HTTP: use `cluster: local`") in wording(" ".join(output.split()))
     assert not (tmp_path / "results").exists()
 
 

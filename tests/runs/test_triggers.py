@@ -8,6 +8,7 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.clusters.watches import FolderWatch, LogWatch
@@ -15,6 +16,7 @@ from rashomon.harness.engine.scenario import planned_injections
 from rashomon.harness.errors import BadInput
 from rashomon.harness.runs.triggers import contains
 from rashomon.harness.spec import RunSpec, Trigger
+from tests.support.snapshots import message_matches, wording
 
 
 def case_of(folder: Path, options: str, top: str = "systems: etcd") -> RunSpec:
@@ -36,42 +38,42 @@ def test_triggers_of_simulated_replicas_are_stored_with_their_own_keys() -> None
 @pytest.mark.parametrize(
     ("options", "sentence"),
     [
-        ("trigger: snapshot", "a trigger is `{log: "),
-        ("trigger: {}", "a trigger is `{log: "),
-        ("trigger: {log: ''}", "the trigger names nothing"),
-        ("trigger: {log: 5}", "log 5: input should be a valid string"),
-        ('trigger: {log: "a\\nb"}', "remove the line break"),
-        ("trigger: {log: a, file: b}", "`log` or for `file`: keep one"),
-        ("trigger: {log: a, is: replaced}", "`is` says what happens to a file"),
-        ("trigger: {file: a, is: moved}", "'created', 'written', 'replaced' or 'removed'"),
-        ("trigger: {file: a, iss: created}", "did you mean 'is'"),
-        ("trigger: {file: /var/a}", "only the replica's own folder is watched"),
-        ("trigger: {file: ../a}", "only the replica's own folder is watched"),
-        ("trigger: {file: .}", "only the replica's own folder is watched"),
-        ("trigger: {log: a, hits: peer}", "are for messages of simulated replicas"),
+        ("trigger: snapshot", snapshot("a trigger is `{log: ")),
+        ("trigger: {}", snapshot("a trigger is `{log: ")),
+        ("trigger: {log: ''}", snapshot("the trigger names nothing")),
+        ("trigger: {log: 5}", snapshot("log 5: input should be a valid string")),
+        ('trigger: {log: "a\\nb"}', snapshot("remove the line break")),
+        ("trigger: {log: a, file: b}", snapshot("`log` or for `file`: keep one")),
+        ("trigger: {log: a, is: replaced}", snapshot("`is` says what happens to a file")),
+        ("trigger: {file: a, is: moved}", snapshot("'created', 'written', 'replaced' or 'removed'")),
+        ("trigger: {file: a, iss: created}", snapshot("did you mean 'is'")),
+        ("trigger: {file: /var/a}", snapshot("only the replica's own folder is watched")),
+        ("trigger: {file: ../a}", snapshot("only the replica's own folder is watched")),
+        ("trigger: {file: .}", snapshot("only the replica's own folder is watched")),
+        ("trigger: {log: a, hits: peer}", snapshot("are for messages of simulated replicas")),
         ("trigger: {log: a, after_ms: -1}", "after_ms -1"),
-        ("trigger: {log: a}, at_seconds: [1]", "`trigger` and `at_seconds` exclude each other"),
-        ("trigger: {log: a}, every_seconds: 1", "`trigger` and `every_seconds` exclude each other"),
+        ("trigger: {log: a}, at_seconds: [1]", snapshot("`trigger` and `at_seconds` exclude each other")),
+        ("trigger: {log: a}, every_seconds: 1", snapshot("`trigger` and `every_seconds` exclude each other")),
     ],
 )
 def test_mistakes_are_refused_with_their_line(tmp_path: Path, options: str, sentence: str) -> None:
     with pytest.raises(BadInput) as error:
         case_of(tmp_path, options)
-    assert "trial.yaml:2: " in str(error.value) and sentence in str(error.value)
+    assert "trial.yaml:2: " in str(error.value) and sentence in wording(str(error.value))
 
 
 @pytest.mark.parametrize(
     ("top", "sentence"),
     [
-        ("systems: raft\ncluster: simulated", "can't be watched in a simulated cluster"),
-        ("systems: running.yaml", "logs and files of running can't be watched"),
-        ("systems: quorum\nworkloads: {register: {cas: 0}}", "quorum has no leader"),
+        ("systems: raft\ncluster: simulated", snapshot("can't be watched in a simulated cluster")),
+        ("systems: running.yaml", snapshot("logs and files of running can't be watched")),
+        ("systems: quorum\nworkloads: {register: {cas: 0}}", snapshot("quorum has no leader")),
     ],
 )
 def test_what_cannot_be_watched_is_refused(tmp_path: Path, top: str, sentence: str) -> None:
     http = "{port: 1, operations: {read: {request: 'GET /{key}', result: ''}, write: {request: 'PUT /{key}/{value}'}}}"
     (tmp_path / "running.yaml").write_text(f"addresses: [127.0.0.1:1]\nhttp: {http}")
-    with pytest.raises(BadInput, match=sentence):
+    with pytest.raises(BadInput, check=message_matches(sentence)):
         case_of(tmp_path, "trigger: {log: a, of: leader}", top)
 
 

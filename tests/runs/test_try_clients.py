@@ -8,6 +8,7 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.harness.checkers.checker import CheckOptions
 from rashomon.harness.checkers.client_errors import ClientErrors
@@ -18,6 +19,7 @@ from rashomon.harness.systems.client import Client, Connections, RequestId
 from rashomon.node.machine import Operation
 from rashomon.node.machines import MACHINES
 from rashomon.node.protocol import Outcome
+from tests.support.snapshots import wording
 
 REPLICAS = ("n1", "n2", "n3")
 TURNS = itertools.cycle(REPLICAS)
@@ -102,11 +104,11 @@ def noted(events: Sequence[Any]) -> Sequence[str]:
     ("route", "note"),
     [
         ("its own", []),
-        ("reads ask all", ["read operations meant for n1 were sent to n1, n2, n3"]),
-        ("writes go to all", ["write operations meant for n1 were sent to n1, n2, n3"]),
-        ("the leader", ["read operations meant for n2 were sent to n1"]),
+        ("reads ask all", [snapshot("read operations meant for n1 were sent to n1, n2, n3")]),
+        ("writes go to all", [snapshot("write operations meant for n1 were sent to n1, n2, n3")]),
+        ("the leader", [snapshot("read operations meant for n2 were sent to n1")]),
         ("writes go to the leader", []),
-        ("in turn", ["read operations meant for n1 were sent to n1, n2, n3"]),
+        ("in turn", [snapshot("read operations meant for n1 were sent to n1, n2, n3")]),
     ],
 )
 def test_a_client_that_asks_other_replicas_is_noted(route: str, note: Sequence[str]) -> None:
@@ -116,14 +118,14 @@ def test_a_client_that_asks_other_replicas_is_noted(route: str, note: Sequence[s
 def test_what_a_library_sends_all_the_time_is_no_operation() -> None:
     assert notes(OneCopy(chatter=20)) == []
     assert notes(OneCopy(route=ROUTES["reads ask all"], chatter=2)) == [
-        "read operations meant for n1 were sent to n1, n2, n3"
+        snapshot("read operations meant for n1 were sent to n1, n2, n3")
     ]
 
 
 def test_a_client_that_reads_until_there_is_something_is_noted() -> None:
     (note,) = notes(OneCopy(tries=3))
-    assert note.startswith(
-        "a read that finds nothing sends 3 requests in place of 1: if it asks until there is something"
+    assert wording(note).startswith(
+        snapshot("a read that finds nothing sends 3 requests in place of 1: if it asks until there is something")
     )
     assert notes(OneCopy(tries=2)) == []
 
@@ -135,10 +137,12 @@ def test_a_client_with_other_keys_at_each_replica_is_noted(monkeypatch: pytest.M
     assert notes(OneCopy(machine)) == []
     events = list(try_clients(OneCopy(machine, key_of="{}/{}".format), MACHINES[machine].functions, 1.0))
     (note,) = noted(events)
-    assert note.startswith("what was written through n1 could not be read through n2 within 0.05 s: either the system")
+    assert wording(note).startswith(
+        snapshot("what was written through n1 could not be read through n2 within 0.05 s: either the system")
+    )
     checks = [ClientErrors().check(events, CheckOptions()).as_json(), {"findings": [{"anomaly": "lost write"}]}]
     question = ask_about_client({"verdict": "violation", "system": {"name": "mine.yaml"}, "checks": checks})
-    assert question == "First look at the client: does its key depend on the replica, or on the connection?"
+    assert question == snapshot("First look at the client: does its key depend on the replica, or on the connection?")
 
 
 def test_followers_that_refuse_writes_are_only_read() -> None:

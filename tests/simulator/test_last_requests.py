@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from typing import Any
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon import Outcome, Protocol, Request
 from rashomon.harness.checkers.liveness import NO_PROGRESS
@@ -13,6 +14,7 @@ from rashomon.harness.explore.draw_run import draw_run
 from rashomon.harness.explore.simulate_and_check import check_run
 from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec import RunSpec
+from tests.support.snapshots import wording
 from tests.support.specs import spec_of
 
 SEEDS = range(1, 9)
@@ -82,8 +84,10 @@ def test_a_message_that_only_the_next_request_brings_again_is_noticed() -> None:
     spec = spec_with(SendsWithTheNextRequest, SEEDS[0])
     simulated = simulate(spec)
     assert simulated.stalled is not None
-    assert simulated.stalled.sentence.startswith("a client that was alone got no answer from n")
-    assert "which it sent twice; messages between replicas got lost only in the first 0." in simulated.stalled.sentence
+    assert wording(simulated.stalled.sentence).startswith(snapshot("a client that was alone got no answer from n"))
+    assert snapshot("which it sent twice; messages between replicas got lost only in the first 0.") in wording(
+        simulated.stalled.sentence
+    )
     findings, _ = check_run(spec, simulated)
     assert [finding.kind.anomaly for finding in findings] == [NO_PROGRESS]
 

@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
-import re
 from pathlib import Path
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.faults import RecordedInjection, find_injections
 from rashomon.harness.report.fault_timeline import read_roles
 from rashomon.harness.simulator.run import SimulationResult, simulate
+from tests.support.snapshots import message_contains
 
 CAMPAIGN = """
 systems: tests.support.changing_members:ChangingMembers
@@ -75,25 +76,25 @@ def test_only_members_are_sent_operations(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("replicas", "fault", "sentence"),
     [
-        ("5", "join", "join: all 5 replicas are members from the start: have spare ones"),
-        ("5", "replace: {by: spare}", "replace: no replica is spare: use `by: itself`"),
-        ("1", "leave", "leave: the only member can't leave, since no majority would be left"),
-        ("5", "leave: {target: minority}", "leave: one replica at a time, not target 'minority'"),
+        ("5", "join", snapshot("join: all 5 replicas are members from the start: have spare ones")),
+        ("5", "replace: {by: spare}", snapshot("replace: no replica is spare: use `by: itself`")),
+        ("1", "leave", snapshot("leave: the only member can't leave, since no majority would be left")),
+        ("5", "leave: {target: minority}", snapshot("leave: one replica at a time, not target 'minority'")),
         ("{server: 3, spare: 2}", "join: {target: n9}", "unknown target 'n9'"),
-        ("{server: 2, spare: 2}", "kill: {target: minority}", "of 2 replicas no minority can fail"),
-        ("{server: 3, cache: 2}", "kill", "knows no part 'cache', only server and spare"),
+        ("{server: 2, spare: 2}", "kill: {target: minority}", snapshot("of 2 replicas no minority can fail")),
+        ("{server: 3, cache: 2}", "kill", snapshot("knows no part 'cache', only server and spare")),
     ],
 )
 def test_impossible_changes_are_refused_beforehand(tmp_path: Path, replicas: str, fault: str, sentence: str) -> None:
     text = CAMPAIGN.format(fault=fault, mode="leader").replace("{server: 3, spare: 2}", replicas)
     (tmp_path / "members.yaml").write_text(text)
-    with pytest.raises(BadInput, match=re.escape(sentence)):
+    with pytest.raises(BadInput, check=message_contains(sentence)):
         load_campaign(tmp_path / "members.yaml")
 
 
 def test_a_protocol_with_fixed_members_is_refused(tmp_path: Path) -> None:
     (tmp_path / "members.yaml").write_text("{systems: paxos, workloads: write-once, faults: leave}")
-    with pytest.raises(BadInput, match="leave: the members of paxos can't change"):
+    with pytest.raises(BadInput, check=message_contains(snapshot("leave: the members of paxos can't change"))):
         load_campaign(tmp_path / "members.yaml")
 
 

@@ -7,6 +7,7 @@ from itertools import pairwise
 from typing import Any
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.faults.cluster import CLEAR, CLIENT, Condition, Link, Mode, NetworkError, PacketFaults
 from rashomon.harness.simulator.event_loop import MILLISECOND, SECOND, EventLoop
@@ -135,7 +136,7 @@ def test_a_cut_link_also_loses_messages_on_their_way(mode: Mode) -> None:
     lab.network.apply({LINK: CLEAR})
     lab.send(["later"])
     lab.run(100)
-    assert lab.messages == ["the other way", "later"]
+    assert lab.messages == [snapshot("the other way"), "later"]
 
 
 def test_latency_is_added_to_the_requests_that_it_is_for() -> None:

@@ -8,6 +8,7 @@ import tracemalloc
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from inline_snapshot import snapshot
 
 from rashomon.faults.cluster import DiskState
 from rashomon.faults.parallel import in_parallel, sequentially
@@ -27,7 +28,7 @@ def test_events_happen_in_the_order_of_their_times_and_then_of_scheduling() -> N
         loop.call_later(delay, seen.append, name)
     loop.call_at(-3, seen.append, "of the past")
     loop.run(10)
-    assert seen == ["at once", "of the past", "first", "second", "late"]
+    assert seen == ["at once", snapshot("of the past"), "first", "second", "late"]
     assert loop.now == 10
 
 
@@ -96,7 +97,7 @@ def test_sequential_calls_use_no_threads_and_raise_the_first_error_at_the_end() 
 def test_a_copy_is_what_the_encoder_of_real_replicas_makes() -> None:
     value = {"ballot": (1, 2), "entries": [[3, None]], "text": "naïve"}
     assert copy(value) == {"ballot": [1, 2], "entries": [[3, None]], "text": "naïve"}
-    assert decode(encode({1: "a number as a key"})) == {"1": "a number as a key"}
+    assert decode(encode({1: "a number as a key"})) == {"1": snapshot("a number as a key")}
     with pytest.raises(TypeError):
         encode({"a set": {1}})
 
@@ -206,7 +207,7 @@ def test_records_are_copied_when_they_are_appended_and_read() -> None:
     record["text"] = "changed"
     disk.sync()
     disk.records()[0]["text"] = "changed too"
-    assert texts_on(disk) == ["as it was"]
+    assert texts_on(disk) == [snapshot("as it was")]
     disk.wipe()
     assert texts_on(disk) == []
 

@@ -9,6 +9,7 @@ import uuid
 from typing import Any
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.harness.explore.selftest.cases import promised_cases
 from rashomon.harness.fault_catalogue import FAULTS, MEMBERSHIP_FAULTS, PACKET_FAULTS
@@ -18,6 +19,7 @@ from rashomon.node.protocol import Protocol
 from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.protocols.two_phase_commit import TwoPhaseCommit
 from tests.support.simulations import NotRepeatable, SingleReplica, digest, digests, simulate_twice, simulated_spec
+from tests.support.snapshots import wording
 
 SIMULATED = [fault for fault in FAULTS if fault not in (*PACKET_FAULTS, *MEMBERSHIP_FAULTS)]
 
@@ -227,5 +229,5 @@ def test_a_protocol_that_needs_more_replicas_than_it_says_stalls() -> None:
     )
     simulated = simulate_twice(spec)
     assert simulated.stalled is not None
-    assert simulated.stalled.sentence.startswith("no progress for 5 s with n")
+    assert wording(simulated.stalled.sentence).startswith(snapshot("no progress for 5 s with n"))
     assert any(event["f"] == "final reads" or event["type"] == "ok" for event in simulated.events)

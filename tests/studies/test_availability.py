@@ -11,6 +11,7 @@ from xml.etree import ElementTree
 
 import pytest
 from click.testing import CliRunner, Result
+from inline_snapshot import snapshot
 
 from rashomon.harness.cli.main import main
 from rashomon.harness.studies.availability.estimate import (
@@ -27,6 +28,7 @@ from rashomon.harness.studies.availability.outages import CAUSES, AvailabilityVa
 from rashomon.harness.studies.availability.picture import draw
 from rashomon.node.protocol import Message, Outcome, Protocol, Record, Request, Status
 from rashomon.node.protocols import PROTOCOLS
+from tests.support.snapshots import wording
 
 MONTH = 30 * 86_400
 FAILURES = Failures(MONTH, 60, replicas=3, seed=1)
@@ -211,8 +213,12 @@ def test_the_table_and_the_picture_have_what_could_be_simulated() -> None:
     assert result.exit_code == 4
     row = next(line for line in result.output.splitlines() if line.startswith("two-phase-commit")).split()
     assert 4.0 < float(row[1]) < 4.4  # 3 * 60 s of 30 days are 4.16 nines
-    assert "Silent could not be simulated: it answers no write although nothing has failed" in result.output
-    assert "Crashing could not be simulated" in result.output and "no second start" in result.output
+    assert snapshot("Silent could not be simulated: it answers no write although nothing has failed") in wording(
+        result.output
+    )
+    assert snapshot("Crashing could not be simulated") in wording(result.output) and snapshot(
+        "no second start"
+    ) in wording(result.output)
     texts = set(ElementTree.parse("results/availability.svg").getroot().itertext())
     assert {"3 replicas, each with MTTF 30 d and MTTR 60 s", "two-phase-commit", row[1]} <= texts
 
@@ -241,22 +247,22 @@ def test_a_picture_without_outages() -> None:
 @pytest.mark.parametrize(
     ("arguments", "sentence"),
     [
-        ("--mttf 60s --mttr 30d", "--mttf 60 s is shorter than --mttr 30 d"),
-        ("--mttf 30", "'30' is no number with a unit"),
-        ("--mttf 3weeks", "such as 30d or 60s"),
-        ("--mttr -5s", "no number with a unit"),
-        ("--mttr nans", "no number with a unit"),
-        ("--mttr 0s", "0s is not between 1 s and 1 y"),
-        (f"--mttf {'9' * 400}d", "is not between 1 s and 1000 y"),
-        ("--verify 1y", "is not between 1 s and 7 d"),
+        ("--mttf 60s --mttr 30d", snapshot("--mttf 60 s is shorter than --mttr 30 d")),
+        ("--mttf 30", snapshot("'30' is no number with a unit")),
+        ("--mttf 3weeks", snapshot("such as 30d or 60s")),
+        ("--mttr -5s", snapshot("no number with a unit")),
+        ("--mttr nans", snapshot("no number with a unit")),
+        ("--mttr 0s", snapshot("0s is not between 1 s and 1 y")),
+        (f"--mttf {'9' * 400}d", snapshot("is not between 1 s and 1000 y")),
+        ("--verify 1y", snapshot("is not between 1 s and 7 d")),
         ("--replicas 0", "--replicas"),
-        ("--system rafd", "did you mean 'raft'?"),
-        ("--system etcd", "only protocols can be simulated"),
-        ("--system mine.yaml", "only protocols can be simulated"),
-        ("--system json:loads", "only protocols can be simulated"),
-        ("--system @OnlyLocks", "takes no writes"),
-        ("--picture a.png", "end its name with .svg"),
-        ("--picture file/a.svg", "its folder can't be made"),
+        ("--system rafd", snapshot("did you mean 'raft'?")),
+        ("--system etcd", snapshot("only protocols can be simulated")),
+        ("--system mine.yaml", snapshot("only protocols can be simulated")),
+        ("--system json:loads", snapshot("only protocols can be simulated")),
+        ("--system @OnlyLocks", snapshot("takes no writes")),
+        ("--picture a.png", snapshot("end its name with .svg")),
+        ("--picture file/a.svg", snapshot("its folder can't be made")),
     ],
     ids=lambda text: text[:24],
 )
@@ -264,4 +270,4 @@ def test_bad_input_gets_one_sentence(arguments: str, sentence: str) -> None:
     Path("file").touch()
     result = availability(arguments)
     assert result.exit_code == 3
-    assert sentence in result.output and result.output.count("\n") == 1
+    assert sentence in wording(result.output) and result.output.count("\n") == 1

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import socket
 import subprocess
 import sys
@@ -10,12 +9,14 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.harness.errors import BadInput
 from rashomon.harness.studies.interleavings import ANOMALIES, Interleavings, LevelResult
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.described import DescribedSystem
 from rashomon.harness.systems.programs import clients
+from tests.support.snapshots import message_contains, wording
 from tests.support.waiting import wait_for
 
 DATABASE = '''
@@ -118,7 +119,7 @@ def test_levels_are_told_apart(start: Start) -> None:
     assert levels["serializable"].found == dict.fromkeys(everything, "waits")
     assert levels["serializable"].literature == "serializable"
     assert levels["repeatable read"].found == {}
-    assert "there is no level 'repeatable read'" in levels["repeatable read"].problem
+    assert snapshot("there is no level 'repeatable read'") in wording(levels["repeatable read"].problem)
 
 
 def test_without_the_option_there_is_one_level(start: Start) -> None:
@@ -131,19 +132,19 @@ def test_without_the_option_there_is_one_level(start: Start) -> None:
 @pytest.mark.parametrize(
     ("level", "right", "wrong", "sentence"),
     [
-        ("read uncommitted", "in steps:", "in list(steps):", "takes all steps before it executes the first"),
-        ("snapshot", "return done", "return None", "returns null, not the list of its steps"),
-        ("snapshot", "return done", "return done[0]", "not the list of its steps"),
-        ("snapshot", "[f, key, value])", "[f, key, None])", "has written 10 to x, and then read [null]"),
-        ("snapshot", "return done", "return []", "has written 10 to x, and then read []"),
-        ("snapshot", "  raise\n", "  committed.update(data)\n", "keeps what it wrote before an error"),
+        ("read uncommitted", "in steps:", "in list(steps):", snapshot("takes all steps before it executes the first")),
+        ("snapshot", "return done", "return None", snapshot("returns null, not the list of its steps")),
+        ("snapshot", "return done", "return done[0]", snapshot("not the list of its steps")),
+        ("snapshot", "[f, key, value])", "[f, key, None])", snapshot("has written 10 to x, and then read [null]")),
+        ("snapshot", "return done", "return []", snapshot("has written 10 to x, and then read []")),
+        ("snapshot", "  raise\n", "  committed.update(data)\n", snapshot("keeps what it wrote before an error")),
     ],
 )
 def test_a_client_that_cannot_take_part_is_told_what_to_change(
     start: Start, level: str, right: str, wrong: str, sentence: str
 ) -> None:
     assert right in DATABASE
-    with pytest.raises(BadInput, match=re.escape(sentence)):
+    with pytest.raises(BadInput, check=message_contains(sentence)):
         start(DATABASE.replace(right, wrong)).judge(level)
 
 
@@ -162,4 +163,4 @@ def test_an_error_in_commit_that_proves_nothing_leaves_it_open(start: Start) -> 
 def test_a_level_between_two_of_the_literature() -> None:
     prevented = {"G0", "G1a", "G1b", "G1c", "OTV", "PMP", "P4", "G-single", "G2-item"}
     found = {anomaly.symbol: "hides" if anomaly.symbol in prevented else "possible" for anomaly in ANOMALIES}
-    assert LevelResult("", found).literature == "repeatable read and snapshot isolation"
+    assert LevelResult("", found).literature == snapshot("repeatable read and snapshot isolation")

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import functools
-import re
 from pathlib import Path
 from statistics import median
 from typing import Any
@@ -11,6 +10,7 @@ from xml.etree import ElementTree
 
 import pytest
 from click.testing import CliRunner
+from inline_snapshot import snapshot
 
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.cli.cost import Figures, measure
@@ -23,6 +23,7 @@ from rashomon.harness.spec import RunSpec, SimulationSpec
 from rashomon.harness.studies.cost import Variant, variants_of
 from rashomon.node.protocols import PROTOCOLS
 from tests.support import ROOT
+from tests.support.snapshots import message_contains, wording
 
 # ---- places
 
@@ -39,19 +40,25 @@ def test_the_distance_of_two_replicas_is_that_of_their_places() -> None:
 @pytest.mark.parametrize(
     ("simulation", "sentence"),
     [
-        ("{places: {a: [n1], b: [n2]}}", "n3 is named 0 times"),
-        ("{places: {a: [n1, n2], b: [n2, n3]}}", "n2 is named 2 times"),
-        ("{between_places_ms: 10}", "there are no `places`"),
+        ("{places: {a: [n1], b: [n2]}}", snapshot("n3 is named 0 times")),
+        ("{places: {a: [n1, n2], b: [n2, n3]}}", snapshot("n2 is named 2 times")),
+        ("{between_places_ms: 10}", snapshot("there are no `places`")),
         ("{places: {a: [n1], b: [n2, n3]}, between_places_ms: -1}", "between_places_ms"),
-        ("{places: {rome: [n1], oslo: [n2, n3]}, between_places_ms: {rome-olso: 5}}", "did you mean 'rome-oslo'"),
-        ("{places: {a: [n1], b: [n2], c: [n3]}, between_places_ms: {a-b: 5, c-a: 5}}", "milliseconds of b-c once"),
-        ("{places: {a: [n1], b: [n2, n3]}, between_places_ms: {a-b: 5, b-a: 6}}", "milliseconds of a-b once"),
+        (
+            "{places: {rome: [n1], oslo: [n2, n3]}, between_places_ms: {rome-olso: 5}}",
+            snapshot("did you mean 'rome-oslo'"),
+        ),
+        (
+            "{places: {a: [n1], b: [n2], c: [n3]}, between_places_ms: {a-b: 5, c-a: 5}}",
+            snapshot("milliseconds of b-c once"),
+        ),
+        ("{places: {a: [n1], b: [n2, n3]}, between_places_ms: {a-b: 5, b-a: 6}}", snapshot("milliseconds of a-b once")),
     ],
 )
 def test_places_that_leave_a_delay_open_are_refused(tmp_path: Path, simulation: str, sentence: str) -> None:
     file = tmp_path / "far.yaml"
     file.write_text(f"systems: raft\nreplicas: 3\ncluster: simulated\nsimulation: {simulation}\n")
-    with pytest.raises(BadInput, match=re.escape(sentence)):
+    with pytest.raises(BadInput, check=message_contains(sentence)):
         load_campaign(file)
 
 
@@ -140,13 +147,17 @@ def test_the_command_prints_the_table_and_draws_it(tmp_path: Path) -> None:
 
 def test_a_distance_beyond_the_timeouts_gives_no_figure(tmp_path: Path) -> None:
     code, printed = cost(tmp_path, "--systems", "paxos", "--ocean-ms", "500")
-    assert code == 0 and "paxos 2 10 1.5 - " in printed and "timeouts are too short" in printed
+    assert code == 0 and "paxos 2 10 1.5 - " in printed and snapshot("timeouts are too short") in wording(printed)
 
 
 @pytest.mark.parametrize(
     ("arguments", "sentence"),
-    [("--systems rafd", "did you mean 'raft'"), ("--ocean-ms 0.1", "at least 0.25"), ("--replicas 1", "2<=x<=9")],
+    [
+        ("--systems rafd", snapshot("did you mean 'raft'")),
+        ("--ocean-ms 0.1", "at least 0.25"),
+        ("--replicas 1", "2<=x<=9"),
+    ],
 )
 def test_bad_arguments_are_refused(tmp_path: Path, arguments: str, sentence: str) -> None:
     code, printed = cost(tmp_path, *arguments.split())
-    assert code == 3 and sentence in printed
+    assert code == 3 and sentence in wording(printed)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.harness.systems.client import Client, Connections, RequestId
 from rashomon.node.machine import Operation
@@ -54,7 +55,7 @@ def test_a_connection_is_opened_once_for_each_replica() -> None:
 
 def test_nothing_was_sent_if_a_client_can_not_open() -> None:
     outcome = connections("open").send("n1", READ, RequestId("p0", 0))
-    assert outcome == Outcome.fail("cannot connect: OSError: no route")
+    assert outcome == Outcome.fail(snapshot("cannot connect: OSError: no route"))
     assert Scripted.made[0].is_closed
 
 

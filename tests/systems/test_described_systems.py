@@ -13,6 +13,7 @@ from typing import Any
 
 import pytest
 from click.testing import CliRunner
+from inline_snapshot import snapshot
 
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.cli.main import main
@@ -25,6 +26,7 @@ from rashomon.harness.systems.programs.http_operations import HttpOperations, No
 from rashomon.harness.systems.redact import _secrets
 from rashomon.harness.systems.system import Place
 from tests.support.manual import code_blocks
+from tests.support.snapshots import message_contains, message_matches, wording
 
 ADDRESSES = "addresses: ['10.0.0.1:80', db2, '[::1]:80']"
 READ, WRITE = 'read: {request: "GET /{key}", result: ""}', 'write: {request: "PUT /{key}", body: "{value}"}'
@@ -55,61 +57,81 @@ def test_links_with_clients_can_be_impaired(tmp_path: Path, fault: str) -> None:
 @pytest.mark.parametrize(
     ("campaign", "sentence"),
     [
-        ("faults: partition", "only their links with clients can be impaired: use `shape: clients`"),
-        ("faults: latency", "only their links with clients can be impaired: add `links: clients`"),
-        ("faults: packet-loss", "only their links with clients can be impaired: add `links: clients`"),
-        ("faults: kill", "Rashomon stops only what it has started: describe with `run` how a replica starts"),
-        ("faults: pause", "Rashomon stops only what it has started"),
-        ("faults: wipe", "Rashomon stops only what it has started"),
-        ("faults: clock", "the clocks of mine can't be set"),
-        ("replicas: 5", "mine has 3 replicas, not 5"),
+        ("faults: partition", snapshot("only their links with clients can be impaired: use `shape: clients`")),
+        ("faults: latency", snapshot("only their links with clients can be impaired: add `links: clients`")),
+        ("faults: packet-loss", snapshot("only their links with clients can be impaired: add `links: clients`")),
+        ("faults: kill", snapshot("Rashomon stops only what it has started: describe with `run` how a replica starts")),
+        ("faults: pause", snapshot("Rashomon stops only what it has started")),
+        ("faults: wipe", snapshot("Rashomon stops only what it has started")),
+        ("faults: clock", snapshot("the clocks of mine can't be set")),
+        ("replicas: 5", snapshot("mine has 3 replicas, not 5")),
     ],
 )
 def test_the_replicas_themselves_are_left_alone(tmp_path: Path, campaign: str, sentence: str) -> None:
     with pytest.raises(BadInput) as error:
         case_of(tmp_path, campaign)
-    assert sentence in str(error.value)
+    assert sentence in wording(str(error.value))
 
 
 @pytest.mark.parametrize(
     ("description", "read", "sentence"),
     [
-        (f"{ADDRESSES}\nrun: sleep 9", READ, "a system has one of `run`"),
-        ("ready_seconds: 5", READ, "a system has one of `run`"),
-        (f"{ADDRESSES}\nprepare: ls", READ, "`prepare` is for replicas that Rashomon starts"),
-        ("addresses: ['http://db1']", READ, "'http://db1' is no address: write it as host:port"),
-        (ADDRESSES, 'read: {request: "GET /value", result: ""}', "'read' has no {key}"),
-        ("run: ls", 'read: {request: "GET /{kye}", result: ""}', "there is no {kye}, only {key}, {value}"),
-        ("run: ls", 'read: {request: "GET /", body: [{x: "{amount}"}]}', "there is no {amount}, only {key}"),
+        (f"{ADDRESSES}\nrun: sleep 9", READ, snapshot("a system has one of `run`")),
+        ("ready_seconds: 5", READ, snapshot("a system has one of `run`")),
+        (f"{ADDRESSES}\nprepare: ls", READ, snapshot("`prepare` is for replicas that Rashomon starts")),
+        ("addresses: ['http://db1']", READ, snapshot("'http://db1' is no address: write it as host:port")),
+        (ADDRESSES, 'read: {request: "GET /value", result: ""}', snapshot("'read' has no {key}")),
+        ("run: ls", 'read: {request: "GET /{kye}", result: ""}', snapshot("there is no {kye}, only {key}, {value}")),
+        ("run: ls", 'read: {request: "GET /", body: [{x: "{amount}"}]}', snapshot("there is no {amount}, only {key}")),
         (
             "run: ls",
             'append: {request: "PUT /{key}"}, ' + READ,
-            "'append' has no {value}: put it into `request` or `body`",
+            snapshot("'append' has no {value}: put it into `request` or `body`"),
         ),
         (
             "run: ls",
             'read: {request: "GET /{key}", reslt: ""}',
-            "mine.yaml:2: unknown key 'reslt': did you mean 'result'?",
+            snapshot("mine.yaml:2: unknown key 'reslt': did you mean 'result'?"),
         ),
-        ("run: ls", 'read: {request: "/{key}"}', "mine.yaml:2: '/{key}': a request is a method and a path"),
-        ("systems: raft", READ, "this file is a campaign: `rashomon run mine.yaml`"),
-        ("cases: [{systems: raft}]", READ, "this file is a campaign: `rashomon run mine.yaml`"),
-        ("services: {}", READ, "this is a compose file: `rashomon init mine.yaml` writes a description"),
-        ("run: ls", 'add: {request: "POST /{key}", body: {amount: {value}}}, ' + READ, 'write "{value}" in quotes'),
-        ("run: ls", "add: {request: POST /{key}}, " + READ, "a text with braces needs quotes"),
-        ("run: ls\nleader_role: leader", READ, "mine.yaml:2: `leader_role` needs an operation `role`"),
-        ("run: ls", 'read: {request: "GET /{key}"}', "'read' has no `result`"),
-        ("run: ls", READ + ', cas: {request: "POST /{key}", body: "{new}", result: ""}', "'cas' has no {old}"),
+        ("run: ls", 'read: {request: "/{key}"}', snapshot("mine.yaml:2: '/{key}': a request is a method and a path")),
+        ("systems: raft", READ, snapshot("this file is a campaign: `rashomon run mine.yaml`")),
+        ("cases: [{systems: raft}]", READ, snapshot("this file is a campaign: `rashomon run mine.yaml`")),
+        ("services: {}", READ, snapshot("this is a compose file: `rashomon init mine.yaml` writes a description")),
+        (
+            "run: ls",
+            'add: {request: "POST /{key}", body: {amount: {value}}}, ' + READ,
+            snapshot('write "{value}" in quotes'),
+        ),
+        ("run: ls", "add: {request: POST /{key}}, " + READ, snapshot("a text with braces needs quotes")),
+        ("run: ls\nleader_role: leader", READ, snapshot("mine.yaml:2: `leader_role` needs an operation `role`")),
+        ("run: ls", 'read: {request: "GET /{key}"}', snapshot("'read' has no `result`")),
+        (
+            "run: ls",
+            READ + ', cas: {request: "POST /{key}", body: "{new}", result: ""}',
+            snapshot("'cas' has no {old}"),
+        ),
         (
             "run: ls",
             READ + ', append: {request: "POST /{key}", body: "v={value}"}',
-            "'append' has no {value}: a text in `body` is replaced only as a whole",
+            snapshot("'append' has no {value}: a text in `body` is replaced only as a whole"),
         ),
-        ("run: ls", 'read: {request: "GET /{key}", result: "", results: {9999: 1}}', "9999 is no status"),
-        ("run: ls", 'read: {request: "GET /{key}", result: "", results: {4:04: 1}}', "a key must be a plain word"),
-        ("run: ls", 'read: {request: "GET /{key}", result: "", headers: {"a b": c}}', "can't be the name of a header"),
-        ("run: ls", 'read: {request: "GET /{key}", result: "", headers: {A: "{id}"}}', "there is no {id}, only {key}"),
-        ("run: node mine.py", READ, "there is no mine.py: did you mean $HERE/mine.py?"),
+        ("run: ls", 'read: {request: "GET /{key}", result: "", results: {9999: 1}}', snapshot("9999 is no status")),
+        (
+            "run: ls",
+            'read: {request: "GET /{key}", result: "", results: {4:04: 1}}',
+            snapshot("a key must be a plain word"),
+        ),
+        (
+            "run: ls",
+            'read: {request: "GET /{key}", result: "", headers: {"a b": c}}',
+            snapshot("can't be the name of a header"),
+        ),
+        (
+            "run: ls",
+            'read: {request: "GET /{key}", result: "", headers: {A: "{id}"}}',
+            snapshot("there is no {id}, only {key}"),
+        ),
+        ("run: node mine.py", READ, snapshot("there is no mine.py: did you mean $HERE/mine.py?")),
     ],
 )
 def test_a_description_that_contradicts_itself_is_refused(
@@ -118,7 +140,7 @@ def test_a_description_that_contradicts_itself_is_refused(
     (tmp_path / "mine.py").touch()
     with pytest.raises(BadInput) as error:
         case_of(tmp_path, "", description, read)
-    assert sentence in str(error.value)
+    assert sentence in wording(str(error.value))
 
 
 @pytest.mark.parametrize(
@@ -137,7 +159,7 @@ def test_the_usual_workload_is_one_that_the_client_can_serve(tmp_path: Path, fun
 
 def test_a_description_is_no_campaign(tmp_path: Path) -> None:
     case_of(tmp_path, "")
-    with pytest.raises(BadInput, match="this file describes a system"):
+    with pytest.raises(BadInput, check=message_contains(snapshot("this file describes a system"))):
         load_campaign(tmp_path / "mine.yaml")
 
 
@@ -147,7 +169,9 @@ def test_commands_refuse_what_is_no_description(tmp_path: Path, command: str, fi
     case_of(tmp_path, "")
     result = CliRunner().invoke(main, [command, str(tmp_path / file)])
     assert result.exit_code == EXIT_BAD_INPUT, result.output
-    assert ("is a campaign" if file == "campaign.yaml" else "cannot read the system") in result.output
+    assert ("is a campaign" if file == "campaign.yaml" else snapshot("cannot read the system")) in wording(
+        result.output
+    )
 
 
 @pytest.mark.parametrize(
@@ -185,48 +209,58 @@ WALLET = "class Wallet:\n    def connect(self, host, timeout): pass\n"
         (
             WALLET + "    def read(self): pass\n    def write(self, key, value): pass",
             "",
-            "client.py:3: clients call read(key), but it is defined as read(self)",
+            snapshot("client.py:3: clients call read(key), but it is defined as read(self)"),
         ),
         (
             WALLET + "    def read(self, key): pass\n    async def write(self, key): pass",
             "",
-            "client.py:4: clients call write(key, value), but it is defined as write(self, key)",
+            snapshot("client.py:4: clients call write(key, value), but it is defined as write(self, key)"),
         ),
         (
             WALLET + "    def read(self, key): pass\n    def write(self, key, *, value): pass",
             "",
-            "clients call write(key, value), but it is defined as write(self, key, *, value)",
+            snapshot("clients call write(key, value), but it is defined as write(self, key, *, value)"),
         ),
         (
             WALLET + "    def read(self, k): pass\n    def write(self, k, v): pass\n    def cas(self, k, pair): pass",
             "",
-            "clients call cas(key, old, new), but it is defined as cas(self, k, pair)",
+            snapshot("clients call cas(key, old, new), but it is defined as cas(self, k, pair)"),
         ),
-        ("class Wallet:\n    def connect(self, host): pass", "", "clients call connect(host, timeout)"),
-        (WALLET + "    def role(self, host): pass", "", "clients call role(), but it is defined as role(self, host)"),
+        ("class Wallet:\n    def connect(self, host): pass", "", snapshot("clients call connect(host, timeout)")),
+        (
+            WALLET + "    def role(self, host): pass",
+            "",
+            snapshot("clients call role(), but it is defined as role(self, host)"),
+        ),
         (
             WALLET + "    def deposit(self, key, n): pass\n    def read(self, key): pass",
             "",
-            "Wallet has deposit and read; the workload register needs read and write, counter needs add and read",
+            snapshot(
+                "Wallet has deposit and read; the workload register needs read and write, counter needs add and read"
+            ),
         ),
         (
             WALLET + "    def deposit(self, key, n): pass\n    def read(self, key): pass",
             "workloads: counter",
-            "Wallet has deposit and read; the workload counter needs add and read",
+            snapshot("Wallet has deposit and read; the workload counter needs add and read"),
         ),
-        (WALLET, "", "Wallet has no operation; the workload register needs read and write"),
-        (WALLET + "    def write(self, key, value): pass", "", "Wallet has write; the workload register needs read"),
+        (WALLET, "", snapshot("Wallet has no operation; the workload register needs read and write")),
+        (
+            WALLET + "    def write(self, key, value): pass",
+            "",
+            snapshot("Wallet has write; the workload register needs read"),
+        ),
     ],
 )
 def test_a_class_that_clients_can_not_use_is_refused(tmp_path: Path, code: str, more: str, sentence: str) -> None:
     with pytest.raises(BadInput) as error:
         class_case(tmp_path, code, more)
-    assert sentence in str(error.value)
+    assert sentence in wording(str(error.value))
 
 
 def test_a_leader_is_found_only_by_its_role(tmp_path: Path) -> None:
     code = WALLET + "    def read(self, key): pass\n    def write(self, key, value): pass\n"
-    with pytest.raises(BadInput, match=r"mine.yaml:3: `leader_role` needs a method `role`"):
+    with pytest.raises(BadInput, check=message_matches(snapshot(r"mine.yaml:3: `leader_role` needs a method `role`"))):
         class_case(tmp_path, code, description="leader_role: leader")
     class_case(tmp_path, code + "    def role(self): pass", description="leader_role: leader")
 
@@ -341,7 +375,7 @@ def test_requests_have_headers_options_and_results_of_statuses(tmp_path: Path, s
         client.write("x", 6)
         assert client.read("x") == [6, 4]
         wait_until_closed(client)
-    with pytest.raises(NotDone, match="cannot connect: ConnectionRefusedError"):
+    with pytest.raises(NotDone, check=message_contains(snapshot("cannot connect: ConnectionRefusedError"))):
         client.write("x", 7)
     client.close()
 
@@ -380,10 +414,14 @@ def wait_until_closed(client: HttpOperations) -> None:
 @pytest.mark.parametrize(
     ("name", "value", "sentence"),
     [
-        ("API_TOKEN", None, "the header Authorization needs the environment variable API_TOKEN, which is not set"),
-        ("API_TOKEN", "correct horse\n", "which has a line break"),
-        ("API_TOKEN", "short", "which would be seen in logs and reports: its value needs six characters"),
-        ("AUTH", "correct horse", "which would be seen in logs and reports"),
+        (
+            "API_TOKEN",
+            None,
+            snapshot("the header Authorization needs the environment variable API_TOKEN, which is not set"),
+        ),
+        ("API_TOKEN", "correct horse\n", snapshot("which has a line break")),
+        ("API_TOKEN", "short", snapshot("which would be seen in logs and reports: its value needs six characters")),
+        ("AUTH", "correct horse", snapshot("which would be seen in logs and reports")),
     ],
 )
 def test_a_variable_that_a_header_can_not_have_is_named_before_the_start(
@@ -396,7 +434,7 @@ def test_a_variable_that_a_header_can_not_have_is_named_before_the_start(
     (tmp_path / "campaign.yaml").write_text("systems: mine.yaml\n")
     with pytest.raises(BadInput) as error:
         load_campaign(tmp_path / "campaign.yaml")
-    assert sentence in str(error.value)
+    assert sentence in wording(str(error.value))
     assert not value or value not in str(error.value)
 
 
@@ -424,19 +462,22 @@ GO = "panic: no quorum: 1 of 3\n\ngoroutine 1 [running]:\n" + 9 * "main.main()\n
 @pytest.mark.parametrize(
     ("log", "words"),
     [
-        (NODE, "Error: Cannot find module '/data/n1/wallet.js' / ... / requireStack: [] / } / Node.js v20.20.2"),
-        (JAVA, "Caused by: java.net.BindException: port 80 is taken / ... / at org.example"),
-        (GO, "panic: no quorum: 1 of 3 / ... / "),
+        (
+            NODE,
+            snapshot("Error: Cannot find module '/data/n1/wallet.js' / ... / requireStack: [] / } / Node.js v20.20.2"),
+        ),
+        (JAVA, snapshot("Caused by: java.net.BindException: port 80 is taken / ... / at org.example")),
+        (GO, snapshot("panic: no quorum: 1 of 3 / ... / ")),
         (
             "ValueError: old\nTraceback:\n  File\nValueError: no disk\n",
-            "its last words: Traceback: / File / ValueError",
+            snapshot("its last words: Traceback: / File / ValueError"),
         ),
-        ("one\ntwo\n", "its last words: one / two"),
+        ("one\ntwo\n", snapshot("its last words: one / two")),
     ],
     ids=["node", "java", "go", "python", "no error"],
 )
 def test_the_last_words_of_a_replica_have_its_error(log: str, words: str) -> None:
-    assert words in describe_death("n1", 1, log, {}, lines=3).reason
+    assert words in wording(describe_death("n1", 1, log, {}, lines=3).reason)
 
 
 def test_an_early_shortage_does_not_excuse_a_late_crash() -> None:

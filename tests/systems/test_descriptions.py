@@ -12,10 +12,12 @@ from pathlib import Path
 
 import pytest
 import yaml
+from inline_snapshot import snapshot
 
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.described import SHIPPED_SYSTEMS, DescribedSystem
 from rashomon.harness.systems.programs.http_operations import HttpOperations
+from tests.support.snapshots import wording
 
 
 def built_in(name: str) -> DescribedSystem:
@@ -54,4 +56,4 @@ def test_patroni_syncs_new_data_directories_and_rewrites_its_access_rules(tmp_pa
     subprocess.run(["sh", "-euc", prepare], cwd=tmp_path, env=variables, check=True, capture_output=True)
     settings = yaml.safe_load((tmp_path / "patroni.yaml").read_text("utf-8"))
     assert "no-sync" not in [*settings["bootstrap"]["initdb"], *settings["postgresql"]["basebackup"]]
-    assert "host all all all trust" in settings["postgresql"]["pg_hba"]
+    assert snapshot("host all all all trust") in wording(settings["postgresql"]["pg_hba"])

@@ -12,8 +12,10 @@ from types import ModuleType, SimpleNamespace
 from typing import Any
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.harness.systems.described import SHIPPED_SYSTEMS
+from tests.support.snapshots import message_contains
 
 
 class NotFoundError(Exception):
@@ -124,7 +126,7 @@ def test_nats_tells_a_missing_key_from_a_missing_bucket(load: Any, code: int, is
     if is_missing_key:
         assert asyncio.run(client.read("k")) is None
     else:
-        with pytest.raises(RuntimeError, match="the bucket is gone"):
+        with pytest.raises(RuntimeError, check=message_contains(snapshot("the bucket is gone"))):
             asyncio.run(client.read("k"))
 
 

@@ -8,9 +8,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.harness.cli.check_client import useless_operation
 from rashomon.harness.systems.programs.clients import NO_ROLLBACK, Session, load_class
+from tests.support.snapshots import wording
 
 DATABASE = """
 DATA = {}
@@ -116,13 +118,15 @@ def test_after_a_broken_connection_the_next_transaction_has_a_new_one(session: S
     assert transact(session, None) == {"ok": [["r", "x", [0]]]}
     assert "fail" in transact(session, "lose")
     session.address = ["down", 1.0]
-    assert transact(session, 5) == {"fail": "cannot connect: ConnectionRefusedError: nobody"}
+    assert transact(session, 5) == {"fail": snapshot("cannot connect: ConnectionRefusedError: nobody")}
 
 
 @pytest.mark.parametrize("session", [FORGETS_ROLLBACK, COMMITS_ALWAYS, COMMITS_EACH_STEP], indirect=True)
 def test_a_class_that_does_not_roll_back_is_found_out(session: Session) -> None:
     answer = transact(session, 1)["info"]
-    assert answer.startswith("ValueError (mistake in client.py): `transaction` has kept what it wrote before an error")
+    assert wording(answer).startswith(
+        snapshot("ValueError (mistake in client.py): `transaction` has kept what it wrote before an error")
+    )
     counts = {"by_function": {"transaction": {"ok": 1, "fail": 0, "info": 1}}}
     result = {"operations": counts, "client_errors": [{"f": "transaction", "text": answer}]}
     assert useless_operation(result) == NO_ROLLBACK, "no run may begin"
@@ -147,5 +151,5 @@ def test_a_class_that_takes_all_steps_at_once_has_no_failures_but_those_it_lists
 def test_what_is_no_result_is_a_mistake(session: Session, words: str) -> None:
     transact(session, 0)
     answer = transact(session, None, "lose" if words.startswith("has") else 1)["info"]
-    assert "mistake in client.py" in answer
+    assert snapshot("mistake in client.py") in wording(answer)
     assert words in answer

@@ -8,6 +8,8 @@ from collections import Counter
 from collections.abc import Callable, Collection
 from typing import Any
 
+from inline_snapshot import snapshot
+
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.validate import validate
 from rashomon.harness.spec import ClientsSpec
@@ -177,10 +179,10 @@ def test_the_commonest_error_since_the_healing_is_counted() -> None:
     outcomes.watch_for_recovery(5)
     assert outcomes.commonest_error() is None
     outcomes.add(Outcome.info("no\nanswer"), 6, 7)
-    assert outcomes.commonest_error() == "each of 1 operations ended with: no answer"
+    assert outcomes.commonest_error() == snapshot("each of 1 operations ended with: no answer")
     outcomes.add(Outcome.fail("refused"), 6, 8)
     outcomes.add(Outcome.fail("refused"), 8, 9)
-    assert outcomes.commonest_error() == "2 of 3 operations ended with: refused"
+    assert outcomes.commonest_error() == snapshot("2 of 3 operations ended with: refused")
 
 
 def test_clients_keep_their_rate_in_virtual_time() -> None:

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.harness.engine.clients import Clients
 from rashomon.harness.engine.runtime import ThreadRuntime, drive
@@ -298,7 +299,7 @@ def test_a_stopped_client_makes_no_further_attempt(service: FakeService) -> None
     stopped = threading.Event()
     stopped.set()
     service.modes["n1"] = "close"
-    assert perform(service, stopped=stopped)[::2] == (Outcome.info("connection closed before the answer"), 1)
+    assert perform(service, stopped=stopped)[::2] == (Outcome.info(snapshot("connection closed before the answer")), 1)
 
 
 def test_delays_grow_up_to_a_limit_and_end_with_a_success() -> None:
@@ -370,7 +371,7 @@ def test_an_unknown_outcome_retires_the_process(service: FakeService, history: H
         if event["type"] == "invoke":
             seen[event["process"] % 2].append(event["process"])
         else:
-            assert event["error"] == "connection closed before the answer"
+            assert event["error"] == snapshot("connection closed before the answer")
     for worker, processes in seen.items():
         assert processes == list(range(worker, 2 * len(processes), next_process(0, 2)))
 

@@ -7,6 +7,7 @@ from collections import Counter
 from typing import Any
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.harness.checkers.bank import Bank
 from rashomon.harness.checkers.checker import CheckOptions
@@ -17,6 +18,7 @@ from rashomon.harness.workloads import WORKLOADS
 from rashomon.harness.workloads.client_process import Send
 from rashomon.harness.workloads.workload import Memory, Workload
 from rashomon.node.protocol import Outcome
+from tests.support.snapshots import wording
 from tests.workloads.test_client_process import World
 
 NAMES = [name for name in WORKLOADS if WORKLOADS[name].has_transactions()]
@@ -168,15 +170,18 @@ def recorded(*transactions: tuple[str, list[Any], list[Any] | None]) -> list[dic
 @pytest.mark.parametrize(
     ("steps", "sentence"),
     [
-        (["pop", "x", None], 'a transaction has the step ["pop", "x", null], but only append, w and r are known'),
-        (["append", "x", 1], '1 is written to "x" twice (p0 at 0.000 s and p1 at 0.002 s)'),
-        (["w", "x", 2], "a key is either a list, with append, or a register, with w"),
+        (
+            ["pop", "x", None],
+            snapshot('a transaction has the step ["pop", "x", null], but only append, w and r are known'),
+        ),
+        (["append", "x", 1], snapshot('1 is written to "x" twice (p0 at 0.000 s and p1 at 0.002 s)')),
+        (["w", "x", 2], snapshot("a key is either a list, with append, or a register, with w")),
     ],
 )
 def test_what_can_not_be_judged_is_unknown_with_the_reason(steps: list[Any], sentence: str) -> None:
     result = Isolation().check(recorded(("ok", [["append", "x", 1]], None), ("ok", [steps], None)), CheckOptions())
     assert result.verdict == "unknown"
-    assert sentence in result.sentence
+    assert sentence in wording(result.sentence)
 
 
 def test_an_unknown_outcome_may_have_a_result() -> None:
@@ -198,7 +203,7 @@ def test_a_part_of_a_transfer_is_named() -> None:
     result = Bank().check(history, CheckOptions())
     (finding,) = result.findings
     assert finding.sentence == (
-        "p3 saw a total of -5 in a, b, not 0: it saw the -5 of p1's transfer in a, but not the 5 in b"
+        snapshot("p3 saw a total of -5 in a, b, not 0: it saw the -5 of p1's transfer in a, but not the 5 in b")
     )
     weaker = Bank()
     weaker.options = Bank.Options(level="read-committed")

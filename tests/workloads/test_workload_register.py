@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from inline_snapshot import snapshot
 from pydantic import ValidationError
 
 from rashomon.harness.campaign.load import parse_campaign
@@ -17,6 +18,7 @@ from rashomon.harness.checkers.client_advice import question_of_client
 from rashomon.harness.workloads import WORKLOADS, make_workload
 from rashomon.harness.workloads.register import NEVER_WRITTEN, Register, RegisterOptions
 from rashomon.harness.workloads.workload import Memory, Workload
+from tests.support.snapshots import wording
 from tests.support.specs import spec_of
 
 
@@ -215,7 +217,7 @@ def test_default_settings_find_a_store_that_ignores_the_expected_value_of_a_miss
     findings = check(serial_history(workload, "missing"), "register").as_json()["findings"]
     assert findings
     for finding in findings:
-        assert "the system ignored the expected value" in finding["sentence"]
+        assert snapshot("the system ignored the expected value") in wording(finding["sentence"])
         assert "client" not in finding["sentence"]
         assert question_of_client(finding) == ""
 

@@ -11,6 +11,7 @@ from typing import Any, get_args
 
 import pytest
 from annotated_types import Le, Lt
+from inline_snapshot import snapshot
 from pydantic import BaseModel
 
 from rashomon.harness.campaign.load import load_campaign
@@ -24,6 +25,7 @@ from rashomon.harness.workloads.workload import Memory, Workload
 from rashomon.node.machines import MACHINES
 from rashomon.node.protocols import PROTOCOLS
 from tests.support.brute import operation as judged
+from tests.support.snapshots import message_matches
 
 KEYED = [name for name in WORKLOADS if not WORKLOADS[name].has_transactions()]
 """The workloads whose operations have one key each."""
@@ -64,7 +66,9 @@ def test_every_option_has_an_upper_limit() -> None:
 def test_an_option_above_its_limit_is_refused_in_a_sentence(tmp_path: Path) -> None:
     campaign = tmp_path / "many.yaml"
     campaign.write_text("systems: raft\nworkloads: {register: {final_reads_per_key: 1000000000}}\n")
-    with pytest.raises(BadInput, match=r"many.yaml:2: .*should be less than or equal to 1000"):
+    with pytest.raises(
+        BadInput, check=message_matches(snapshot(r"many.yaml:2: .*should be less than or equal to 1000"))
+    ):
         load_campaign(campaign)
 
 
