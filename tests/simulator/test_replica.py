@@ -77,20 +77,20 @@ class Lab:
     def __init__(self, protocol: str = f"{__name__}:Scribe", **simulation: Any) -> None:
         plain = {"sync_ms": SYNC_MS, "delay_ms": 1.0, "jitter_ms": 0.0}
         spec = simulated_spec(replicas=2, system={"name": protocol}, simulation={**plain, **simulation})
-        self.world = World(spec, trace=Trace())
-        self.cluster = SimulatedCluster(self.world)
+        self.world = World.from_spec(spec, trace=Trace())
+        self.cluster = SimulatedCluster(self.world, spec.clients.timeout_seconds)
         self.told: list[tuple[float, Outcome]] = []
         self._asked = 0
-        for replica in self.world.replicas.values():
+        for replica in self.cluster.hosts.values():
             replica.start()
 
     def __getitem__(self, replica: str) -> Any:
-        return self.world.replicas[replica].protocol
+        return self.cluster.hosts[replica].protocol
 
     def ask(self, value: Any, key: str = "x", replica: str = "n1") -> None:
         operation: Operation = {"f": "write", "key": key, "value": value}
         self._asked += 1
-        self.world.send(replica, "c", self._asked, operation, self._tell)
+        self.cluster.requests.send(replica, "c", self._asked, operation, self._tell)
 
     def _tell(self, outcome: Outcome) -> None:
         self.told.append((self.world.loop.now / MILLISECOND, outcome))
@@ -104,7 +104,7 @@ class Lab:
 
     @property
     def durable(self) -> list[Any]:
-        return [record["value"] for record in self.world.replicas["n1"].disk.records()]
+        return [record["value"] for record in self.cluster.hosts["n1"].disk.records()]
 
 
 def test_nothing_leaves_before_it_is_durable() -> None:
@@ -181,7 +181,7 @@ def test_a_killed_replica_forgets_what_was_in_its_memory() -> None:
     lab.cluster.restart("n1")
     lab.run(50)
     assert lab["n1"].rung == [] and lab["n1"].heard == []
-    assert lab.world.replicas["n1"].incarnation == 2
+    assert lab.cluster.hosts["n1"].incarnation == 2
     assert [step["incarnation"] for step in lab.steps("start") if step["replica"] == "n1"] == [1, 2]
 
 

@@ -1,11 +1,33 @@
-"""The simulated cluster: protocols on virtual time and a virtual network, in one thread. Runs repeat exactly.
+"""The simulator: runs protocols in one thread, on virtual time and a virtual network. A run repeats exactly from its seed.
 
     from rashomon.harness.simulator.run import simulate
 
-    result = simulate(spec)             # a RunSpec, as of any other run; nothing else decides what happens
+    result = simulate(spec)             # a RunSpec, as for any other run; nothing else decides what happens
     result.events                       # the history, as in history.jsonl
     result.invariant_violations         # violations inside the cluster, which clients may not notice
 
-A `World` has an event loop, a `network`, the replicas (`replica`, with `clock` and `disk`), the checker of `invariants` and
-perhaps a `trace`. Faults act on it through `cluster`.
+Each module imports only modules that are listed below it.
+
+    run             `simulate`: sets a cluster up, runs the phases, and checks liveness after the faults are healed
+    last_request    the final liveness check: a lone client must get a response after messages were lost
+    triggers        injects a fault when a replica sends, receives or persists something
+    runtime         resumes the tasks of the clients and the nemesis on virtual time
+    cluster         creates the replicas; faults kill, pause and measure them through it
+    requests        carries a client's request to a replica, and times it out
+    replica         hosts one protocol: mailbox, timers, syncs, and what a crash leaves behind
+    isolated_copy   asks a copy of a replica what it would answer if it were cut off
+    world           what all replicas share: event loop, network, trace, and the monitor of invariants
+    network         delays, reorders, duplicates and loses messages
+    disk, clock     a replica's journal, with torn writes; its clock, with offset and drift
+    trace           the steps that are written to trace.jsonl
+    event_loop      virtual time and the queue of events
+
+Where a message gets lost:
+
+    packet loss                             `VirtualNetwork._delivery` decides, and `_send_named` drops the message
+    the link is cut or overloaded           `VirtualNetwork._queued_delay`, when the message is sent
+    the link is cut while it is in flight   `VirtualNetwork._arrive` and `_arrive_named`
+    the receiver is down, or its mailbox    `SimulatedReplica.receive_message`
+      is full
+    a replica is killed                     `SimulatedReplica.kill` discards its mailbox and the output that waits for a sync
 """

@@ -27,6 +27,8 @@ from rashomon.faults.cluster import (
 from rashomon.faults.targets import latest_members
 from rashomon.harness.simulator.event_loop import SECOND
 from rashomon.harness.simulator.network import VirtualNetwork
+from rashomon.harness.simulator.replica import SimulatedReplica
+from rashomon.harness.simulator.requests import RequestSender
 from rashomon.harness.simulator.world import World
 from rashomon.harness.systems.death import Death
 from rashomon.harness.systems.member_changes import (
@@ -44,22 +46,23 @@ class _Asking:
 
     def __init__(
         self,
-        world: World,
+        cluster: SimulatedCluster,
         change: MemberChange,
         questions: Generator[SendChangeRequest, Outcome, None],
         timeout_seconds: float,
     ) -> None:
-        self._world = world
+        self._loop = cluster.world.loop
+        self._requests = cluster.requests
         self._change = change
         self._questions = questions
-        world.loop.call_later(round(timeout_seconds * SECOND), self._end)
+        self._loop.call_later(round(timeout_seconds * SECOND), self._end)
         self._ask(next(questions))
 
     def _ask(self, question: SendChangeRequest) -> None:
         delay = round(question.delay_seconds * SECOND)
         operation = change_operation(self._change.f, self._change.replica)
-        self._world.loop.call_later(
-            delay, self._world.ask_for_change, question.replica, operation, ASK_SECONDS, self._answer
+        self._loop.call_later(
+            delay, self._requests.ask_for_change, question.replica, operation, ASK_SECONDS, self._answer
         )
 
     def _answer(self, outcome: Outcome) -> None:
@@ -73,27 +76,35 @@ class _Asking:
 
 
 class SimulatedCluster:
-    """Lets faults act on the replicas and the network of a `World`."""
+    """The replicas that live in a `World`, and the operations by which faults act on them. They are not started yet."""
 
-    def __init__(self, world: World) -> None:
-        self.replicas: tuple[str, ...] = tuple(world.replicas)
+    def __init__(self, world: World, client_timeout_seconds: float) -> None:
+        self.world = world
+        self.replicas: tuple[str, ...] = tuple(world.parts)
+        self.hosts: dict[str, SimulatedReplica] = {}
+        for name in self.replicas:
+            self.hosts[name] = SimulatedReplica(world, name, self.hosts)
+        world.use_clocks(
+            lambda name, peer: self.hosts[name].silence(peer),
+            lambda name: self.hosts[name].elapsed_seconds(),
+            lambda name, query, at: self.hosts[name].answers_alone(query, at),
+        )
+        self.requests = RequestSender(world, self.hosts, client_timeout_seconds)
         self.network: VirtualNetwork = world.network
         self.roles = world.protocol.roles
         self.leader_role: str | None = world.protocol.leader_role
-        self._replicas = world.replicas
-        self._sync_ms = world.spec.simulation.sync_ms
+        self._sync_ms = world.settings.sync_ms
         self._reported_deaths = dict.fromkeys(self.replicas, 0)
         self.changes_members: bool = world.protocol.changes_members
         self.recognizes_repetitions: bool = world.protocol.recognizes_repetitions
-        self._world = world
-        self.known_members = world.spec.first_members
+        self.known_members = world.first_members
         """The members when they were asked last."""
 
     def state(self, replica: str) -> ReplicaState:
-        return self._replicas[replica].state
+        return self.hosts[replica].state
 
     def status(self, replica: str) -> dict[str, Any] | None:
-        target = self._replicas[replica]
+        target = self.hosts[replica]
         if target.protocol is None or target.paused:
             return None
         status: dict[str, Any] = copy(target.protocol.status())
@@ -106,10 +117,10 @@ class SimulatedCluster:
         return self.network.ping(link, timeout_seconds, self.state(link.target))
 
     def kill(self, replica: str) -> None:
-        self._replicas[replica].kill()
+        self.hosts[replica].kill()
 
     def restart(self, replica: str) -> None:
-        target = self._replicas[replica]
+        target = self.hosts[replica]
         if target.state != "down":
             return
         target.start()
@@ -117,25 +128,25 @@ class SimulatedCluster:
             raise ClusterError(f"{replica} did not start: {target.deaths[-1].reason}")
 
     def pause(self, replica: str) -> None:
-        self._replicas[replica].pause()
+        self.hosts[replica].pause()
 
     def resume(self, replica: str) -> None:
-        self._replicas[replica].resume()
+        self.hosts[replica].resume()
 
     def set_clock(self, replica: str, offset_seconds: float, rate: float) -> None:
-        target = self._replicas[replica]
+        target = self.hosts[replica]
         if target.state != "up":
             raise ClusterError(f"{replica} is {target.state}, so its clock can't be set")
         target.set_clock(offset_seconds, rate)
 
     def clock(self, replica: str) -> ClockReading | None:
-        target = self._replicas[replica]
+        target = self.hosts[replica]
         if target.state != "up":
             return None
         return ClockReading(target.unskewed_seconds, target.clock.now())
 
     def wipe(self, replica: str, unnoticed: bool = False) -> WipeResult:
-        target = self._replicas[replica]
+        target = self.hosts[replica]
         before = target.disk.size_bytes
         target.wipe(is_newcomer=self.changes_members and not unnoticed)
         return WipeResult(before, target.disk.size_bytes)
@@ -144,11 +155,11 @@ class SimulatedCluster:
         """Nothing is left to be done: a simulated disk loses it whenever the replica is killed."""
 
     def part(self, replica: str) -> str:
-        return self._world.parts[replica]
+        return self.world.parts[replica]
 
     def members(self) -> tuple[str, ...]:
         if self.changes_members:
-            protocols = [target.protocol for target in self._replicas.values() if target.state == "up"]
+            protocols = [target.protocol for target in self.hosts.values() if target.state == "up"]
             members = latest_members((dict(protocol.status()) for protocol in protocols if protocol), self.leader_role)
             if members is not None:
                 self.known_members = tuple(replica for replica in self.replicas if replica in members)
@@ -156,11 +167,11 @@ class SimulatedCluster:
 
     def change_members(self, f: Literal["join", "leave"], replica: str, timeout_seconds: float) -> MemberChange:
         if not self.changes_members:
-            raise ClusterError(f"the members of {self._world.protocol.name} can't change")
+            raise ClusterError(f"the members of {self.world.protocol.name} can't change")
         change = MemberChange(f, replica)
         members = self.members()
         others = [other for other in self.replicas if other not in members]
-        _Asking(self._world, change, ask_until_confirmed(change, [*members, *others]), timeout_seconds)
+        _Asking(self, change, ask_until_confirmed(change, [*members, *others]), timeout_seconds)
         return change
 
     @property
@@ -177,16 +188,16 @@ class SimulatedCluster:
         """A simulated network carries messages; the trace says what became of each."""
 
     def set_disk(self, replica: str, disk: DiskState) -> None:
-        self._replicas[replica].disk.state = disk
+        self.hosts[replica].disk.state = disk
 
     def probe_disk(self, replica: str) -> DiskProbe:
-        disk = self._replicas[replica].disk
+        disk = self.hosts[replica].disk
         return DiskProbe(disk.outcome, (self._sync_ms + disk.state.slow_ms) / 1000)
 
     def deaths(self) -> list[Death]:
         """Return the replicas that died on their own since the last call."""
         unreported = []
-        for name, replica in self._replicas.items():
+        for name, replica in self.hosts.items():
             unreported += replica.deaths[self._reported_deaths[name] :]
             self._reported_deaths[name] = len(replica.deaths)
         return unreported

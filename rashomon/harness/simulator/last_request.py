@@ -20,6 +20,7 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from rashomon.faults.randomness import rng_for
+from rashomon.harness.simulator.cluster import SimulatedCluster
 from rashomon.harness.simulator.event_loop import SECOND
 from rashomon.harness.simulator.runtime import SimulatedRuntime
 from rashomon.harness.simulator.world import World
@@ -43,16 +44,16 @@ class Unanswered(NamedTuple):
 
 
 def send_last_requests(
-    world: World, runtime: SimulatedRuntime, workload: Workload, process: int, replicas: Sequence[str]
+    cluster: SimulatedCluster, runtime: SimulatedRuntime, workload: Workload, process: int, replicas: Sequence[str]
 ) -> Unanswered | None:
     """Send a request to each replica, one after the other; return the first that gets no answer in time.
 
     `process` is the number of the client, which no other has used.
     """
-    rng = rng_for(world.seed, "last request")
-    changes = _changes(world, workload, process)
+    rng = rng_for(cluster.world.seed, "last request")
+    changes = _changes(cluster.world, workload, process)
     for number, (replica, change) in enumerate(zip(rng.sample(replicas, len(replicas)), changes, strict=False)):
-        request = _LastRequest(world, runtime, replica, f"p{process}", number, change)
+        request = _LastRequest(cluster, runtime, replica, f"p{process}", number, change)
         if (unanswered := request.wait_for_answer(rng)) is not None:
             return unanswered
     return None
@@ -66,9 +67,16 @@ def _changes(world: World, workload: Workload, process: int) -> Iterator[Operati
 
 class _LastRequest:
     def __init__(
-        self, world: World, runtime: SimulatedRuntime, replica: str, client: str, number: int, operation: Operation
+        self,
+        cluster: SimulatedCluster,
+        runtime: SimulatedRuntime,
+        replica: str,
+        client: str,
+        number: int,
+        operation: Operation,
     ) -> None:
-        self._world = world
+        self._world = cluster.world
+        self._requests = cluster.requests
         self._runtime = runtime
         self._replica = replica
         self._client = client
@@ -77,7 +85,7 @@ class _LastRequest:
         self._attempts = 0
         self._is_answered = False
         # Long enough for protocols that say after some seconds that the outcome is unknown.
-        self._timeout_seconds = world.spec.simulation.liveness_seconds / _ATTEMPTS
+        self._timeout_seconds = cluster.world.settings.liveness_seconds / _ATTEMPTS
 
     def wait_for_answer(self, rng: random.Random) -> Unanswered | None:
         """Send the request; return what to say if it gets no answer."""
@@ -109,4 +117,4 @@ class _LastRequest:
             elif self._attempts < _ATTEMPTS:
                 self._ask()
 
-        self._world.send(self._replica, self._client, self._number, self._operation, take, self._timeout_seconds)
+        self._requests.send(self._replica, self._client, self._number, self._operation, take, self._timeout_seconds)

@@ -12,9 +12,9 @@ records may be written nevertheless.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 from rashomon.faults.cluster import CLIENT, Link, ReplicaState
 from rashomon.faults.randomness import random_share_for, rng_for
@@ -23,6 +23,7 @@ from rashomon.harness.simulator.clock import VirtualClock
 from rashomon.harness.simulator.disk import SyncFailed, VirtualDisk
 from rashomon.harness.simulator.event_loop import MILLISECOND, SECOND
 from rashomon.harness.simulator.isolated_copy import answer_from_old_messages, answers_alone
+from rashomon.harness.simulator.world import World
 from rashomon.harness.systems.death import Death
 from rashomon.node.codec import copy, decode, encode
 from rashomon.node.describe import describe_operation, describe_value
@@ -30,9 +31,6 @@ from rashomon.node.machine import Operation
 from rashomon.node.protocol import Io, Message, Outcome, Protocol, Record, Request
 from rashomon.node.protocols.client_table import ClientTable
 from rashomon.node.runtime import ADMINISTRATOR, MAILBOX_LIMIT, TURN_LIMIT, is_change, rng_for_incarnation
-
-if TYPE_CHECKING:
-    from rashomon.harness.simulator.world import World
 
 CLOSED = "connection closed before the answer"
 
@@ -62,7 +60,7 @@ class ReplicaIo(Io):
         self.parts = replica.world.parts
         if replica.is_newcomer:
             self.first_members = ()
-        self.random = rng_for_incarnation(replica.world.spec.seed, replica.id, replica.incarnation)
+        self.random = rng_for_incarnation(replica.world.seed, replica.id, replica.incarnation)
         self._replica = replica
         self.now = replica.clock.now  # type: ignore[method-assign]  # called so often that one call less is noticeable
 
@@ -134,10 +132,12 @@ class SilentIo(ReplicaIo):
 class SimulatedReplica:
     """A protocol while it is up, its disk, its clock, and the messages that wait for it."""
 
-    def __init__(self, world: World, name: str, peers: tuple[str, ...]) -> None:
+    def __init__(self, world: World, name: str, hosts: Mapping[str, SimulatedReplica]) -> None:
+        """`hosts` must hold all replicas of the cluster by the time the first one starts."""
         self.world = world
         self.id = name
-        self.peers = peers
+        self.peers = tuple(peer for peer in world.parts if peer != name)
+        self._hosts = hosts
         self.trace = world.trace
         self.disk = VirtualDisk()
         self.clock = VirtualClock(world.loop)
@@ -190,7 +190,7 @@ class SimulatedReplica:
         self._syncing = False
         self._synced_while_paused = False
         self._sync_times = rng_for(world.seed, "sync", name)
-        self._links = {peer: world.network.requests[Link(name, peer)] for peer in peers}
+        self._links = {peer: world.network.requests[Link(name, peer)] for peer in self.peers}
         self.client_requests = world.network.requests[Link(CLIENT, name)]
         self._client_answers = world.network.responses[Link(CLIENT, name)]
 
@@ -382,7 +382,7 @@ class SimulatedReplica:
         assert self.protocol is not None
         if self.protocol.status().get("members") == [self.id]:
             return  # the only member needs nobody's agreement
-        world, seconds = self.world, self.world.spec.simulation.liveness_seconds
+        world, seconds = self.world, self.world.settings.liveness_seconds
         timers = {name: due for due, _, name in self.timers.values()}
         messages = [(sender, decode(text)) for sender, text in self._last_messages]
         changes = [change for change in world.last_changes if change["key"] == query["key"]]
@@ -477,7 +477,7 @@ class SimulatedReplica:
             self._release_output()
             return
         self._syncing = True
-        sync_ms = self.world.spec.simulation.sync_ms * self._sync_times.uniform(0.5, 1.5) + self.disk.state.slow_ms
+        sync_ms = self.world.settings.sync_ms * self._sync_times.uniform(0.5, 1.5) + self.disk.state.slow_ms
         self.world.loop.call_later(round(sync_ms * MILLISECOND), self._on_synced, self.incarnation)
 
     def _on_synced(self, incarnation: int) -> None:
@@ -550,7 +550,7 @@ class SimulatedReplica:
         self, outgoing: Sequence[tuple[str, str, bytes]], answers: Sequence[tuple[Request, bytes]]
     ) -> None:
         world = self.world
-        send, replicas = world.network.send, world.replicas
+        send, replicas = world.network.send, self._hosts
         for peer, kind, text in outgoing:
             receiver = replicas[peer]
             sent_at = receiver.elapsed_seconds() if kind in self._judged_answers else 0.0

@@ -167,11 +167,11 @@ class _Simulation:
         sample_seconds: float,
     ) -> None:
         self.spec = spec
-        self.world = World(spec, trace=Trace() if trace else None, stop_at_violation=stop_at_violation)
+        self.world = World.from_spec(spec, trace=Trace() if trace else None, stop_at_violation=stop_at_violation)
         self.world.on_violation = self._on_violation
-        self.cluster = SimulatedCluster(self.world)
+        self.cluster = SimulatedCluster(self.world, spec.clients.timeout_seconds)
         self.history = _InMemoryHistory(self.world)
-        self.runtime = SimulatedRuntime(self.world.loop, self.world.send, interrupt)
+        self.runtime = SimulatedRuntime(self.world.loop, self.cluster.requests.send, interrupt)
         self.samples: list[Sample] = []
         self.stalled: Stalled | None = None
         self.setup_seconds: float | None = None
@@ -217,7 +217,7 @@ class _Simulation:
             detector_wrong=world.invariants.detector_wrong,
             stalled=self.stalled,
             trace=None if world.trace is None else list(world.trace.steps),
-            logs={name: self._log(replica.log_lines) for name, replica in world.replicas.items()},
+            logs={name: self._log(replica.log_lines) for name, replica in self.cluster.hosts.items()},
             coverage=self._coverage(),
             injections=self.phases.nemesis.plan,
             virtual_seconds=loop.now / SECOND,
@@ -231,7 +231,7 @@ class _Simulation:
 
     def _set_up(self) -> None:
         """Start all replicas, and wait until one leads if the protocol has leaders."""
-        for replica in self.world.replicas.values():
+        for replica in self.cluster.hosts.values():
             replica.start()
         if not self.runtime.run_loop(MAX_SETUP_SECONDS, self._is_healthy, every_ms=20):
             deaths = "; ".join(death.sentence for death in self.cluster.deaths())
@@ -270,7 +270,7 @@ class _Simulation:
         members = self.cluster.members()
 
         def positions() -> dict[str, int | None]:
-            replicas = self.world.replicas
+            replicas = self.cluster.hosts
             up = {name: replicas[name].protocol for name in members if replicas[name].state == "up"}
             return {name: protocol.position() for name, protocol in up.items() if protocol is not None}
 
@@ -301,7 +301,7 @@ class _Simulation:
         used = [event["process"] for event in self.history.events if isinstance(event["process"], int)]
         process = first_unused_process(max(used, default=0) + 1, clients.concurrency)
         replicas = self.cluster.members() if clients.replica is None else (clients.replica,)
-        unanswered = send_last_requests(self.world, self.runtime, self.workload, process, replicas)
+        unanswered = send_last_requests(self.cluster, self.runtime, self.workload, process, replicas)
         if unanswered is not None:
             self.stalled = Stalled(unanswered.sentence, unanswered.time_ns, tuple(replicas))
             self.history.note_observation(STALLED, unanswered.sentence, replicas)
@@ -397,7 +397,7 @@ class _Simulation:
         return set(replicas) <= {event["replica"] for event in operations if event["time"] >= since_ns}
 
     def _coverage(self) -> dict[str, Counter[str]]:
-        replicas = self.world.replicas.values()
+        replicas = self.cluster.hosts.values()
         counts = Counter(
             lives=sum(replica.incarnation for replica in replicas),
             deaths=sum(len(replica.deaths) for replica in replicas),

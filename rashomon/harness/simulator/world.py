@@ -1,29 +1,30 @@
-"""Everything that exists in a simulated run: virtual time, the network, the replicas, and the checker of their invariants."""
+"""The environment of simulated replicas: virtual time, the network, the trace, and the monitor of their invariants.
+
+The world holds no replicas. They use it, and `rashomon.harness.simulator.cluster` creates them.
+"""
 
 from __future__ import annotations
 
+import math
 from collections import deque
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
+from typing import Any
 
-from rashomon.faults.cluster import Mode
 from rashomon.faults.partitions import Partition
 from rashomon.faults.randomness import random_share_for
+from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.invariants.monitor import Act, InvariantMonitor
-from rashomon.harness.invariants.observations import InvariantChecker, InvariantViolation
+from rashomon.harness.invariants.observations import InvariantChecker, InvariantViolation, Silence
 from rashomon.harness.invariants.service import model_of
-from rashomon.harness.simulator.event_loop import MAX_EVENTS, MILLISECOND, SECOND, EventLoop
-from rashomon.harness.simulator.network import VirtualNetwork
-from rashomon.harness.simulator.replica import CLOSED, OnOutcome, ReplicaIo, SimulatedReplica
+from rashomon.harness.simulator.event_loop import MAX_EVENTS, EventLoop
+from rashomon.harness.simulator.network import DeliveryOverrides, VirtualNetwork
 from rashomon.harness.simulator.trace import Trace
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec import RunSpec, SimulationSpec
 from rashomon.node.bugs import with_bugs
-from rashomon.node.codec import encode
-from rashomon.node.machine import Operation
+from rashomon.node.machine import Machine, Operation
 from rashomon.node.machines import MACHINES
 from rashomon.node.observations import Observation
-from rashomon.node.protocol import Outcome, Protocol
-
-REFUSED = "connection refused"
+from rashomon.node.protocol import SPARE, Io, Protocol, ProtocolOptions
 
 MIN_REPLICAS_TO_LOSE_ONE = 3
 _TRIED_READS = (8, 64, 512)
@@ -34,24 +35,45 @@ OnReplicaEvent = Callable[[str, str, str, str], None]
 
 
 class World:
-    """Everything of one simulated run. Its replicas are not started yet."""
+    """Everything that the replicas of one simulated run share."""
 
-    def __init__(self, spec: RunSpec, *, trace: Trace | None = None, stop_at_violation: bool = False) -> None:
-        self.spec = spec
-        self.seed = spec.seed
+    def __init__(
+        self,
+        protocol: type[Protocol],
+        options: ProtocolOptions,
+        machine: type[Machine],
+        parts: Mapping[str, str],
+        seed: int,
+        settings: SimulationSpec,
+        *,
+        model: Model | None = None,
+        overrides: DeliveryOverrides | None = None,
+        trace: Trace | None = None,
+        allows_partitions: bool = False,
+        stop_at_violation: bool = False,
+    ) -> None:
+        """`parts` maps the name of every replica to its part. `model` specifies what `machine` must answer.
+
+        With `allows_partitions`, some reads are also tried on an isolated copy of their replica: see `is_read_tried`.
+        """
+        self.seed = seed
+        self.settings = settings
+        self.parts = dict(parts)
+        self.first_members = tuple(name for name, part in parts.items() if part != SPARE)
         self.loop = EventLoop(MAX_EVENTS)
         self.trace = trace
         self.begun = False
         self.began_ns = 0
         """When the run began, after the setup. Times in the history and the trace count from here."""
-        self.protocol: type[Protocol] = with_bugs(spec.system.name, spec.system.bugs)
-        self._options = self.protocol.Options.model_validate(spec.system.options)
+        self.protocol = protocol
+        self._options = options
         self.needs_all = self.protocol.needs_all(self._options)
-        self._machine = MACHINES[spec.machine]
+        self._machine = machine
         self.machine_problem = self._machine().problem
         self.is_query = self._machine.is_query
+        self._silence: Silence = lambda name, peer: math.inf
         self.invariants = InvariantChecker(
-            self._machine.is_query, self._machine.weakly_durable, lambda name, peer: self.replicas[name].silence(peer)
+            self._machine.is_query, self._machine.weakly_durable, lambda name, peer: self._silence(name, peer)
         )
         self.on_violation: Callable[[InvariantViolation], None] = lambda violation: None
         self.on_replica_event: OnReplicaEvent | None = None
@@ -68,27 +90,38 @@ class World:
             # A majority that goes on while the others are cut off may change everything that these could answer.
             not self.needs_all
             and self.protocol.consistency.startswith("linearizable")
-            and spec.replicas >= MIN_REPLICAS_TO_LOSE_ONE
-            and spec.simulation.liveness_seconds > 0
-            and Partition.name in spec.allowed_faults
+            and len(parts) >= MIN_REPLICAS_TO_LOSE_ONE
+            and settings.liveness_seconds > 0
+            and allows_partitions
         )
-        self._timeout_ns = round(spec.clients.timeout_seconds * SECOND)
-        self._timed_out = Outcome.info(f"no answer within {spec.clients.timeout_seconds:g} s")
-        names = spec.replica_names
-        self.parts = spec.part_of
-        model = model_of(spec.workload.name)
-        self.judge = InvariantMonitor(
-            self.protocol, self._machine, self._options, names, self.invariants, model, spec.first_members
+        names = tuple(parts)
+        self.judge = InvariantMonitor(protocol, machine, options, names, self.invariants, model, self.first_members)
+        self.network = VirtualNetwork(self.loop, seed, settings, names, overrides, trace)
+
+    @classmethod
+    def from_spec(cls, spec: RunSpec, *, trace: Trace | None = None, stop_at_violation: bool = False) -> World:
+        """Return the world of a run."""
+        protocol = with_bugs(spec.system.name, spec.system.bugs)
+        return cls(
+            protocol,
+            protocol.Options.model_validate(spec.system.options),
+            MACHINES[spec.machine],
+            spec.part_of,
+            spec.seed,
+            spec.simulation,
+            model=model_of(spec.workload.name),
+            overrides=spec.scenario.messages if spec.scenario else None,
+            trace=trace,
+            allows_partitions=Partition.name in spec.allowed_faults,
+            stop_at_violation=stop_at_violation,
         )
-        self.judge.use_clocks(
-            lambda name: self.replicas[name].elapsed_seconds(),
-            lambda name, query, at: self.replicas[name].answers_alone(query, at),
-        )
-        overrides = spec.scenario.messages if spec.scenario else {}
-        self.network = VirtualNetwork(self.loop, spec.seed, spec.simulation, names, overrides, trace)
-        self.replicas: dict[str, SimulatedReplica] = {}
-        for name in names:
-            self.replicas[name] = SimulatedReplica(self, name, tuple(peer for peer in names if peer != name))
+
+    def use_clocks(
+        self, silence: Silence, clock: Callable[[str], float], answers_alone: Callable[[str, Any, float], bool]
+    ) -> None:
+        """Let the invariants about time read the clocks of the replicas. The first argument of each function is a replica."""
+        self._silence = silence
+        self.judge.use_clocks(clock, answers_alone)
 
     @property
     def time_ns(self) -> int:
@@ -119,14 +152,14 @@ class World:
         if token > self._unwatched_requests:
             self.late_success_ns = self.time_ns
 
-    def make_protocol(self, io: ReplicaIo, is_judged: bool = True) -> Protocol:
+    def make_protocol(self, io: Io, is_judged: bool = True) -> Protocol:
         executions = self.judge.executions if is_judged else None
         machine = self._machine() if executions is None else executions.make_machine(io.id)
         return self.protocol(io, machine, self._options)
 
     def natural_skew(self, replica: str) -> tuple[float, float]:
         """Return offset and rate of the replica's clock without any fault."""
-        settings = self.spec.simulation
+        settings = self.settings
         offset = settings.clock_offset_seconds * random_share_for(self.seed, "clock offset", replica)
         # Clocks are right or as wrong as they may be: two that drift apart, or one alone, show more than many that drift a bit.
         direction = int(3.0 * random_share_for(self.seed, "clock drift", replica)) - 1
@@ -166,86 +199,7 @@ class World:
     def watch_for_late_successes(self) -> None:
         self.late_success_ns, self._unwatched_requests = None, self._requests
 
-    def send(
-        self,
-        replica: str,
-        client: str,
-        number: int,
-        operation: Operation,
-        on_outcome: OnOutcome,
-        timeout_seconds: float | None = None,
-    ) -> None:
-        """Send an operation once. `on_outcome` is called once, at the latest when the timeout expires: by default the clients'.
-
-        As in `systems/shipped_client.py`, only a refused connection proves that the operation had no effect.
-        """
+    def new_token(self) -> int:
+        """Return the number of the next request, counted from 1."""
         self._requests += 1
-        target = self.replicas[replica]
-        request = _PendingRequest(target, self._requests, client, number, on_outcome)
-        self.judge.sent(client, number)
-        mode = self.network.send(target.client_requests, client, encode(operation), request.arrive, client, number)
-        if mode is Mode.REFUSE:
-            self.loop.call_later(MILLISECOND // 2, request.finish, Outcome.fail(REFUSED))
-        elif mode is Mode.RESET:
-            self.loop.call_later(MILLISECOND // 2, request.finish, Outcome.info(CLOSED))
-        elif timeout_seconds is None:
-            self.loop.call_later(self._timeout_ns, request.finish, self._timed_out)
-        else:
-            no_answer = Outcome.info(f"no answer within {timeout_seconds:g} s")
-            self.loop.call_later(round(timeout_seconds * SECOND), request.finish, no_answer)
-
-    def ask_for_change(self, replica: str, operation: Operation, seconds: float, on_outcome: OnOutcome) -> None:
-        """Ask a replica that another one joins or leaves, directly, as an administrator would. `on_outcome` is called once."""
-        self._requests += 1
-        request = _PendingChange(self.replicas[replica], -self._requests, on_outcome)
-        self.loop.call_later(MILLISECOND // 2, request.arrive, operation)
-        self.loop.call_later(round(seconds * SECOND), request.finish, Outcome.info(f"no answer within {seconds:g} s"))
-
-
-class _PendingChange:
-    """A change of members that a replica was asked for. Its first outcome counts."""
-
-    __slots__ = ("_on_outcome", "_replica", "_token")
-
-    def __init__(self, replica: SimulatedReplica, token: int, on_outcome: OnOutcome) -> None:
-        self._replica = replica
-        self._token = token
-        self._on_outcome: OnOutcome | None = on_outcome
-
-    def arrive(self, operation: Operation) -> None:
-        self._replica.receive_change(self._token, operation, self.finish)
-
-    def finish(self, outcome: Outcome) -> None:
-        on_outcome, self._on_outcome = self._on_outcome, None
-        if on_outcome is not None:
-            self._replica.forget(self._token)
-            on_outcome(outcome)
-
-
-class _PendingRequest:
-    """An operation that was sent. Its first outcome counts."""
-
-    __slots__ = ("_arrived", "_client", "_number", "_on_outcome", "_replica", "token")
-
-    def __init__(self, replica: SimulatedReplica, token: int, client: str, number: int, on_outcome: OnOutcome) -> None:
-        self.token = token
-        self._client = client
-        self._number = number
-        self._arrived = False
-        self._replica = replica
-        self._on_outcome: OnOutcome | None = on_outcome
-
-    def arrive(self, client: str, number: int, text: bytes) -> None:
-        """Deliver the operation to the replica. A duplicate is dropped, as TCP does: otherwise a `fail` would prove nothing."""
-        if not self._arrived:
-            self._arrived = True
-            self._replica.receive_request(client, number, self.token, self.finish, text)
-
-    def finish(self, outcome: Outcome) -> None:
-        on_outcome, self._on_outcome = self._on_outcome, None
-        if on_outcome is not None:
-            self._replica.forget(self.token)
-            self._replica.world.judge.ended(self._replica.id, self._client, self._number, outcome)
-            on_outcome(outcome)
-        elif outcome.type == "ok":
-            self._replica.world.note_late_success(self.token)
+        return self._requests

@@ -22,6 +22,7 @@ from typing import Any, NamedTuple
 
 from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.history.operations import TRANSACTION
+from rashomon.harness.simulator.cluster import SimulatedCluster
 from rashomon.harness.simulator.event_loop import MILLISECOND, SECOND, TooManyEvents
 from rashomon.harness.simulator.world import World
 from rashomon.harness.spec import Named, RunSpec, SimulationSpec, SystemSpec
@@ -122,7 +123,8 @@ class _Cluster:
             workload=Named(name=_WRITES[self._machine][1]),
             simulation=SimulationSpec(liveness_seconds=0.0),
         )
-        self._world = World(spec)
+        self._world = World.from_spec(spec)
+        self._cluster = SimulatedCluster(self._world, spec.clients.timeout_seconds)
         self._world.invariants.void_reason = "only the times of answers matter"
         self._loop = self._world.loop
         self._cycle_ns = None if whole else variant.cycle_seconds * SECOND
@@ -146,14 +148,14 @@ class _Cluster:
         self._answered_at: int | None = None
 
     def start(self) -> None:
-        for replica in self._world.replicas.values():
+        for replica in self._cluster.hosts.values():
             replica.start()
         self._world.begin()
         if self._pass(_BLOCKED_NS / SECOND, after_kill=False).is_blocked:
             raise RunFailed(f"it answers no write although nothing has failed, with {len(self._statuses)} replicas")
 
     def go_through(self, span: Span) -> Measured:
-        replica = self._world.replicas[span.replica]
+        replica = self._cluster.hosts[span.replica]
         if not span.is_kill:
             replica.start()
         else:
@@ -183,7 +185,7 @@ class _Cluster:
                 self._leave_out()
                 interval = SECOND
             loop.run(min(self._end, (loop.now // interval + 1) * interval))
-        for replica in self._world.replicas.values():
+        for replica in self._cluster.hosts.values():
             if replica.deaths:
                 raise RunFailed(replica.deaths[0].sentence)
         return Measured(dict(lost), None if self._steady_at is None else (self._steady_at - began) / SECOND, is_blocked)
@@ -224,7 +226,7 @@ class _Cluster:
             if self._answered_at is None and loop.now - began >= _BLOCKED_NS:
                 self._steady_at = loop.now if (self._steady_at or 0) <= began else self._steady_at
                 waited["other"] += self._leave_out()
-        if self._answered_at is None and len(self._statuses) < len(self._world.replicas):
+        if self._answered_at is None and len(self._statuses) < len(self._cluster.hosts):
             return {"repair": sum(waited.values())}
         return waited
 
@@ -250,14 +252,14 @@ class _Cluster:
         return has_reacted
 
     def _read_statuses(self) -> dict[str, Status]:
-        return {name: replica.protocol.status() for name, replica in self._world.replicas.items() if replica.protocol}
+        return {name: replica.protocol.status() for name, replica in self._cluster.hosts.items() if replica.protocol}
 
     def _send(self, replica: str) -> None:
         number = self._writes = self._writes + 1
         self._open[replica] = number, self._loop.now
         client = self._free_clients.pop() if self._free_clients else f"p{number}"
         on_outcome = partial(self._on_outcome, replica, client, number)
-        self._world.send(replica, client, number, self._operation(number), on_outcome)
+        self._cluster.requests.send(replica, client, number, self._operation(number), on_outcome)
 
     def _on_outcome(self, replica: str, client: str, number: int, outcome: Outcome) -> None:
         self._free_clients.append(client)
