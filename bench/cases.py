@@ -21,7 +21,8 @@ from rich.table import Table
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters import detached
 from rashomon.harness.errors import RashomonError
-from rashomon.harness.runs.run import NoProgress, make_run_folder, run
+from rashomon.harness.runs.directories import make_run_folder
+from rashomon.harness.runs.run import NoProgress, run
 from rashomon.harness.spec import ClientsSpec, Named, RunSpec, SystemSpec
 
 Kind = Literal["local", "docker"]

@@ -15,6 +15,7 @@ import yaml
 from rashomon.harness.campaign.expectation import anomalies_of, anomaly_name
 from rashomon.harness.campaign.load import SHIPPED, load_campaign, parse_campaign
 from rashomon.harness.checkers.result import CheckResult, Finding
+from rashomon.harness.cli import case as run_case
 from rashomon.harness.cli import explore_real, shrink
 from rashomon.harness.cli import run as run_command
 from rashomon.harness.errors import BadInput
@@ -69,7 +70,7 @@ def test_a_run_and_its_reports(tmp_path: Path, expect: str, found: list[str], co
     folder = tmp_path / "run"
     folder.mkdir()
     results = results_of(cases_of(expect)[0], folder, found)
-    assert (run_command.exit_code([results]), results["mismatch"], results["expect"]) == (code, mismatch, "violation")
+    assert (run_case.exit_code([results]), results["mismatch"], results["expect"]) == (code, mismatch, "violation")
     write_results(folder, results)
     pages = [make_report(folder)[0].read_text(), write_index(tmp_path).read_text(), (folder / "junit.xml").read_text()]
     assert f'failures="{code}"' in pages[2]
@@ -149,7 +150,7 @@ def test_until_violation_passes_over_what_is_only_tolerated(
         results: dict[str, Any] = json.loads(json.dumps(results_of(case, folder, FOUND_BY_SEED[case.seed])))
         return results
 
-    monkeypatch.setattr(run_command, "run", run)
+    monkeypatch.setattr(run_case, "run", run)
     cases = cases_of(expect, seeds=[*FOUND_BY_SEED], until_violation=True)
     assert (run_command.run_campaign(cases, tmp_path, threading.Event()), len(seeds)) == (code, tried)
 

@@ -30,6 +30,7 @@ from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.cli import check_client, run
 from rashomon.harness.cli.terminal import console
+from rashomon.harness.cli.verdict import print_verdict
 from rashomon.harness.errors import RunFailed
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.operation_errors import ENDED, OVERRUN, TOO_EARLY
@@ -820,7 +821,7 @@ def test_a_violation_ends_with_a_question_about_the_users_own_client(
     (tmp_path / "results.json").write_text(json.dumps(result), "utf-8")
     path, summary = make_report(tmp_path)
     assert (question in path.read_text("utf-8")) == asks
-    run.print_verdict(console(), {**result, "question": summary.question}, Path("nowhere"))
+    print_verdict(console(), {**result, "question": summary.question}, Path("nowhere"))
     assert (question in " ".join(capsys.readouterr().out.split())) == asks
 
 
@@ -903,7 +904,7 @@ def test_the_summary_has_the_text_of_errors(capsys: pytest.CaptureFixture[str], 
     texts = ["OperationalError (client.py:7): gone away", *["OperationalError (client.py:7): deadlock"] * 2]
     texts.append("cannot connect: TimeoutError: timed out")
     errors = count_errors({"type": "info", "process": 0, "f": "write", "error": text} for text in texts)
-    run.print_verdict(console(), checked(client_errors=[error.as_json() for error in errors]), tmp_path)
+    print_verdict(console(), checked(client_errors=[error.as_json() for error in errors]), tmp_path)
     output = " ".join(capsys.readouterr().out.split())
     assert snapshot("3 OperationalError (client.py:7): deadlock; 1 cannot connect: TimeoutError: timed out") in wording(
         output
@@ -930,5 +931,5 @@ def test_the_summary_of_a_violation_says_which_level_was_demanded(
 ) -> None:
     result = found("isolation", "write skew")
     result["checks"][0]["statistics"]["demand"] = "demanded: serializable, because the campaign says so"
-    run.print_verdict(console(), result, tmp_path)
+    print_verdict(console(), result, tmp_path)
     assert snapshot("demanded: serializable, because the campaign says so") in wording(capsys.readouterr().out)

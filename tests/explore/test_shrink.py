@@ -19,8 +19,8 @@ from rich.console import Console
 
 from rashomon.harness.cli import terminal
 from rashomon.harness.cli.main import main
-from rashomon.harness.cli.run import print_verdict
 from rashomon.harness.cli.shrink import story_of
+from rashomon.harness.cli.verdict import print_verdict
 from rashomon.harness.errors import RunFailed
 from rashomon.harness.explore.shrink import shrink as shrink_module
 from rashomon.harness.explore.shrink.ddmin import minimize

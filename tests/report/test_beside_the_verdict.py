@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from rashomon.harness.checkers.result import CheckResult, Finding
-from rashomon.harness.cli.run import print_verdict
 from rashomon.harness.cli.terminal import console
+from rashomon.harness.cli.verdict import print_verdict
 from rashomon.harness.report import make_report
 from rashomon.harness.runs.results import RunRecord, write_results
 from tests.support.specs import spec_of

@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 
 from rashomon.harness.checkers.result import CheckResult, Finding
-from rashomon.harness.cli.run import print_verdict
 from rashomon.harness.cli.terminal import console
+from rashomon.harness.cli.verdict import print_verdict
 from rashomon.harness.errors import RunFailed
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.operations import count_operations

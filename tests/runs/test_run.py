@@ -21,9 +21,10 @@ from rashomon.harness.engine.phases import Phases
 from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.history.events import FINAL_READS, WORK_OVER, read_history
 from rashomon.harness.history.operation_errors import ENDED, OVERRUN
+from rashomon.harness.runs.directories import check_results_writable, make_run_folder
 from rashomon.harness.runs.replay import compare_runs, read_spec
 from rashomon.harness.runs.results import SECONDS
-from rashomon.harness.runs.run import NoProgress, check_results_writable, make_run_folder, run
+from rashomon.harness.runs.run import NoProgress, run
 from rashomon.harness.spec import RunSpec
 from rashomon.harness.systems.death import Death
 from rashomon.harness.workloads.client_process import OutcomeCounts

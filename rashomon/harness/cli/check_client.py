@@ -19,9 +19,10 @@ from rashomon.harness.checkers.client_advice import points_at_system, question_o
 from rashomon.harness.checkers.client_errors import ClientErrors
 from rashomon.harness.checkers.linearizable.checker import NOT_JUDGED
 from rashomon.harness.checkers.liveness import CRASHED, NO_PROGRESS, Liveness
+from rashomon.harness.cli.case import run_case
 from rashomon.harness.cli.options import interruptible, results_option
-from rashomon.harness.cli.run import print_verdict, run_case
 from rashomon.harness.cli.terminal import console, print_indented
+from rashomon.harness.cli.verdict import print_verdict
 from rashomon.harness.errors import (
     EXIT_AS_EXPECTED,
     EXIT_BAD_INPUT,

@@ -19,7 +19,8 @@ from rashomon.harness.files import write_atomically
 from rashomon.harness.report import write_index
 from rashomon.harness.report.compare import ComparedRun, align, comparison_page, find_parting, read_lane
 from rashomon.harness.report.index import COMPARISON
-from rashomon.harness.runs.run import NoProgress, make_run_folder, run
+from rashomon.harness.runs.directories import make_run_folder
+from rashomon.harness.runs.run import NoProgress, run
 
 _NARROW = 80
 """In a narrower terminal the two stories stand one below the other."""

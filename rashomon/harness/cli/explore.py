@@ -42,7 +42,7 @@ from rashomon.harness.explore.option_values import describe_undrawn
 from rashomon.harness.explore.save import SAVE_SECONDS, at_most_every, replay_command, save_run, shrink_command
 from rashomon.harness.explore.selftest.cases import promised_keys
 from rashomon.harness.explore.summary import as_json, exit_code, write
-from rashomon.harness.runs.run import make_results_folder
+from rashomon.harness.runs.directories import make_results_folder
 from rashomon.harness.spec import RunSpec
 
 _MAX_MESSAGE_TYPES = 12

@@ -14,9 +14,9 @@ from rich.console import Console
 from rich.markup import escape
 
 from rashomon.harness.campaign.expectation import Expectation
+from rashomon.harness.cli.case import RunProgress
 from rashomon.harness.cli.check_client import check_new_clients
 from rashomon.harness.cli.options import interruptible, select_cases
-from rashomon.harness.cli.run import RunProgress
 from rashomon.harness.cli.terminal import VERDICT_STYLE, console, counted, print_indented
 from rashomon.harness.errors import (
     EXIT_AS_EXPECTED,
@@ -32,7 +32,8 @@ from rashomon.harness.explore.real.moments import MomentCounter
 from rashomon.harness.explore.real.saved import STATE, campaign_path, find_state, fingerprint, save_state
 from rashomon.harness.explore.real.search import RealFinding, RunOutcome, Search, SearchState, Trial
 from rashomon.harness.explore.real.subject import Subject, load_entry, subjects_of
-from rashomon.harness.runs.run import NoProgress, make_results_folder, make_run_folder, run
+from rashomon.harness.runs.directories import make_results_folder, make_run_folder
+from rashomon.harness.runs.run import NoProgress, run
 from rashomon.harness.spec import is_described
 
 MINUTES = 10.0

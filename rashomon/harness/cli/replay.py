@@ -15,13 +15,14 @@ from rich.console import Console
 from rich.markup import escape
 
 from rashomon.harness.checkers.invariants import Invariants
+from rashomon.harness.cli.case import exit_code, print_network, run_case
 from rashomon.harness.cli.options import cluster_option, interruptible, results_option, run_argument, trust_option
-from rashomon.harness.cli.run import exit_code, print_network, run_case
 from rashomon.harness.cli.terminal import console
 from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_INTERRUPTED, EXIT_RUN_FAILED, EXIT_UNKNOWN, RashomonError
+from rashomon.harness.runs.directories import make_run_folder
 from rashomon.harness.runs.ordering_from_simulation import adapt_to_cluster
 from rashomon.harness.runs.replay import check_replayable, compare_runs, read_spec
-from rashomon.harness.runs.run import NoProgress, make_run_folder, run
+from rashomon.harness.runs.run import NoProgress, run
 from rashomon.harness.spec import RunSpec
 
 _LABEL_STYLE = {"same": "green", "differs": "red", "note": "yellow"}

@@ -5,24 +5,19 @@ from __future__ import annotations
 import shlex
 import sys
 import threading
-from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Any, Literal, Self
+from typing import Any, Literal
 
 import click
-from rich.console import Console, Group, RenderableType
+from rich.console import Console
 from rich.markup import escape
-from rich.padding import Padding
-from rich.progress_bar import ProgressBar
-from rich.table import Table
-from rich.text import Text
 
 from rashomon.harness.campaign.checks import checker_names
 from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.campaign.load import Overrides, load_campaign
-from rashomon.harness.checkers.fault_evidence import FaultsChecker
 from rashomon.harness.checkers.isolation import checker as isolation
+from rashomon.harness.cli.case import exit_code, print_network, run_case
 from rashomon.harness.cli.options import (
     SECONDS,
     campaign_argument,
@@ -34,37 +29,24 @@ from rashomon.harness.cli.options import (
     results_option,
     select_cases,
 )
-from rashomon.harness.cli.terminal import VERDICT_STYLE, LiveDisplay, console, counted, plain_table, print_indented
+from rashomon.harness.cli.terminal import VERDICT_STYLE, console, counted, plain_table
+from rashomon.harness.cli.verdict import expected_outcome
 from rashomon.harness.clusters.abilities import check_packages
-from rashomon.harness.engine.nemesis import TOOK_EFFECT
 from rashomon.harness.errors import (
     EXIT_AS_EXPECTED,
-    EXIT_INTERRUPTED,
     EXIT_UNKNOWN,
-    EXIT_VIOLATION,
     RashomonError,
 )
 from rashomon.harness.explore.executor import RemoteExecutor
 from rashomon.harness.explore.simulate_ahead import SimulateAhead
-from rashomon.harness.fault_catalogue import PACKET_FAULTS
 from rashomon.harness.report import write_index, write_junit
-from rashomon.harness.report.log_summary import warning_sentences
-from rashomon.harness.report.page import notes_on_client
-from rashomon.harness.report.summary import allowed_anomalies, silent_sentence, statistics
-from rashomon.harness.runs.run import Simulate, check_results_writable, make_run_folder, run, simulate_here
+from rashomon.harness.runs.directories import check_results_writable
+from rashomon.harness.runs.simulated import simulate_here
 from rashomon.harness.spec import RunSpec, is_described, short_name
 from rashomon.harness.systems.by_name import make_system
-from rashomon.harness.systems.shipped_replicas import ShippedReplicas
 
 _WIDE = 90
 """From this width on the table keeps its figures on one line."""
-_AWAITED = {
-    "setting up": "the cluster is up and can be taken down",
-    "healing": "all faults are healed, for half a minute at most",
-    "stopping": "the logs are saved and the cluster is down",
-    "checking": "what was recorded is checked; a second Ctrl-C skips that",
-}
-"""What a run that was interrupted waits for, by phase."""
 
 
 @click.command("run")
@@ -210,223 +192,6 @@ def _proof_seconds(result: Mapping[str, Any]) -> float:
     return min(ends, default=0) / 1e9
 
 
-def print_network(out: Console, cases: Sequence[RunSpec]) -> None:
-    """Say whether local replicas have networks of their own, and what can't be tested without."""
-    names = {case.system.name for case in cases if case.cluster == "local"}
-    if not any(isinstance(make_system(name), ShippedReplicas) for name in names):
-        return
-    from rashomon.harness.clusters.networks import (
-        wire_process,  # not on Windows, where simulated runs work all the same
-    )
-
-    if reason := wire_process.why_no_networks():
-        lost = f"so there is no {', '.join(PACKET_FAULTS[:-1])} or {PACKET_FAULTS[-1]}"
-        out.print(f"Replicas are connected by proxies, {lost} ({escape(reason)}: see `rashomon doctor`).", style="dim")
-    else:
-        out.print("Each replica has a network of its own, in which faults hit packets.", style="dim")
-
-
-def run_case(
-    out: Console,
-    title: str,
-    case: RunSpec,
-    results: Path,
-    interrupt: threading.Event,
-    simulate: Simulate = simulate_here,
-    show: Callable[[Console, Mapping[str, Any], Path], None] | None = None,
-) -> tuple[dict[str, Any] | RashomonError, Path]:
-    """Run one case, and print its verdict, or what `show` prints. Returns its results, or why it failed, and its folder."""
-    folder = make_run_folder(results, case)
-    in_order = case.scenario is not None and case.scenario.order
-    length = "steps in order" if in_order else f"{case.duration_seconds:g} s"
-    out.print(
-        f"[bold]{escape(title)}[/]  {escape(case.case)}  "
-        f"[dim]({counted(case.replicas, 'replica')}, {case.cluster}, {length}, expect {escape(str(Expectation.of(case)))})[/]"
-    )
-    try:
-        with RunProgress(out, case.duration_seconds, interrupt) as progress:
-            outcome = run(case, folder, progress, interrupt, simulate=simulate)
-    except RashomonError as error:
-        out.print(f"  [bold red]failed[/]: {escape(str(error))}")
-        out.print(f"    what was recorded: {folder}", markup=False, soft_wrap=True)
-        return error, folder
-    (show or print_verdict)(out, outcome, folder)
-    return outcome, folder
-
-
-def exit_code(finished: Sequence[Mapping[str, Any]], interrupted: bool = False) -> int:
-    """The exit code for these results: an unexpected verdict counts more than an unknown one.
-
-    After an interruption only an unexpected violation counts: a run that was cut short may lack the expected one, or
-    show it under another name, as a lost write does without the final reads.
-    """
-    unexpected = [result for result in finished if not result["as_expected"]]
-    if interrupted:
-        violated = any(result["verdict"] == "violation" and not result.get("mismatch") for result in unexpected)
-        return EXIT_VIOLATION if violated else EXIT_INTERRUPTED
-    if any(result["verdict"] != "unknown" for result in unexpected):
-        return EXIT_VIOLATION
-    return EXIT_UNKNOWN if unexpected else EXIT_AS_EXPECTED
-
-
-class RunProgress:
-    """Shows the progress of one run. An observer for `rashomon.harness.runs.run.run`."""
-
-    def __init__(self, out: Console, work_seconds: float, interrupt: threading.Event | None = None) -> None:
-        self._out = out
-        self._interrupt = interrupt or threading.Event()
-        self._work_seconds = self._seconds_left = work_seconds
-        self._phase = "starting"
-        self._outcomes: Mapping[str, int] = {}
-        self._faults: Sequence[str] = ()
-        self._display = LiveDisplay(out, self._view, self._line)  # may call `_view` at once
-
-    def __enter__(self) -> Self:
-        self._display.__enter__()
-        return self
-
-    def __exit__(self, *error: Any) -> None:
-        self._display.__exit__(*error)
-
-    def phase(self, name: str) -> None:
-        """A phase of the run begins."""
-        self._phase = name
-        if not self._out.is_terminal:
-            self._out.print(f"  {name}{self._awaited()}", markup=False)
-
-    def tick(self, outcomes: Mapping[str, int], faults: Sequence[str], seconds_left: float) -> None:
-        """The clients are at work: operations by outcome, descriptions of the active faults, and the time left."""
-        self._seconds_left, self._outcomes, self._faults = seconds_left, outcomes, faults
-        self._display.update()
-
-    def _awaited(self) -> str:
-        """What the run waits for, if it was interrupted."""
-        awaited = _AWAITED.get(self._phase) if self._interrupt.is_set() else None
-        return f" (interrupted: waits until {awaited})" if awaited else ""
-
-    def _line(self) -> str:
-        return f"{self._phase}: {self._figures()}; {'; '.join(self._faults) or 'no fault'}"
-
-    def _figures(self) -> str:
-        counts = ", ".join(f"{self._outcomes.get(outcome, 0):,} {outcome}" for outcome in ("ok", "fail", "info"))
-        return f"{max(0.0, self._seconds_left):.0f} s left, {counts}"
-
-    def _view(self) -> RenderableType:
-        done = self._work_seconds - max(0.0, min(self._seconds_left, self._work_seconds))
-        bar = Table.grid(padding=(0, 2))
-        bar.add_row(
-            Text(self._phase + self._awaited(), style="bold"),
-            ProgressBar(total=self._work_seconds, completed=done, width=30),
-            Text(self._figures() if self._outcomes else ""),
-        )
-        faults = [Text(f"    {fault}", style="red", overflow="ellipsis", no_wrap=True) for fault in self._faults]
-        return Group(Padding(bar, (0, 0, 0, 2)), *faults)
-
-
-def print_verdict(out: Console, result: Mapping[str, Any], folder: Path) -> None:
-    """Print the verdict of a run with its reason, the first findings, and the commands to go on with."""
-    verdict = result["verdict"]
-    findings = [finding for check in result["checks"] for finding in check["findings"]]
-    expected = "as expected" if result["as_expected"] else f"NOT as expected ({escape(_expected(result))})"
-    # The reason of a violation is its first finding, which is printed below.
-    is_proven = findings and verdict == "violation"
-    count = counted(result["findings_total"], "finding")
-    headline = f"{result['headline']} ({count})" if result.get("headline") else count
-    reason = headline if is_proven else result["reason"]
-    out.print(f"  [{VERDICT_STYLE[verdict]}]{verdict}[/], {expected}: {escape(reason)}")
-    if result.get("mismatch"):
-        is_shown = not set(result["anomalies"]).isdisjoint(result["expected_anomalies"])
-        hint = "; if the same bug causes them, list them in `expect` under `tolerate`" if is_shown else ""
-        print_indented(out, f"    [bold red]{escape(result['mismatch'])}[/]{hint}", "      ")
-    if result.get("gone"):
-        print_indented(out, f"    [red]{escape(result['gone'])}[/]", "      ")
-    if result.get("rests_on"):
-        out.print(f"    rests on {escape(result['rests_on'])}")
-    if silent := silent_sentence(result):
-        print_indented(out, f"    [yellow]{escape(silent)}[/]", "      ")
-    if allowed := dict.fromkeys(anomaly["anomaly"] for anomaly in allowed_anomalies(dict(result))):
-        print_indented(
-            out, f"    allowed anomalies (no violations at this level): {escape(', '.join(allowed))}", "      "
-        )
-    for caveat in result.get("caveats", ()):
-        print_indented(out, f"    [yellow]{escape(caveat)}[/]", "      ")
-    if result.get("kept"):
-        print_indented(out, f"    {escape(result['kept']['sentence'])}", "      ")
-    for finding in findings[:3]:
-        print_indented(out, f"    [red]{escape(finding['anomaly'])}[/]: {escape(finding['sentence'])}", "      ")
-    if (more := result["findings_total"] - min(3, len(findings))) > 0:
-        out.print(f"    and {more} more in the report")
-    if (demand := statistics(dict(result), "isolation").get("demand")) and demand not in reason:
-        print_indented(out, f"    [dim]{escape(demand)}[/]", "      ")
-    for fault in _counted_faults(result)[:3]:
-        print_indented(
-            out, f"    {escape(fault['fault'])} {escape(fault['description'])}: {escape(fault['packets'])}", "      "
-        )
-    for fault in [fault for fault in _injections(result) if _has_figures(fault)][:3]:
-        print_indented(
-            out, f"    {escape(fault['fault'])} {escape(fault['description'])}: {escape(fault['detail'])}", "      "
-        )
-    _print_errors(out, result)
-    for sentence in warning_sentences(dict(result))[:3]:
-        print_indented(out, f"    [dim]{escape(sentence)}[/]", "      ")
-    if question := result.get("question"):
-        print_indented(out, f"    [yellow]{escape(question)}[/]", "      ")
-    for note in notes_on_client(dict(result)):
-        print_indented(out, f"    note: {escape(note)}", "      ")
-    for note in [note for note in result["notes"] if str(note) not in reason][:5]:
-        out.print(f"    note: {escape(str(note))}")
-    report = folder / "report.html"
-    if report.exists():  # else a note says why not
-        out.print(f"    report: {report}", markup=False, soft_wrap=True)
-    if findings:
-        place = shlex.quote(str(folder))
-        out.print(f"    repeat: rashomon replay {place}", markup=False, soft_wrap=True)
-        if result["cluster"] == "simulated" and not result["case"].endswith(" shrunk"):
-            out.print(f"    shrink: rashomon shrink {place}", markup=False, soft_wrap=True)
-
-
-def _expected(result: Mapping[str, Any]) -> str:
-    """Return the expected anomalies of a run, or else its expected verdict."""
-    return " or ".join(result.get("expected_anomalies", ())) or str(result["expect"])
-
-
-def _print_errors(out: Console, result: Mapping[str, Any]) -> None:
-    """Print the first mistakes of the client, and the most frequent other errors, each with its text."""
-    kinds: Counter[tuple[str, str, bool]] = Counter()
-    texts: dict[tuple[str, str, bool], str] = {}
-    mistakes = []
-    for error in result.get("client_errors", ()):
-        if not error["is_mistake"]:
-            kind = error["error"], error["place"], bool(error.get("while_connecting"))
-            kinds[kind] += error["count"]
-            texts.setdefault(kind, error["text"])
-        elif error["place"] not in result["reason"]:
-            operations = counted(error["count"], f"{error['f']} operation")
-            mistakes.append(f"{operations} ended with {error['text']}")
-    for mistake in mistakes[:3]:
-        print_indented(out, f"    [yellow]mistake of the client[/]: {escape(mistake)}", "      ")
-    if kinds:
-        named = "; ".join(f"{count:,} {texts[kind]}" for kind, count in kinds.most_common(4))
-        more = f"; and {counted(len(kinds) - 4, 'more kind')}" if len(kinds) > 4 else ""
-        print_indented(out, f"    [dim]operations ended with errors: {escape(named)}{more}[/]", "      ")
-
-
-def _has_figures(fault: Mapping[str, Any]) -> bool:
-    """Whether the evidence says how soon a triggered fault came, or what a loss of power took."""
-    return TOOK_EFFECT in fault["detail"] or "not synced" in fault["detail"]
-
-
-def _injections(result: Mapping[str, Any]) -> list[Mapping[str, Any]]:
-    checks = [check for check in result["checks"] if check["checker"] == FaultsChecker.name]
-    return [fault for check in checks for fault in check["statistics"].get("injections", ())]
-
-
-def _counted_faults(result: Mapping[str, Any]) -> list[Mapping[str, Any]]:
-    """Return the faults of which the network has counted the packets that they hit; first those that hit none."""
-    faults = [fault for fault in _injections(result) if fault["packets"]]
-    return sorted(faults, key=lambda fault: fault["proof"] != "ineffective")
-
-
 def _print_table(out: Console, results: Sequence[Mapping[str, Any]]) -> None:
     """A row for each case."""
     table = plain_table()
@@ -438,7 +203,7 @@ def _print_table(out: Console, results: Sequence[Mapping[str, Any]]) -> None:
         table.add_row(
             escape(result["case"]),
             f"[{VERDICT_STYLE[result['verdict']]}]{result['verdict']}[/]",
-            "yes" if result["as_expected"] else f"[bold red]no: {escape(_expected(result))}[/]",
+            "yes" if result["as_expected"] else f"[bold red]no: {escape(expected_outcome(result))}[/]",
             f"{counts['ok']:,} ok, {counts['fail']:,} fail, {counts['info']:,} info",
             _verified(result["faults"]),
         )

@@ -49,7 +49,7 @@ from rashomon.harness.explore.selftest.table import (
     tables,
     write,
 )
-from rashomon.harness.runs.run import make_results_folder
+from rashomon.harness.runs.directories import make_results_folder
 
 CAMPAIGN = "selftest"
 RUNS = 1000

@@ -33,8 +33,9 @@ from rashomon.harness.explore.shrink.shrink import ShrinkResult, shrink, shrink_
 from rashomon.harness.explore.simulate_and_check import FindingKind, RunFinding, check_run
 from rashomon.harness.report.narrative import Line, narrate
 from rashomon.harness.report.run_folder import read_results
+from rashomon.harness.runs.directories import check_results_writable, make_run_folder
 from rashomon.harness.runs.replay import check_replayable, read_spec
-from rashomon.harness.runs.run import NoProgress, check_results_writable, make_run_folder, run
+from rashomon.harness.runs.run import NoProgress, run
 from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec import RunSpec
 from rashomon.node.protocols import PROTOCOLS

@@ -14,7 +14,8 @@ from rashomon.harness.errors import RashomonError, RunFailed
 from rashomon.harness.explore.draw_run import draw_run
 from rashomon.harness.explore.exploration import CaseResult, DistinctFinding
 from rashomon.harness.explore.simulate_and_check import FindingKind
-from rashomon.harness.runs.run import NoProgress, make_run_folder, run
+from rashomon.harness.runs.directories import make_run_folder
+from rashomon.harness.runs.run import NoProgress, run
 
 SAVE_SECONDS = 10.0
 """How often the result so far is saved."""

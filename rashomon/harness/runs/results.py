@@ -52,8 +52,10 @@ last answer to the end. An operation without completion counts as `info`.
 from __future__ import annotations
 
 import json
+import logging
 import platform
 import shlex
+import time
 from array import array
 from collections import Counter
 from collections.abc import Iterable, Sequence
@@ -70,7 +72,7 @@ from rashomon.harness.checkers.liveness import Liveness
 from rashomon.harness.checkers.result import CheckResult, Verdict, worst
 from rashomon.harness.errors import RunFailed
 from rashomon.harness.files import write_atomically
-from rashomon.harness.history.events import FINAL_READS, HARNESS, NEMESIS, WORK_OVER, Event
+from rashomon.harness.history.events import FINAL_READS, HARNESS, NEMESIS, WORK_OVER, Event, SavedHistory
 from rashomon.harness.history.faults import find_injections
 from rashomon.harness.history.operations import count_operations
 from rashomon.harness.report.log_summary import new_warnings
@@ -78,6 +80,8 @@ from rashomon.harness.runs.checked_clients import has_passed
 from rashomon.harness.runs.rests_on import CRASH, LEADER, NETWORK, caveats, rests_on
 from rashomon.harness.spec import RunSpec
 from rashomon.harness.systems.by_name import make_system
+
+_log = logging.getLogger(__name__)
 
 FORMAT = 1
 SECONDS = ("setup", "work", "recovery", "check", "report", "total", "first_operation", "after_last_operation")
@@ -113,6 +117,28 @@ class RunRecord:
     interrupted: bool = False
     error: str | None = None
     tainted: str | None = None
+    last_operation: float | None = None
+    """When the last operation returned, in seconds since the start of the run."""
+    began: float = field(default_factory=time.monotonic)
+
+    def elapsed(self) -> float:
+        """Return the seconds since the start of the run."""
+        return round(time.monotonic() - self.began, 3)
+
+    def note(self, sentence: str) -> None:
+        """Add a note to the results, and log it."""
+        _log.warning("%s", sentence)
+        self.notes.append(sentence)
+
+    def saved_history(self) -> Sequence[Event]:
+        """Open the history file. If it is damaged, the reason is recorded in `audit`."""
+        path = self.folder / "history.jsonl"
+        if not path.exists():
+            return ()
+        history = SavedHistory(path)
+        if history.error is not None:
+            self.audit = [history.error]
+        return history
 
     def read(self, history: Sequence[Event]) -> None:
         """Take operations, faults and notes from the history."""

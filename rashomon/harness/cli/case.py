@@ -1,0 +1,154 @@
+"""Runs one case and shows its progress. Shared by the commands that execute runs."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
+from typing import Any, Self
+
+from rich.console import Console, Group, RenderableType
+from rich.markup import escape
+from rich.padding import Padding
+from rich.progress_bar import ProgressBar
+from rich.table import Table
+from rich.text import Text
+
+from rashomon.harness.campaign.expectation import Expectation
+from rashomon.harness.cli.terminal import LiveDisplay, counted
+from rashomon.harness.cli.verdict import print_verdict
+from rashomon.harness.errors import (
+    EXIT_AS_EXPECTED,
+    EXIT_INTERRUPTED,
+    EXIT_UNKNOWN,
+    EXIT_VIOLATION,
+    RashomonError,
+)
+from rashomon.harness.fault_catalogue import PACKET_FAULTS
+from rashomon.harness.runs.directories import make_run_folder
+from rashomon.harness.runs.run import run
+from rashomon.harness.runs.simulated import Simulate, simulate_here
+from rashomon.harness.spec import RunSpec
+from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.systems.shipped_replicas import ShippedReplicas
+
+_AWAITED = {
+    "setting up": "the cluster is up and can be taken down",
+    "healing": "all faults are healed, for half a minute at most",
+    "stopping": "the logs are saved and the cluster is down",
+    "checking": "what was recorded is checked; a second Ctrl-C skips that",
+}
+"""What a run that was interrupted waits for, by phase."""
+
+
+def print_network(out: Console, cases: Sequence[RunSpec]) -> None:
+    """Say whether local replicas have networks of their own, and what can't be tested without."""
+    names = {case.system.name for case in cases if case.cluster == "local"}
+    if not any(isinstance(make_system(name), ShippedReplicas) for name in names):
+        return
+    from rashomon.harness.clusters.networks import (
+        wire_process,  # not on Windows, where simulated runs work all the same
+    )
+
+    if reason := wire_process.why_no_networks():
+        lost = f"so there is no {', '.join(PACKET_FAULTS[:-1])} or {PACKET_FAULTS[-1]}"
+        out.print(f"Replicas are connected by proxies, {lost} ({escape(reason)}: see `rashomon doctor`).", style="dim")
+    else:
+        out.print("Each replica has a network of its own, in which faults hit packets.", style="dim")
+
+
+def run_case(
+    out: Console,
+    title: str,
+    case: RunSpec,
+    results: Path,
+    interrupt: threading.Event,
+    simulate: Simulate = simulate_here,
+    show: Callable[[Console, Mapping[str, Any], Path], None] | None = None,
+) -> tuple[dict[str, Any] | RashomonError, Path]:
+    """Run one case, and print its verdict, or what `show` prints. Returns its results, or why it failed, and its folder."""
+    folder = make_run_folder(results, case)
+    in_order = case.scenario is not None and case.scenario.order
+    length = "steps in order" if in_order else f"{case.duration_seconds:g} s"
+    out.print(
+        f"[bold]{escape(title)}[/]  {escape(case.case)}  "
+        f"[dim]({counted(case.replicas, 'replica')}, {case.cluster}, {length}, expect {escape(str(Expectation.of(case)))})[/]"
+    )
+    try:
+        with RunProgress(out, case.duration_seconds, interrupt) as progress:
+            outcome = run(case, folder, progress, interrupt, simulate=simulate)
+    except RashomonError as error:
+        out.print(f"  [bold red]failed[/]: {escape(str(error))}")
+        out.print(f"    what was recorded: {folder}", markup=False, soft_wrap=True)
+        return error, folder
+    (show or print_verdict)(out, outcome, folder)
+    return outcome, folder
+
+
+def exit_code(finished: Sequence[Mapping[str, Any]], interrupted: bool = False) -> int:
+    """The exit code for these results: an unexpected verdict counts more than an unknown one.
+
+    After an interruption only an unexpected violation counts: a run that was cut short may lack the expected one, or
+    show it under another name, as a lost write does without the final reads.
+    """
+    unexpected = [result for result in finished if not result["as_expected"]]
+    if interrupted:
+        violated = any(result["verdict"] == "violation" and not result.get("mismatch") for result in unexpected)
+        return EXIT_VIOLATION if violated else EXIT_INTERRUPTED
+    if any(result["verdict"] != "unknown" for result in unexpected):
+        return EXIT_VIOLATION
+    return EXIT_UNKNOWN if unexpected else EXIT_AS_EXPECTED
+
+
+class RunProgress:
+    """Shows the progress of one run. An observer for `rashomon.harness.runs.run.run`."""
+
+    def __init__(self, out: Console, work_seconds: float, interrupt: threading.Event | None = None) -> None:
+        self._out = out
+        self._interrupt = interrupt or threading.Event()
+        self._work_seconds = self._seconds_left = work_seconds
+        self._phase = "starting"
+        self._outcomes: Mapping[str, int] = {}
+        self._faults: Sequence[str] = ()
+        self._display = LiveDisplay(out, self._view, self._line)  # may call `_view` at once
+
+    def __enter__(self) -> Self:
+        self._display.__enter__()
+        return self
+
+    def __exit__(self, *error: Any) -> None:
+        self._display.__exit__(*error)
+
+    def phase(self, name: str) -> None:
+        """A phase of the run begins."""
+        self._phase = name
+        if not self._out.is_terminal:
+            self._out.print(f"  {name}{self._awaited()}", markup=False)
+
+    def tick(self, outcomes: Mapping[str, int], faults: Sequence[str], seconds_left: float) -> None:
+        """The clients are at work: operations by outcome, descriptions of the active faults, and the time left."""
+        self._seconds_left, self._outcomes, self._faults = seconds_left, outcomes, faults
+        self._display.update()
+
+    def _awaited(self) -> str:
+        """What the run waits for, if it was interrupted."""
+        awaited = _AWAITED.get(self._phase) if self._interrupt.is_set() else None
+        return f" (interrupted: waits until {awaited})" if awaited else ""
+
+    def _line(self) -> str:
+        return f"{self._phase}: {self._figures()}; {'; '.join(self._faults) or 'no fault'}"
+
+    def _figures(self) -> str:
+        counts = ", ".join(f"{self._outcomes.get(outcome, 0):,} {outcome}" for outcome in ("ok", "fail", "info"))
+        return f"{max(0.0, self._seconds_left):.0f} s left, {counts}"
+
+    def _view(self) -> RenderableType:
+        done = self._work_seconds - max(0.0, min(self._seconds_left, self._work_seconds))
+        bar = Table.grid(padding=(0, 2))
+        bar.add_row(
+            Text(self._phase + self._awaited(), style="bold"),
+            ProgressBar(total=self._work_seconds, completed=done, width=30),
+            Text(self._figures() if self._outcomes else ""),
+        )
+        faults = [Text(f"    {fault}", style="red", overflow="ellipsis", no_wrap=True) for fault in self._faults]
+        return Group(Padding(bar, (0, 0, 0, 2)), *faults)

@@ -1,0 +1,103 @@
+"""Creates the directory of a run, and copies the files of an external system into it."""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+import threading
+from contextlib import suppress
+from datetime import UTC, datetime
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from rashomon.harness.errors import RunFailed
+from rashomon.harness.spec import RunSpec, files_of_system, is_described
+
+_FILE_BESIDE = re.compile(r"\$(?:HERE|\{HERE\})/([\w./-]+)")
+_MOST_BYTES_OF_PROGRAM = 1_000_000
+_MAX_NAME_LENGTH = 80
+
+
+def files_beside(description: Path) -> list[Path]:
+    """Return the paths that the scripts of a described system name as `$HERE/store.py`."""
+    return sorted({description.parent / name for name in _FILE_BESIDE.findall(description.read_text("utf-8"))})
+
+
+def save_system(spec: RunSpec, folder: Path) -> None:
+    """Copy the files of a described system into the folder, and the small ones beside it that its scripts name."""
+    if not is_described(spec.system.name):
+        return
+    description = Path(spec.system.name)
+    folder.mkdir(exist_ok=True)
+    beside = [file for file in files_beside(description) if file.parent == description.parent and file.is_file()]
+    for file in files_of_system(description) + [one for one in beside if one.stat().st_size <= _MOST_BYTES_OF_PROGRAM]:
+        shutil.copy(file, folder)
+
+
+def make_run_folder(results: Path, spec: RunSpec) -> Path:
+    """Make the folder of a run, `results/<campaign>/<timestamp>-<case>/`, and let `results/latest` point to it.
+
+    Raises `RunFailed` if the folder can't be made.
+    """
+    folder = make_results_folder(results, spec.campaign, spec.case)
+    _point_latest(results, folder)
+    return folder
+
+
+def campaign_folder(results: Path, campaign: str) -> Path:
+    return results / _file_name(campaign)
+
+
+def make_results_folder(results: Path, campaign: str, name: str) -> Path:
+    """Make a folder `results/<campaign>/<timestamp>-<name>/`. Raises `RunFailed` if it can't be made."""
+    stamp = datetime.now(UTC).strftime("%Y%m%dT%H%M%S")
+    parent = campaign_folder(results, campaign)
+    try:
+        parent.mkdir(parents=True, exist_ok=True)
+        return _make_unique(parent, f"{stamp}-{_file_name(name)}")
+    except OSError as error:
+        raise _no_folder_in(parent, error) from error
+
+
+def check_results_writable(results: Path) -> None:
+    """Check, before long work, that results can be written there. Raises `RunFailed` if not."""
+    try:
+        results.mkdir(parents=True, exist_ok=True)
+        with TemporaryDirectory(prefix=".room", dir=results):
+            pass
+    except OSError as error:
+        raise _no_folder_in(results, error) from error
+
+
+def _no_folder_in(parent: Path, error: OSError) -> RunFailed:
+    return RunFailed(f"cannot make a folder in {parent} ({error.strerror}): choose another folder for results")
+
+
+def _file_name(name: str) -> str:
+    """Return the name with characters that are safe in file names: `multi-paxos-register-everything-seed-1`."""
+    words = re.sub(r"[^A-Za-z0-9._-]+", "-", name).strip("-.")
+    return words[:_MAX_NAME_LENGTH].rstrip("-.") or "run"
+
+
+def _make_unique(parent: Path, name: str) -> Path:
+    """Make a folder of that name; if it exists, with a number appended."""
+    number = 1
+    while True:
+        folder = parent / (name if number == 1 else f"{name}-{number}")
+        try:
+            folder.mkdir()
+            return folder
+        except FileExistsError:
+            number += 1
+
+
+def _point_latest(results: Path, folder: Path) -> None:
+    """Let the link `results/latest` point to the folder. Where links can't be made, there is none."""
+    latest = results / "latest"
+    fresh = results / f".latest-{os.getpid()}-{threading.get_ident()}"
+    with suppress(OSError):
+        if latest.exists() and not latest.is_symlink():
+            return
+        fresh.symlink_to(folder.relative_to(results))
+        fresh.replace(latest)

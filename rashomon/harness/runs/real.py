@@ -1,0 +1,236 @@
+"""Executes a run on real replicas: starts the cluster, runs the phases, and saves the logs."""
+
+from __future__ import annotations
+
+import json
+import secrets
+import threading
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+
+from rashomon.faults.cluster import ClusterError, NetworkError
+from rashomon.harness.campaign.checks import checker_names
+from rashomon.harness.campaign.defaults import functions_of
+from rashomon.harness.checkers.client_observations import requests_sent, shared_state
+from rashomon.harness.checkers.invariants import BROKEN_INVARIANT, INVARIANTS_KEPT
+from rashomon.harness.checkers.liveness import STALL_IN_LOGS, observation
+from rashomon.harness.clusters.cluster import RealCluster
+from rashomon.harness.clusters.process_ids import allow_open_files
+from rashomon.harness.engine.monitor import (
+    Leaders,
+    append_samples,
+    leaders_at_once,
+    log_samples,
+    monitor_replicas,
+    time_logs,
+)
+from rashomon.harness.engine.ordering import step_order
+from rashomon.harness.engine.phases import Phases, ProgressDisplay, show_phase
+from rashomon.harness.engine.runtime import ThreadRuntime
+from rashomon.harness.history.events import HARNESS, HistoryWriter
+from rashomon.harness.invariants.recorded_actions import judge_acts
+from rashomon.harness.report.log_summary import line_of_stall
+from rashomon.harness.runs.results import RunRecord
+from rashomon.harness.runs.triggers import triggered_streams
+from rashomon.harness.runs.try_clients import try_clients
+from rashomon.harness.runs.violation_watch import ViolationWatch
+from rashomon.harness.spec import RunSpec, is_described
+from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.systems.described import DescribedSystem
+from rashomon.harness.systems.shipped_replicas import ShippedReplicas
+from rashomon.harness.systems.system import System
+from rashomon.harness.workloads.client_process import Task
+from rashomon.harness.workloads.workload import Workload
+from rashomon.node.protocols import PROTOCOLS
+
+_STOP_SECONDS = 5.0
+
+CreateCluster = Callable[[str, int, System], RealCluster]
+Observe = Callable[[RealCluster], Task[None]]
+"""Returns a task that watches real replicas from the start of the clients to the end of the final reads."""
+
+
+def create_cluster(kind: str, replicas: int, system: System) -> RealCluster:
+    from rashomon.harness.clusters.kinds import make_cluster  # not on Windows, where simulated runs work all the same
+
+    return make_cluster(kind, replicas, system)
+
+
+class RealRun:
+    """The steps of a run that are specific to a real cluster."""
+
+    def __init__(
+        self,
+        record: RunRecord,
+        progress: ProgressDisplay,
+        interrupt: threading.Event,
+        create: CreateCluster,
+        observe: Observe | None,
+    ) -> None:
+        self.spec = record.spec
+        self.folder = record.folder
+        self.progress = progress
+        self.interrupt = interrupt
+        self._record = record
+        self._create = create
+        self._observe = observe
+        self._stalled_since: int | None = None
+
+    def execute(self, workload: Workload, history: HistoryWriter) -> None:
+        show_phase(self.progress, "setting up")
+        spec, protocol = self.spec, self.spec.system
+        system = make_system(protocol.name, protocol.options, spec.machine, protocol.bugs)
+        system.parts = spec.part_of if spec.parts else {}
+        is_judged = spec.cluster == "local" and "invariants" in checker_names(spec)
+        if is_judged and isinstance(system, ShippedReplicas):
+            system.writes_acts = True
+        if isinstance(system, DescribedSystem) and spec.loses_power:
+            system.trace()
+        allow_open_files(_most_open_files(spec.replicas, spec.clients.concurrency))
+        with self._create(spec.cluster, spec.replicas, system) as cluster:
+            if cluster.restriction:
+                self._record.note(cluster.restriction)
+            if self.interrupt.is_set():
+                return
+            try:
+                self._run_phases(cluster, system, workload, history)
+                if shared := system.shared_by_clients():
+                    history.append(shared_state(shared))
+                if is_described(spec.system.name):
+                    self._note_leaders()
+                for note in cluster.host.notes():
+                    self._record.note(note)
+            finally:
+                show_phase(self.progress, "stopping")
+                until_ns = time.monotonic_ns()
+                self._save_logs(cluster, history)
+                self._explain_stall(cluster, history)
+                if is_judged:
+                    self._judge_acts(history, until_ns)
+
+    def _run_phases(self, cluster: RealCluster, system: System, workload: Workload, history: HistoryWriter) -> None:
+        spec = self.spec
+        cluster.begin_run(secrets.token_hex(8), spec.seed)
+        runtime = ThreadRuntime(self.interrupt, partial(cluster.connect, spec.clients.timeout_seconds))
+        leaders = Leaders(cluster) if _must_follow_leader(spec, cluster) else None
+        write_samples = partial(append_samples, self.folder / "statuses.jsonl")
+        monitoring = monitor_replicas(cluster, history, write_samples, leaders=leaders)
+        watch = ViolationWatch(spec, self.folder / "history.jsonl")
+        order = step_order(spec, cluster)
+
+        def is_enough() -> bool:
+            # The name of an anomaly is final only after the final reads. So a case that expects one ends only its work early.
+            return watch.found.is_set() and not (spec.expected_anomalies and phases.seconds["work"] is not None)
+
+        phases = Phases(
+            spec,
+            workload,
+            cluster,
+            history,
+            runtime,
+            monitoring,
+            self.progress,
+            order,
+            is_enough=is_enough,
+            leaders=leaders,
+        )
+        setup = self._record.elapsed()
+        observers = runtime.tasks()
+        try:
+            if not self.interrupt.is_set():
+                history.start_clock()
+                write_times = partial(append_samples, self.folder / "log-times.jsonl")
+                observers.start("log times", time_logs(cluster, history, write_times))
+                if self._observe is not None:
+                    observers.start("observer", self._observe(cluster))
+                phases.run(triggered_streams(spec, cluster, history))
+            with suppress(NetworkError):  # the network has ended: then the run is tainted
+                if (requests := cluster.most_requests()) is not None:
+                    history.append(requests_sent(requests))
+                if system.has_own_client and self._must_try_clients(phases, watch):
+                    for event in try_clients(cluster, functions_of(spec.workload.name), spec.clients.timeout_seconds):
+                        history.append(event)
+        finally:
+            watch.stop()
+            phases.clean_up()
+            observers.stop()
+            observers.join(_STOP_SECONDS)
+            if watch.found.is_set():
+                self._record.note(f"the run ended at its first violation, after {phases.seconds['work']:.1f} s of work")
+            self._stalled_since = phases.stalled_since
+            first, last = phases.clients.outcomes.first_ok_at, phases.clients.outcomes.last_return_at
+            self._record.last_operation = None if last is None else setup + last / 1e9
+            first_operation = None if first is None else round(setup + first / 1e9, 3)
+            self._record.seconds.update(phases.seconds, setup=setup, first_operation=first_operation)
+
+    def _must_try_clients(self, phases: Phases, watch: ViolationWatch) -> bool:
+        """Whether each client is to ask a single replica, and clients got answers after the healing."""
+        is_answered = phases.seconds["recovery"] is not None or watch.found.is_set()
+        is_pinned = self.spec.clients.mode == "pinned"
+        return is_pinned and is_answered and not self.interrupt.is_set()
+
+    def _note_leaders(self) -> None:
+        """Say if several replicas lead: then the one that matters may not have been hit."""
+        with suppress(OSError), (self.folder / "statuses.jsonl").open(encoding="utf-8") as samples:
+            if leaders := leaders_at_once(map(json.loads, samples)):
+                self._record.note(
+                    f"{', '.join(leaders)} said at once that they lead, as in a sharded system, so a fault of the leader hits "
+                    "any of them; if only one can lead, mend the client's `role`"
+                )
+
+    def _save_logs(self, cluster: RealCluster, history: HistoryWriter) -> None:
+        """Save what is lost when the cluster stops."""
+        logs = self.folder / "logs"
+        try:
+            self._record.tainted = cluster.network.tainted
+            logs.mkdir(exist_ok=True)
+            written = cluster.save_logs(logs)
+            if times := {replica: written[replica] for replica in cluster.replicas if replica in written}:
+                append_samples(self.folder / "log-times.jsonl", log_samples(times, history))
+        except (OSError, ClusterError) as error:
+            self._record.note(f"the replicas' logs could not be saved: {error}")
+
+    def _explain_stall(self, cluster: RealCluster, history: HistoryWriter) -> None:
+        """Add to a standstill what the replicas logged when it began, and that their disk is full."""
+        if self._stalled_since is None:
+            return
+        with suppress(OSError):
+            if line := line_of_stall(self.folder, cluster.known_members, self._stalled_since):
+                history.append(observation(STALL_IN_LOGS, line))
+            if folder := cluster.full_folder():
+                size = f"the logs have {sum(cluster.log_sizes().values()) / 1e6:,.0f} MB"
+                history.append(observation(STALL_IN_LOGS, size, doubt=f"the disk of {folder} is full: free some space"))
+
+    def _judge_acts(self, history: HistoryWriter, until_ns: int) -> None:
+        """Judge what the replicas did, and write the result into the history, as a simulation does."""
+        files = {replica: self.folder / "logs" / f"{replica}.acts.jsonl" for replica in self.spec.replica_names}
+        if not all(path.exists() for path in files.values()):
+            return
+        streams, scenario = self.spec.nemesis.streams, self.spec.scenario
+        faults = {choice.fault for stream in streams for choice in stream.choices}
+        wipes = "wipe" in faults | {fault.fault for fault in (scenario.faults if scenario else ())}
+        if wipes and not PROTOCOLS[self.spec.system.name].changes_members:
+            self._record.note("the replicas' invariants were not judged: no protocol keeps them when a disk is lost")
+            return
+        invariants = judge_acts(self.spec, files, until_ns)
+        for broken in invariants.violations:
+            event = {"type": "info", "process": HARNESS, "f": BROKEN_INVARIANT, "value": broken.sentence}
+            at = max(0, history.now() - time.monotonic_ns() + broken.time_ns)
+            history.append({**event, "invariant": broken.invariant, "replicas": list(broken.replicas), "at": at})
+        if not invariants.violations:
+            kept = invariants.summary(self.spec.system.name)
+            history.append({"type": "info", "process": HARNESS, "f": INVARIANTS_KEPT, "value": kept})
+
+
+def _must_follow_leader(spec: RunSpec, cluster: RealCluster) -> bool:
+    """Whether the harness has to tell clients who leads. The replicas of described systems don't; a scenario names replicas."""
+    is_asked = spec.clients.mode == "leader" and spec.scenario is None
+    return is_asked and is_described(spec.system.name) and cluster.leader_role is not None
+
+
+def _most_open_files(replicas: int, clients: int) -> int:
+    """Return how many files the process of the proxies may need at most: it has both ends of every connection."""
+    between_replicas = replicas * (replicas - 1)
+    return 64 + 2 * clients * replicas + 5 * between_replicas

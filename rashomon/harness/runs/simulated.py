@@ -1,0 +1,68 @@
+"""Executes a run in the simulator, and saves its history and trace."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable
+
+from rashomon.harness.checkers.result import worst
+from rashomon.harness.engine.phases import ProgressDisplay
+from rashomon.harness.runs.kept_write import find_kept_write
+from rashomon.harness.runs.results import RunRecord
+from rashomon.harness.simulator.run import SimulationResult, simulate, write_result, write_trace
+from rashomon.harness.spec import RunSpec
+
+_MOST_TOLD = 200
+"""A longer scenario has a trace only if it has a finding."""
+_TRACE_AFTER_NS = 1_000_000_000  # how long the trace of a simulated run goes on after its first finding
+
+Simulate = Callable[[RunSpec, ProgressDisplay, threading.Event], SimulationResult]
+
+
+def simulate_here(spec: RunSpec, progress: ProgressDisplay, interrupt: threading.Event) -> SimulationResult:
+    return simulate(spec, progress=progress, interrupt=interrupt)
+
+
+class SimulatedRun:
+    """The steps of a run that are specific to a simulated cluster."""
+
+    def __init__(
+        self, record: RunRecord, progress: ProgressDisplay, interrupt: threading.Event, simulate: Simulate
+    ) -> None:
+        self.spec = record.spec
+        self.folder = record.folder
+        self.progress = progress
+        self.interrupt = interrupt
+        self._record = record
+        self._simulate = simulate
+
+    def execute(self) -> None:
+        simulated = self._simulate(self.spec, self.progress, self.interrupt)
+        write_result(self.folder, simulated)
+        self._record.seconds.update(simulated.seconds)
+        self._record.notes.append(
+            f"{simulated.virtual_seconds:.1f} s of virtual time took {self._record.elapsed():.1f} s"
+        )
+
+    def save_trace(self) -> None:
+        """Repeat a simulated run to save its trace, up to the first finding. A short scenario is told to its end.
+
+        If that is valid, the trace also shows which replicas kept a write, see `rashomon.harness.runs.kept_write`.
+        """
+        record, scenario = self._record, self.spec.scenario
+        if self.interrupt.is_set():
+            return
+        ends = [finding.prefix_end for check in record.checks for finding in check.findings]
+        if not ends and (scenario is None or len(scenario.operations) > _MOST_TOLD):
+            return
+        history = list(record.saved_history()) if scenario is not None else []
+        known = [end for end in ends if end is not None]
+        if scenario is not None and len(scenario.operations) <= _MOST_TOLD:
+            known += [event["time"] for event in history if event["type"] == "ok"]
+        until = min if scenario is None else max
+        until_ns = until(known) + _TRACE_AFTER_NS if known else None
+        trace = simulate(self.spec, trace=True, until_ns=until_ns).trace or []
+        write_trace(self.folder, trace)
+        if scenario is not None and worst(check.verdict for check in record.checks) == "valid":
+            kept = find_kept_write(self.spec, history, trace)
+            record.kept = kept.as_json() if kept else None
