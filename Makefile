@@ -2,8 +2,9 @@
 PYTHON ?= python3
 VENV := .venv
 BIN := $(VENV)/bin
+FAST_TIER := -q -n auto --maxprocesses 4 --dist worksteal -m "not slow and not long and not docker"
 
-.PHONY: demo test test-fast test-soundness test-fuzz test-false-alarms test-systems lint bench images clean help
+.PHONY: demo test-fast test test-long coverage test-soundness test-fuzz test-false-alarms test-systems lint bench images clean help
 
 help:  ## this list
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 18
@@ -20,11 +21,17 @@ $(VENV)/.dev: pyproject.toml scripts/setup
 demo: $(VENV)/.base  ## a write is lost, and kept: first as a story, then on real processes
 	@$(BIN)/rashomon demo
 
-test: $(VENV)/.dev  ## all tests: fast ones, real processes, real containers
-	@scripts/test
+test-fast: $(VENV)/.dev  ## unit tests: 90 seconds on two cores
+	@$(BIN)/pytest $(FAST_TIER) --durations 10
 
-test-fast: $(VENV)/.dev  ## the tests without real clusters: under two minutes
-	@$(BIN)/pytest -q -n auto --maxprocesses 4 -m "not slow and not docker"
+test: $(VENV)/.dev  ## those, and tests with real processes, a browser and containers: 10 minutes
+	@scripts/test -m "not long"
+
+test-long: $(VENV)/.dev  ## all other tests: long randomized and end-to-end tests, every protocol in containers: 30 minutes
+	@scripts/test -m long
+
+coverage: $(VENV)/.dev  ## branch coverage of the unit tests; htmlcov/index.html shows the lines
+	@$(BIN)/pytest $(FAST_TIER) --cov --cov-report term --cov-report html
 
 test-soundness: $(VENV)/.dev  ## the checkers against brute force, at length
 	@RASHOMON_SOUNDNESS=$${RASHOMON_SOUNDNESS:-20000} $(BIN)/pytest -q -s --timeout 7200 tests/history/test_jsonl_readers.py \
@@ -54,4 +61,4 @@ images: $(VENV)/.dev  ## the container images, from a registry if one can be rea
 	@scripts/build-images
 
 clean:  ## remove the virtual environment and caches; results stay
-	rm -rf $(VENV) .mypy_cache .ruff_cache .pytest_cache .hypothesis build *.egg-info
+	rm -rf $(VENV) .mypy_cache .ruff_cache .pytest_cache .hypothesis .coverage htmlcov build *.egg-info
