@@ -13,9 +13,9 @@ from inline_snapshot import snapshot
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.cli.main import main
-from rashomon.harness.clusters import detached, failed_starts
+from rashomon.harness.clusters import detached, detached_kinds, failed_starts
 from rashomon.harness.clusters.cleanup import clean_up
-from rashomon.harness.clusters.detached import DetachedReplica
+from rashomon.harness.clusters.detached_kinds import DetachedReplica
 from rashomon.harness.clusters.hosts import containers
 from rashomon.harness.clusters.process_ids import is_alive
 from rashomon.harness.clusters.records import ClusterRecord, records
@@ -29,7 +29,7 @@ Start = Callable[[str], ClusterRecord]
 def start(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Start]:
     """Goes to a folder of this name, and starts a cluster there: a process that does nothing, with a log."""
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
-    monkeypatch.setattr(detached, "_folders_of_containers", list)
+    monkeypatch.setattr(detached_kinds, "_folders_of_containers", list)
     processes = []
 
     def start_in(folder: str) -> ClusterRecord:
@@ -132,7 +132,9 @@ def refuse(*arguments: object) -> None:
 
 def test_containers_belong_to_a_folder_too(start: Start, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     place = Place("n1", "127.0.0.1", 1, 1, token="theirs")
-    monkeypatch.setattr(detached, "_find_containers", lambda: [DetachedReplica(place, "http://127.0.0.1:1", "down")])
+    monkeypatch.setattr(
+        detached_kinds, "_find_containers", lambda: [DetachedReplica(place, "http://127.0.0.1:1", "down")]
+    )
     theirs = {"folder": str(tmp_path), "title": "raft", "token": "theirs"}
     ClusterRecord("docker-1", "docker", None, facts=theirs).save()
     ClusterRecord("docker-2", "docker", None, facts={**theirs, "folder": "/gone", "token": "removed"}).save()
@@ -165,8 +167,10 @@ def test_containers_of_another_compose_file_are_named_and_left_alone(
     removed = []
     place = Place("n1", "127.0.0.1", 1, 1, token="theirs")
     folder = tmp_path / ("elsewhere" if is_here else "checkout")
-    monkeypatch.setattr(detached, "_find_containers", lambda: [DetachedReplica(place, "http://127.0.0.1:1", "down")])
-    monkeypatch.setattr(detached, "_folders_of_containers", lambda: [str(folder)])
+    monkeypatch.setattr(
+        detached_kinds, "_find_containers", lambda: [DetachedReplica(place, "http://127.0.0.1:1", "down")]
+    )
+    monkeypatch.setattr(detached_kinds, "_folders_of_containers", lambda: [str(folder)])
     monkeypatch.setattr(containers, "remove_containers", lambda: removed.append("n1") or "removed")
     for command in ("status", "down"):
         told = rashomon(command)
@@ -183,7 +187,9 @@ def test_down_leaves_the_containers_that_another_folder_has_started(
 ) -> None:
     removed = []
     place = Place("n1", "127.0.0.1", 1, 1, token="theirs")
-    monkeypatch.setattr(detached, "_find_containers", lambda: [DetachedReplica(place, "http://127.0.0.1:1", "down")])
+    monkeypatch.setattr(
+        detached_kinds, "_find_containers", lambda: [DetachedReplica(place, "http://127.0.0.1:1", "down")]
+    )
     monkeypatch.setattr(containers, "remove_containers", lambda: removed.append("n1") or "removed")
     theirs = {"folder": str(tmp_path), "title": "raft", "token": "theirs"}
     ClusterRecord("docker-1", "docker", None, facts=theirs).save()

@@ -15,7 +15,6 @@ from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.fault_catalogue import FAULTS
 from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.spec import ChecksSpec, ClientsSpec, FaultChoice, Named, RunSpec
-from rashomon.harness.systems.described import DescribedSystem
 from rashomon.harness.systems.system import System
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.harness.workloads.workload import Workload
@@ -149,7 +148,7 @@ def workload_options(system: System, workload: Named) -> dict[str, Any]:
     defaults: dict[str, Any] = {}
     if "odd_values" in model.model_fields and not system.takes_odd_values:
         defaults["odd_values"] = 0.0
-    if isinstance(system, DescribedSystem) and kind.machine:
+    if system.client_interface is not None and kind.machine:
         machine = MACHINES[kind.machine]
         lacking = {name for name in machine.functions if system.unsupported_reason(machine, [name])}
         defaults |= dict.fromkeys(lacking & set(model.model_fields), 0.0)
@@ -162,12 +161,12 @@ def workload_options(system: System, workload: Named) -> dict[str, Any]:
 
 
 def _complete_clients(case: RunSpec, system: System) -> ClientsSpec:
-    """Return the clients, which stay with their replicas by default if the system is described.
+    """Return the clients, which stay with their replicas by default if the system never names its leader.
 
-    Such a system never names its leader. Clients that move on after each failure would soon all ask the same replica, and
-    couldn't see that the replicas disagree. Only transactions that write go to the leader, if it is known who that is.
+    Clients that move on after each failure would soon all ask the same replica, and couldn't see that the replicas
+    disagree. Only transactions that write go to the leader, if it is known who that is.
     """
-    if isinstance(system, DescribedSystem) and "mode" not in case.clients.model_fields_set:
+    if not system.redirects_to_leader and "mode" not in case.clients.model_fields_set:
         has_leader = system.leader_role is not None and WORKLOADS[case.workload.name].has_transactions()
         return case.clients.model_copy(update={"mode": "leader" if has_leader else "pinned"})
     return case.clients

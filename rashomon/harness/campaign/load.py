@@ -57,6 +57,7 @@ import yaml
 from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, PlainValidator, ValidationError, ValidationInfo
 
 import rashomon
+from rashomon.faults.cluster_kinds import CLUSTER_KINDS
 from rashomon.faults.targets import part_problem
 from rashomon.harness.campaign.defaults import complete_case, complete_scenario, usual_workload
 from rashomon.harness.campaign.expectation import Expectation, check_anomaly_names, parse_expectation
@@ -73,7 +74,6 @@ from rashomon.harness.campaign.validate import (
 )
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import Checker
-from rashomon.harness.clusters.hosts.docker.compose import MOST_REPLICAS
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.values import show
 from rashomon.harness.spec import (
@@ -602,8 +602,10 @@ def _check_entry(entry: _CampaignEntry, own: Mapping[str, Any]) -> None:
     """Refuse keys that exclude each other, clusters that a system doesn't have, and unknown checkers."""
     if entry.until_violation and entry.expect.verdict != "violation":
         raise validation_error("`until_violation` needs `expect: violation`", "until_violation")
-    if entry.cluster == "docker" and entry.replicas > MOST_REPLICAS:
-        sentence = f"the docker cluster has {MOST_REPLICAS} replicas, not {entry.replicas}: use fewer, or cluster local"
+    if (limit := CLUSTER_KINDS[entry.cluster].max_replicas) is not None and entry.replicas > limit:
+        sentence = (
+            f"the {entry.cluster} cluster has {limit} replicas, not {entry.replicas}: use fewer, or cluster local"
+        )
         raise validation_error(sentence, "replicas")
     for number, (named, system) in enumerate(entry.systems):
         if entry.cluster not in system.clusters:

@@ -2,18 +2,16 @@
 
 from __future__ import annotations
 
-from rashomon.harness.systems.described import DescribedSystem
-from rashomon.harness.systems.shipped_replicas import ShippedReplicas
+from rashomon.faults.cluster_kinds import CLUSTER_KINDS
 from rashomon.harness.systems.system import System
 
 
 def has_networks(kind: str, system: System) -> bool:
-    """Return whether each replica gets a network of its own, in which faults hit single packets.
-
-    Described systems need that. The shipped replicas have it where this machine allows it, and else proxies.
-    """
-    if kind != "local" or not isinstance(system, ShippedReplicas):
-        return isinstance(system, DescribedSystem)
+    """Return whether each replica gets a network of its own, in which faults hit single packets."""
+    if system.network_namespaces != "optional":
+        return system.network_namespaces == "required"
+    if not CLUSTER_KINDS[kind].runs_on_this_machine:
+        return False
     from rashomon.harness.clusters.networks import (
         wire_process,  # not on Windows, where simulated runs work all the same
     )
@@ -23,5 +21,5 @@ def has_networks(kind: str, system: System) -> bool:
 
 def check_packages(kind: str) -> None:
     """Raise `ClusterError` if a Python package is not installed that clusters of this kind need."""
-    if kind == "docker":
+    if CLUSTER_KINDS[kind].needs_docker:
         import rashomon.harness.clusters.hosts.docker.engine  # noqa: F401

@@ -31,7 +31,7 @@ def clean_up() -> list[str]:
             if record.owner is None:
                 sentences += _clean_up_detached(record)
             elif not is_alive(record.owner):
-                sentences += _clean_up_run(record)
+                sentences.append(_clean_up_run(record, record.owner.pid))
         return sentences
 
 
@@ -45,28 +45,31 @@ def remove_cluster(record: ClusterRecord) -> None:
     record.remove()
 
 
-def _clean_up_run(record: ClusterRecord) -> list[str]:
-    assert record.owner is not None
-    start = f"cleaned up after a run that was killed (process {record.owner.pid})"
-    if record.kind == "docker":
-        try:
-            from rashomon.harness.clusters.container_repair import (
-                clean_up_containers,  # which needs the docker SDK, and says so
-            )
+def _clean_up_run(record: ClusterRecord, pid: int) -> str:
+    """Clean up after the run of the killed process `pid`."""
+    clean = _repair_containers if record.traits.needs_docker else _stop_processes
+    return clean(record, f"a run that was killed (process {pid})")
 
-            done = clean_up_containers(record.facts)
-        except ClusterError as error:
-            return [
-                f"a run that was killed (process {record.owner.pid}) left containers that can't be mended now: {error}"
-            ]
-        record.remove()
-        return [f"{start}: {done}"]
+
+def _stop_processes(record: ClusterRecord, run: str) -> str:
     stopped = record.stop_children()  # mostly none: `rashomon.harness.clusters.guard` has done it already
     try:
         remove_cluster(record)
     except ClusterError as error:
-        return [f"a run that was killed (process {record.owner.pid}) left containers: {error}"]
-    return [f"{start}: stopped {stopped} processes and removed their data" if stopped else f"{start}: removed its data"]
+        return f"{run} left containers: {error}"
+    done = f"stopped {stopped} processes and removed their data" if stopped else "removed its data"
+    return f"cleaned up after {run}: {done}"
+
+
+def _repair_containers(record: ClusterRecord, run: str) -> str:
+    try:
+        from rashomon.harness.clusters.container_repair import clean_up_containers  # needs the docker SDK
+
+        done = clean_up_containers(record.facts)
+    except ClusterError as error:
+        return f"{run} left containers that can't be mended now: {error}"
+    record.remove()
+    return f"cleaned up after {run}: {done}"
 
 
 def _clean_up_detached(record: ClusterRecord) -> list[str]:
@@ -75,7 +78,7 @@ def _clean_up_detached(record: ClusterRecord) -> list[str]:
     Even then its files may still be wanted in its folder; or its processes live in a container, and can't be seen here.
     """
     is_of_others = record.folder not in ("", present_folder()) and Path(record.folder).is_dir()
-    if record.kind != "local" or record.is_alive or is_of_others:
+    if not record.traits.runs_on_this_machine or record.is_alive or is_of_others:
         return []
     try:
         remove_cluster(record)

@@ -9,33 +9,35 @@ removes those of other folders only with `--cluster docker`: somebody else may b
 
 from __future__ import annotations
 
-import importlib.util
 import json
 import os
 import subprocess
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any, NamedTuple
 
-from rashomon.faults.cluster import ClusterError, ReplicaState
+from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters import failed_starts
-from rashomon.harness.clusters.cleanup import remove_cluster
+from rashomon.harness.clusters.detached_kinds import (
+    DETACHED_KINDS,
+    DetachedKind,
+    DetachedReplica,
+    describe_foreign_containers,
+    describe_origin,
+    kind_without_record,
+    replica_state,
+)
 from rashomon.harness.clusters.failed_starts import FailedStart
 from rashomon.harness.clusters.kinds import make_cluster
-from rashomon.harness.clusters.process_ids import is_alive, is_stopped
+from rashomon.harness.clusters.process_ids import is_alive
 from rashomon.harness.clusters.records import ClusterRecord, present_folder, records
 from rashomon.harness.systems.by_name import make_system
-from rashomon.harness.systems.described import DescribedSystem
+from rashomon.harness.systems.described import described_system
 from rashomon.harness.systems.redact import redact_as
-from rashomon.harness.systems.shipped_replicas import ShippedReplicas
 from rashomon.harness.systems.system import Place
 
 RUN = "by-hand"
 """The name of the cluster's run, which every request has to contain."""
-
-_SYSTEM = ShippedReplicas("multi-paxos")
-"""Asks replicas for their status, whatever protocol they run."""
 
 Say = Callable[[str], object]
 """Takes sentences that people should read, but programs that read the output should not."""
@@ -43,19 +45,6 @@ Say = Callable[[str], object]
 
 def _say_nothing(sentence: str) -> None:
     pass
-
-
-class DetachedReplica(NamedTuple):
-    """One replica of a running cluster."""
-
-    place: Place
-    address: str
-    """For clients, through the proxy."""
-    state: ReplicaState
-
-    def status(self) -> dict[str, Any] | None:
-        """Return the status that the replica reports; None if it doesn't answer."""
-        return _SYSTEM.status(self.place) if self.state == "up" else None
 
 
 def up(kind: str, replicas: int, name: str, say: Say = _say_nothing) -> list[str]:
@@ -67,29 +56,15 @@ def up(kind: str, replicas: int, name: str, say: Say = _say_nothing) -> list[str
     system, other = make_system(name), next(iter(_left_running(kind)), None)
     if other is not None and other.folder == present_folder():
         raise ClusterError(
-            f"a {kind} cluster is up already ({_whose(other)}): `rashomon down --cluster {kind}` takes it down"
+            f"a {kind} cluster is up already ({describe_origin(other)}): `rashomon down --cluster {kind}` takes it down"
         )
-    if kind == "docker" and _find_containers():
-        folders = _folders_of_containers()
-        whose = _whose(other) if other else f"containers of {_list_files(folders)}" if folders else ""
-        there = other.folder if other else "" if _is_here(folders) else next(iter(folders), "")
-        raise ClusterError(
-            f"a docker cluster is up already{f' ({whose})' if whose else ''}, and as its ports are fixed, a machine can have "
-            f"only one: call `rashomon down --cluster docker`{f' in {there}' if there else ''}, or add --cluster local"
-        )
+    DETACHED_KINDS[kind].check_available(other)
     if kind not in system.clusters:
         raise ClusterError(f"{name} has no {kind} cluster: add --cluster {system.clusters[0]}")
     with make_cluster(kind, replicas, system, detached=True) as cluster:
         cluster.begin_run(RUN, seed=0)
         cluster.leave_running()
-    if kind == "docker":
-        _forget_containers()
-        facts = {
-            "folder": present_folder(),
-            "title": system.title_for_people,
-            "token": _find_containers()[0].place.token,
-        }
-        ClusterRecord(f"docker-{os.getpid()}", kind, None, facts=facts).save()
+    DETACHED_KINDS[kind].remember(system)
     return describe(kind, say)
 
 
@@ -115,36 +90,29 @@ def down(kind: str | None = None, say: Say = _say_nothing) -> list[str]:
             "takes the only one if you call it again)"
         ]
     record = _choose(kind)
-    if kind is None and record is not None and record.kind == "docker" and record.folder != present_folder():
+    if (
+        kind is None
+        and record is not None
+        and DETACHED_KINDS[record.kind].is_shared
+        and record.folder != present_folder()
+    ):
         return [
-            f"no cluster of this folder is up, only containers of {_whose(record)}: `rashomon down --cluster docker` removes "
-            "them"
+            f"no cluster of this folder is up, only containers of {describe_origin(record)}: `rashomon down "
+            "--cluster docker` removes them"
         ]
     meant = _kind_of(kind, record)
-    if meant is None or (meant == "local" and record is None):
+    if meant is None or (record is None and not meant.is_shared):
         return _nothing_is_up(kind, failed)
     _say_whose(meant, record, say)
     failed_starts.forget(own=True)
-    if record is None or meant == "docker":
-        from rashomon.harness.clusters.hosts.containers import remove_containers
-
-        done = remove_containers()
-        _forget_containers()
-        return [done]
-    stopped = record.stop_children()
-    remove_cluster(record)
-    if "addresses" in record.facts:
-        return ["Rashomon's own processes are stopped; the replicas run on, since it had not started them"]
-    return [f"stopped {stopped} processes of the local cluster and removed their data"]
+    return [meant.stop(record)]
 
 
 def _nothing_is_up(kind: str | None, failed: Sequence[str]) -> list[str]:
     """Say so, and what there is instead: a start that failed in this folder, and containers of others."""
     option = f" --cluster {kind}" if kind else ""
     lines = [f"no {f'{kind} ' if kind else ''}cluster is up: `rashomon up{option}` starts one", *failed]
-    if kind is None and (folders := _folders_of_containers()):
-        lines.append(f"not of this folder: the containers of {_list_files(folders)} (--cluster docker means them)")
-    return lines
+    return lines if kind else [*lines, *describe_foreign_containers()]
 
 
 def _describe_failed_start() -> list[str]:
@@ -170,36 +138,31 @@ def _choose(kind: str | None) -> ClusterRecord | None:
     return found[0] if found else None
 
 
-def _kind_of(kind: str | None, record: ClusterRecord | None) -> str | None:
+def _kind_of(kind: str | None, record: ClusterRecord | None) -> DetachedKind | None:
     """Return the kind of cluster that a command means; None if it names none, and nothing of this folder is up."""
-    if kind is None and record is None:
-        return "docker" if _is_here(_folders_of_containers()) else None
-    return kind or (record.kind if record else None)
+    name = kind or (record.kind if record else None)
+    return DETACHED_KINDS[name] if name else kind_without_record()
 
 
 def _left_running(kind: str | None) -> list[ClusterRecord]:
     """Return the clusters that `rashomon up` left running: first those of the present folder, and of these a local one."""
     found = [record for record in records() if record.owner is None and kind in (None, record.kind)]
-    found = [record for record in found if (record.is_alive if record.kind == "local" else _has_containers(record))]
-    return sorted(found, key=lambda record: (record.folder != present_folder(), record.kind != "local"))
-
-
-def _whose(record: ClusterRecord | FailedStart) -> str:
-    return f"{record.title}, started in {record.folder or 'an unknown folder'}"
+    found = [record for record in found if record.kind in DETACHED_KINDS and DETACHED_KINDS[record.kind].is_up(record)]
+    return sorted(found, key=lambda record: (record.folder != present_folder(), DETACHED_KINDS[record.kind].is_shared))
 
 
 def _list(found: Iterable[ClusterRecord | FailedStart]) -> str:
-    return "; ".join(sorted(set(map(_whose, found))))
+    return "; ".join(sorted(set(map(describe_origin, found))))
 
 
-def _say_whose(kind: str | None, record: ClusterRecord | None, say: Say, only_of_others: bool = False) -> None:
+def _say_whose(kind: DetachedKind | None, record: ClusterRecord | None, say: Say, only_of_others: bool = False) -> None:
     if record is None:
-        if kind == "docker" and _find_containers():
-            say(f"the containers of {_list_files(_folders_of_containers())}, which `rashomon up` has not started")
+        if kind is not None and (unrecorded := kind.describe_unrecorded()):
+            say(unrecorded)
     elif record.folder != present_folder():
-        say(f"no cluster of this folder is up, so this is that of {_whose(record)}")
+        say(f"no cluster of this folder is up, so this is that of {describe_origin(record)}")
     elif not only_of_others:
-        say(f"the {kind} cluster of {_whose(record)}")
+        say(f"the {record.kind} cluster of {describe_origin(record)}")
 
 
 def _several(found: Sequence[ClusterRecord | FailedStart]) -> ClusterError:
@@ -208,55 +171,6 @@ def _several(found: Sequence[ClusterRecord | FailedStart]) -> ClusterError:
         f"nothing was started in this folder, and in several others: {_list(found)}: call the command in the folder that you "
         f"mean{' (make it again if it is gone)' if is_gone else ''}"
     )
-
-
-# Containers of docker-compose.yml
-
-
-def _find_containers() -> list[DetachedReplica]:
-    from rashomon.harness.clusters.hosts.containers import running_replicas
-
-    return [
-        DetachedReplica(place, f"http://127.0.0.1:{port}", container.state)
-        for place, container, port in running_replicas()
-    ]
-
-
-def _folders_of_containers() -> list[str]:
-    """Return the folders of the docker-compose.yml files that have containers; none without a Docker engine."""
-    if importlib.util.find_spec("docker") is None:
-        return []
-    from rashomon.harness.clusters.hosts.docker.engine import Engine
-
-    try:
-        with Engine() as engine:
-            return engine.folders()
-    except ClusterError:  # nobody has asked for Docker
-        return []
-
-
-def _is_here(folders: Iterable[str]) -> bool:
-    """Return whether this is one of the folders, or lies in one, where `docker compose` finds its file as well."""
-    here = Path(os.path.realpath(present_folder()))
-    return any(here.is_relative_to(os.path.realpath(folder)) for folder in folders if folder)
-
-
-def _list_files(folders: Iterable[str]) -> str:
-    return " and ".join(str(Path(folder) / "docker-compose.yml") for folder in folders) or "docker-compose.yml"
-
-
-def _has_containers(record: ClusterRecord) -> bool:
-    """Return whether the containers are still those that `rashomon up` has started, and not removed or made anew since."""
-    try:
-        return record.facts.get("token") in {replica.place.token for replica in _find_containers()}
-    except ClusterError:  # the engine isn't running, so they aren't either
-        return False
-
-
-def _forget_containers() -> None:
-    for record in records():
-        if record.kind == "docker" and record.owner is None:
-            record.remove()
 
 
 # Inside a cluster
@@ -273,10 +187,10 @@ def run_inside(replica: str, command: Sequence[str], say: Say = _say_nothing, on
 
     record = _choose(None)
     if record is None or "namespaces" not in record.facts:
-        here = f", only {_whose(record)}" if record else ""
+        here = f", only {describe_origin(record)}" if record else ""
         raise ClusterError(f"no system that is described in a file is up{here}: `rashomon up my.yaml` starts one")
     _check_replica(record, replica)
-    _say_whose(record.kind, record, say, only_of_others)
+    _say_whose(DETACHED_KINDS[record.kind], record, say, only_of_others)
     if "compose_project" in record.facts:
         from rashomon.harness.clusters.hosts.compose_services import run_in_container
 
@@ -310,13 +224,13 @@ def read_logs(replica: str | None = None, last: bool = False, say: Say = _say_no
     """
     source = _choose_logs(last)
     if isinstance(source, FailedStart):
-        say(f"{_whose(source)}: this start did not succeed")
+        say(f"{describe_origin(source)}: this start did not succeed")
         found = source.logs()
     else:
         if source.owner is None:
-            _say_whose(source.kind, source, say)
+            _say_whose(DETACHED_KINDS[source.kind], source, say)
         else:
-            say(f"{_whose(source)}: this start or run is still going on")
+            say(f"{describe_origin(source)}: this start or run is still going on")
         found = _logs_of_cluster(source)
         if replica is not None and "replicas" in source.facts and replica not in found:
             _check_replica(source, replica)
@@ -331,7 +245,7 @@ def read_logs(replica: str | None = None, last: bool = False, say: Say = _say_no
 def _choose_logs(last: bool) -> ClusterRecord | FailedStart:
     up = [] if last else _left_running("local")
     starts: list[ClusterRecord | FailedStart] = [
-        record for record in records() if record.kind == "local" and record.owner is not None
+        record for record in records() if record.traits.runs_on_this_machine and record.owner is not None
     ]
     starts += [start for start in failed_starts.failed_starts() if any(start.path.glob("*.log"))]
     found = [*up, *starts]
@@ -361,8 +275,7 @@ def _logs_of_cluster(record: ClusterRecord) -> dict[str, str]:
 
 def _describe_system(record: ClusterRecord) -> list[str]:
     """Return the state and role of each replica of a described system, and what to do next."""
-    system = make_system(record.facts["system"])
-    assert isinstance(system, DescribedSystem)
+    system = described_system(record.facts["system"])()
     system.status_socket_path = record.data / "harness.sock"
 
     def answer(replica: str) -> str:
@@ -373,7 +286,7 @@ def _describe_system(record: ClusterRecord) -> list[str]:
         return [f"{replica:<4}{address}  {answer(replica)}" for replica, address in addresses.items()]
     lines = []
     for replica in record.facts["replicas"]:
-        state = _state(record, replica)
+        state = replica_state(record, replica)
         lines.append(f"{replica:<4}{state:<7}{answer(replica) if state == 'up' else ''}".rstrip())
     return [
         *lines,
@@ -383,15 +296,6 @@ def _describe_system(record: ClusterRecord) -> list[str]:
     ]
 
 
-def _state(record: ClusterRecord, replica: str) -> ReplicaState:
-    if "compose_project" in record.facts:
-        from rashomon.harness.clusters.hosts.compose_services import state_of_container
-
-        return state_of_container(record, replica)
-    process = record.children[replica]
-    return "down" if not is_alive(process) else "paused" if is_stopped(process.pid) else "up"
-
-
 def describe(kind: str | None = None, say: Say = _say_nothing) -> list[str]:
     """Return the address, role and state of each replica, as lines to print."""
     record = _choose(kind)
@@ -399,20 +303,10 @@ def describe(kind: str | None = None, say: Say = _say_nothing) -> list[str]:
     _say_whose(meant, record, say)
     if record is not None and "namespaces" in record.facts:
         return _describe_system(record)
-    found = _find_containers() if meant == "docker" else _find_local(record) if record else []
+    found = meant.replicas(record) if meant else []
     if not found:
         return _nothing_is_up(kind, _describe_failed_start())
     return [*(_line(replica) for replica in found), "", *_example(found)]
-
-
-def _find_local(record: ClusterRecord) -> list[DetachedReplica]:
-    ports, token = record.facts["ports"], record.facts["token"]
-    found = []
-    for replica in record.facts["replicas"]:
-        state = _state(record, replica)
-        place = Place(replica, "127.0.0.1", ports[replica], ports[f"{replica} control"], token=token)
-        found.append(DetachedReplica(place, f"http://127.0.0.1:{ports[f'client->{replica}']}", state))
-    return found
 
 
 def _line(replica: DetachedReplica) -> str:

@@ -17,6 +17,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from rashomon.faults.cluster import ClusterError
+from rashomon.faults.cluster_kinds import CLUSTER_KINDS
 from rashomon.harness.clusters.abilities import has_networks
 from rashomon.harness.clusters.children import Children
 from rashomon.harness.clusters.cluster import RealCluster, names
@@ -26,7 +27,6 @@ from rashomon.harness.clusters.networks import wire_process
 from rashomon.harness.clusters.networks.namespaces import Namespaces, NamespacesToRunning
 from rashomon.harness.clusters.networks.proxies import Proxies, ProxiesToRunning
 from rashomon.harness.systems.described import DescribedSystem
-from rashomon.harness.systems.shipped_replicas import ShippedReplicas
 from rashomon.harness.systems.system import System
 
 # Containers are imported when they are needed, since not everybody has the docker SDK.
@@ -40,7 +40,7 @@ Make = Callable[[int, System, bool], RealCluster]
 
 def make_cluster(kind: str, replicas: int, system: System, detached: bool = False) -> RealCluster:
     """Return a cluster of the kind `local` or `docker`. Raises `ClusterError` if it can't be had."""
-    if detached and isinstance(system, ShippedReplicas) and kind == "local":
+    if detached and system.network_namespaces == "optional" and CLUSTER_KINDS[kind].runs_on_this_machine:
         # Their addresses are to be reached from the user's own network, with `curl`.
         return processes_behind_proxies(replicas, system, detached)
     return _maker(kind, system)(replicas, system, detached)
@@ -51,7 +51,7 @@ def _maker(kind: str, system: System) -> Make:
         if system.is_attached:
             return running_behind_proxies if wire_process.why_no_networks() else running_replicas
         return services if system.description.compose else processes_in_namespaces
-    if kind == "docker":
+    if CLUSTER_KINDS[kind].needs_docker:
         return containers
     return processes_in_namespaces if has_networks(kind, system) else processes_behind_proxies
 

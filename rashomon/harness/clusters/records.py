@@ -24,6 +24,7 @@ from pathlib import Path
 from typing import IO, Any
 
 from rashomon.faults.cluster import ClusterError
+from rashomon.faults.cluster_kinds import CLUSTER_KINDS, ClusterKind
 from rashomon.harness.clusters.process_ids import ProcessId, find_marked, identify, is_alive, kill
 from rashomon.harness.files import write_atomically
 
@@ -78,6 +79,11 @@ class ClusterRecord:
         record = cls(f"{kind}-{os.getpid()}-{secrets.token_hex(4)}", kind, identify(os.getpid()), facts=facts)
         record.save()
         return record
+
+    @property
+    def traits(self) -> ClusterKind:
+        """The traits of its kind. A kind that only another version of Rashomon knows has none."""
+        return CLUSTER_KINDS.get(self.kind, ClusterKind())
 
     @property
     def folder(self) -> str:

@@ -21,6 +21,8 @@ for those that found the cluster.
 
 A cluster that runs already has `addresses` in place of `run`. Its clients also find the replicas as `n1`, `n2`, ... at their
 usual ports, so the class is the same.
+
+`description.py` has the schema of the YAML file, and `described_client.py` the client.
 """
 
 from __future__ import annotations
@@ -28,37 +30,30 @@ from __future__ import annotations
 import json
 import os
 import re
-import socket
 import sys
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from functools import lru_cache
 from pathlib import Path
-from typing import Annotated, Any, ClassVar, Literal
+from typing import Any, ClassVar, Literal
 
 from pydantic import (
-    AfterValidator,
     BaseModel,
-    ConfigDict,
-    Field,
     ValidationError,
     create_model,
-    field_validator,
-    model_validator,
 )
 
 import rashomon
 from rashomon.faults.cluster import CLIENT, ClusterError
-from rashomon.harness.checkers.isolation.models import MODEL_OF
 from rashomon.harness.checkers.isolation.settings import level_of_setting
 from rashomon.harness.errors import BadInput
-from rashomon.harness.history.operation_errors import ENDED, OVERRUN
-from rashomon.harness.history.operations import TRANSACTION
-from rashomon.harness.systems.client import Client, RequestId
 from rashomon.harness.systems.client_class import ClientClass, read_class
+from rashomon.harness.systems.described_client import DescribedClient
+from rashomon.harness.systems.description import HTTP_ARGUMENTS, Description
 from rashomon.harness.systems.redact import redact
 from rashomon.harness.systems.system import (
     HARNESS,
     PING_SECONDS,
+    ClientInterface,
     Place,
     ProgramEnded,
     Programs,
@@ -66,238 +61,22 @@ from rashomon.harness.systems.system import (
     System,
     SystemOptions,
 )
-from rashomon.harness.yaml_document import Document, explain, read_document, validation_error
-from rashomon.node.machine import Machine, Operation
+from rashomon.harness.yaml_document import Document, explain, read_document
+from rashomon.node.machine import Machine
 from rashomon.node.protocol import SPARE, Outcome
-from rashomon.node.registry import UnknownName, unknown_name
+from rashomon.node.registry import UnknownName
 
 _PROGRAMS = Path(__file__).with_name("programs")
 SHIPPED_SYSTEMS = Path(rashomon.__file__).parent / "systems"
-_ADDRESS = re.compile(r"([\w.-]+|\[[\w.:%]+\])(:\d{1,5})?")
 _SLOWER_IF_TRACED = 4
-_GRACE_SECONDS = 0.2
-_PATIENCE = 1.5
-"""How many times its own limit a library may take, but at least the grace: its own error says more than the harness's."""
 
 _IDLE = "while sleep 60; do :; done"
 """What a replica runs that is no member."""
 _CANNOT_START = 127
 """The exit code if there is no such program, of a shell and of `programs/inside.py`."""
-_SEARCH_SECONDS = 10.0
-"""For the search for what clients remember together."""
-_MOST_CHARACTERS = 300
-"""Of an error."""
 
-_ARGUMENTS = ("key", "value", "old", "new")
-_NEEDED = {
-    **dict.fromkeys(("write", "enqueue", "append", "remove", "contains"), ("value",)),
-    "cas": ("old", "new"),
-}
-"""The arguments that the request of an operation must have, besides the key."""
-_NEED_RESULT = ("read", "cas", "contains", "dequeue", "list", "look")
-_PLACEHOLDER = re.compile(r"(?<!\$)\{(\w+)\}")
 _VARIABLE = re.compile(r"\$(?:(\w+)|\{(\w+)\})")
 _PROGRAM_SUFFIXES = (".py", ".js", ".mjs", ".cjs", ".ts", ".jar", ".sh", ".rb", ".pl", ".php", ".lua", ".exs", ".dll")
-
-
-def _check_headers(headers: dict[str, str]) -> dict[str, str]:
-    for name, value in headers.items():
-        if not re.fullmatch(r"[\w!#$%&'*+.^`|~-]+", name, re.ASCII):
-            raise validation_error(f"{name!r} can't be the name of a header", name)
-        if re.search(r"[\x00-\x1f\x7f]", value):
-            raise validation_error(f"the header {name!r} has a line break or another control character", name)
-    return headers
-
-
-Headers = Annotated[dict[str, str], AfterValidator(_check_headers)]
-
-
-class HttpOperation(BaseModel):
-    """One operation as an HTTP request. `{key}`, `{value}`, and for `cas` `{old}` and `{new}` stand for its arguments.
-
-    write: {request: "PUT /kv/{key}", body: {value: "{value}"}}
-    read: {request: "GET /kv/{key}", result: value, results: {404: null}}
-    """
-
-    model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
-
-    request: str = Field(description="method and path")
-    body: Any = Field(default=None, description="is sent as JSON")
-    result: str | None = Field(
-        default=None,
-        description="where the result is in the answer, as `data.value`; empty: the whole answer; default: no result",
-    )
-    results: dict[int, Any] = Field(default={}, description="the results that certain statuses stand for")
-    headers: Headers = Field(default={}, description="headers of this request; `$NAME` is an environment variable")
-
-    @field_validator("results", mode="before")
-    @classmethod
-    def _has_statuses(cls, results: Any) -> Any:
-        """Take `"404"` for 404."""
-        if not isinstance(results, dict):
-            return results
-        statuses = {int(key) if str(key).isdecimal() else key: value for key, value in results.items()}
-        if wrong := [key for key in statuses if key not in range(100, 600)]:
-            raise validation_error(
-                f"{wrong[0]!r} is no status: write a number, as in `results: {{404: null}}`", wrong[0]
-            )
-        if len(statuses) < len(results):
-            raise validation_error("a status is given twice: keep one")
-        return statuses
-
-    @field_validator("request")
-    @classmethod
-    def _has_a_method(cls, request: str) -> str:
-        if not re.fullmatch(r"[A-Z]+ /\S*", request):
-            raise validation_error(f"{request!r}: a request is a method and a path, as in `GET /kv/{{key}}`")
-        return request
-
-
-class HttpDescription(BaseModel):
-    """The operations of a system that speaks HTTP. A status from 300 on means that the outcome is unknown."""
-
-    model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
-
-    port: int = Field(ge=1, le=65535)
-    operations: dict[str, HttpOperation] = Field(
-        min_length=1, description="by function; `role` tells the replica's role"
-    )
-    not_done: list[int] = Field(default=[], description="the statuses after which an operation certainly did nothing")
-    headers: Headers = Field(default={}, description="headers of every request")
-
-    def check(self, options: Iterable[str]) -> None:
-        """Refuse operations that lack an argument or a result. `options` can be used in requests too."""
-        known = dict.fromkeys([*_ARGUMENTS, *options])
-        if wrong := sorted(_placeholders_of(self.headers) - {*options}):
-            sentence = f"{{{wrong[0]}}} is known to a single operation only: put the header there"
-            raise validation_error(sentence, "http", "headers")
-        for name, operation in self.operations.items():
-            used = {*_PLACEHOLDER.findall(operation.request), *_placeholders_in(operation.body)}
-            if unknown := sorted((used | _placeholders_of(operation.headers)) - {*known}):
-                raise _problem(f"there is no {{{unknown[0]}}}, only {', '.join(f'{{{one}}}' for one in known)}", name)
-            if name != "role" and "key" not in used:
-                sentence = f"{name!r} has no {{key}}: clients use several keys, which the system would take for one"
-                raise _problem(sentence, name)
-            if lacking := [f"{{{one}}}" for one in _NEEDED.get(name, ()) if one not in used]:
-                is_inside = lacking[0] in json.dumps(operation.body)
-                hint = (
-                    "a text in `body` is replaced only as a whole" if is_inside else "put it into `request` or `body`"
-                )
-                raise _problem(f"{name!r} has no {lacking[0]}: {hint}", name)
-            if name in _NEED_RESULT and operation.result is None and not operation.results:
-                sentence = f'{name!r} has no `result`: say where it is in the answer; `result: ""` is the whole answer'
-                raise _problem(sentence, name)
-
-
-def _problem(sentence: str, operation: str) -> ValidationError:
-    return validation_error(sentence, "http", "operations", operation)
-
-
-class Description(BaseModel):
-    """The keys of the YAML file."""
-
-    model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
-
-    description: str = Field(default="", description="one sentence for `rashomon list systems`")
-    client: str = Field(default="", pattern=r"^(.+\.py:\w+)?$", description="`file.py:Class`, the file beside this one")
-    http: HttpDescription | None = Field(
-        default=None, description="in place of `client`: the operations as HTTP requests"
-    )
-    run: str | dict[str, str] = Field(
-        default="", description="the shell script that runs a replica, or several by name"
-    )
-    addresses: list[str] = Field(
-        default=[],
-        description="in place of `run`: where the replicas of a cluster are that runs already, as `host:port`",
-    )
-    compose: str = Field(default="", description="in place of `run`: a compose file with the replicas' containers")
-    replicas: list[str] = Field(default=[], description="the services of `compose` that are the replicas, in order")
-    prepare: str = Field(default="", description="a shell script for a replica's folder while it is empty")
-    assemble: str = Field(
-        default="",
-        description="a shell script that runs once, on n1, when all replicas run; repeated until it succeeds",
-    )
-    user: str = Field(default="", description="the user that the programs run as")
-    python: str = Field(default="", description="the Python that has the client's libraries; default: that of rashomon")
-    leader_role: str | None = Field(default=None, description="the role of the replica that leads")
-    options: dict[str, Any] = Field(default={}, description="options that a campaign can set, with their defaults")
-    levels: dict[str, str] = Field(
-        default={},
-        description="what the values of the option `isolation` mean: `{repeatable read: snapshot-isolation}`",
-    )
-    ready_seconds: float = Field(default=30.0, gt=0, le=3600, description="how long the system may take to start")
-
-    @field_validator("run", mode="before")
-    @classmethod
-    def _has_scripts(cls, run: Any) -> Any:
-        # Pydantic would report a mistake once for each of the two types, and name the type in place of the key.
-        example = "write the shell script that runs a replica, as in `run: exec my-server --name $ME`"
-        if run is None:
-            raise validation_error(f"`run` is empty: {example}")
-        if not isinstance(run, str | dict):
-            raise validation_error(f"`run` is a shell script, or several by name, not {run!r:.60}: {example}")
-        for name, script in run.items() if isinstance(run, dict) else ():
-            if not isinstance(name, str) or not isinstance(script, str):
-                raise validation_error(
-                    f"the program {name!r} of `run` needs a name and a shell script, both as text", name
-                )
-        return run
-
-    @model_validator(mode="after")
-    def _has_one_client(self) -> Description:
-        if bool(self.client) == (self.http is not None):
-            raise ValueError("a system has either `client: file.py:Class` or `http`, with its operations as requests")
-        return self
-
-    @field_validator("levels")
-    @classmethod
-    def _has_known_levels(cls, levels: dict[str, str]) -> dict[str, str]:
-        for name, level in levels.items():
-            if level not in MODEL_OF:
-                raise validation_error(str(unknown_name("isolation level", level, MODEL_OF)), name)
-        return levels
-
-    @model_validator(mode="after")
-    def _has_whole_operations(self) -> Description:
-        if self.http is not None:
-            self.http.check(self.options)
-        return self
-
-    @model_validator(mode="after")
-    def _says_what_runs(self) -> Description:
-        if not (self.run or self.compose or self.addresses):
-            problem = "empty" if "run" in self.model_fields_set else "missing"
-            raise ValueError(
-                f"`run` is {problem}: a system has one of `run`, the script that runs a replica, `compose`, a compose file, "
-                "and `addresses`, if its replicas run already"
-            )
-        if [bool(self.run), bool(self.compose), bool(self.addresses)].count(True) != 1:
-            raise ValueError(
-                "a system has one of `run`, the script that runs a replica, `compose`, a compose file, and `addresses`, if "
-                "its replicas run already"
-            )
-        if bool(self.compose) != bool(self.replicas):
-            raise ValueError("`compose` and `replicas`, the services that are the replicas, belong together")
-        if self.compose and (self.prepare or self.user):
-            raise ValueError("`prepare` and `user` are for `run`: with `compose` the compose file says that")
-        if wrong := [address for address in self.addresses if not _ADDRESS.fullmatch(address)]:
-            raise ValueError(f"{wrong[0]!r} is no address: write it as host:port, such as db1:2379 or [::1]:2379")
-        if self.addresses and (useless := [key for key in ("prepare", "assemble", "user") if getattr(self, key)]):
-            raise ValueError(f"`{useless[0]}` is for replicas that Rashomon starts, not for `addresses`: remove it")
-        return self
-
-
-def _placeholders_of(headers: Mapping[str, str]) -> set[str]:
-    return {name for value in headers.values() for name in _PLACEHOLDER.findall(value)}
-
-
-def _placeholders_in(body: Any) -> Iterator[str]:
-    """Yield the names of those strings in the body that are replaced by a value."""
-    if isinstance(body, dict | list):
-        for part in body.values() if isinstance(body, dict) else body:
-            yield from _placeholders_in(part)
-    elif isinstance(body, str) and (found := _PLACEHOLDER.fullmatch(body)):
-        yield found[1]
 
 
 class DescribedSystem(System):
@@ -317,6 +96,13 @@ class DescribedSystem(System):
     _is_traced = False
     quoted_lines = 3
     needs_others = True
+    accepts_seeded_bugs = False
+    redirects_to_leader = False
+    roles_come_from_client = True
+    network_namespaces = "required"
+    membership_requirements = (
+        "a description with `run`, and a client class with the methods `members()`, `join(name)` and `leave(name)`"
+    )
     key_prefix: str = ""
     """Precedes all keys in the system, though not in the history: a cluster that runs already has keys of its own."""
 
@@ -331,6 +117,17 @@ class DescribedSystem(System):
         """Let the writes and syncs of its replicas be noted, for a loss of power. To be called before they start."""
         self._is_traced = True
         self.ready_seconds = self.description.ready_seconds * _SLOWER_IF_TRACED
+
+    def enable_sync_tracing(self) -> bool:
+        self.trace()
+        return True
+
+    def detached_cluster(self, kind: str | None, replicas: int | None) -> tuple[str, int]:
+        return "local", replicas or self.replicas or 3
+
+    @property
+    def client_interface(self) -> ClientInterface:
+        return self
 
     @property
     def title_for_people(self) -> str:
@@ -565,86 +362,6 @@ class DescribedSystem(System):
             client.close()
 
 
-class DescribedClient(Client):
-    """Speaks to an object of the client's class, which lives in another process: see `programs/clients.py`."""
-
-    def __init__(self, path: Path, key_prefix: str = "") -> None:
-        self._socket = socket.socket(socket.AF_UNIX)
-        self._path = path
-        self._key_prefix = key_prefix
-
-    def open(self, address: str, timeout_seconds: float) -> None:
-        self._patience_seconds = max(timeout_seconds + _GRACE_SECONDS, timeout_seconds * _PATIENCE)
-        self._reach_process(self._patience_seconds)
-        answer = self._ask({"connect": [address, timeout_seconds]})
-        if "ok" not in answer:
-            raise ConnectionError(next(iter(answer.values())))
-
-    def shared(self) -> list[str]:
-        """Return the names of what all objects of the class share and has remembered operations, instead of `open`."""
-        self._reach_process(_SEARCH_SECONDS)
-        found: list[str] = self._ask({"shared": True}).get("ok", [])
-        return found
-
-    def _reach_process(self, patience_seconds: float) -> None:
-        self._socket.settimeout(patience_seconds)
-        # A socket's path may have 107 characters: this one is short, whatever the folder.
-        folder = os.open(self._path.parent, os.O_RDONLY)
-        try:
-            self._socket.connect(f"/proc/self/fd/{folder}/{self._path.name}")
-        except ConnectionRefusedError as error:
-            raise ConnectionError(ENDED) from error
-        finally:
-            os.close(folder)
-        self._stream = self._socket.makefile("rwb")
-
-    def invoke(self, operation: Operation, request: RequestId) -> Outcome:
-        if operation["f"] == TRANSACTION:
-            self._socket.settimeout(2 * self._patience_seconds)  # after an error it begins with a new connection
-            steps = [[f, self._key_prefix + key, value] for f, key, value in operation["value"]]
-            answer = self._ask({"f": TRANSACTION, "value": steps})
-        else:
-            answer = self._ask({**operation, "key": self._key_prefix + operation["key"]})
-        if "ok" in answer and operation["f"] == TRANSACTION:
-            return Outcome.ok([[f, key.removeprefix(self._key_prefix), value] for f, key, value in answer["ok"]])
-        if "ok" in answer:
-            return Outcome.ok(answer["ok"])
-        return Outcome.fail(answer["fail"]) if "fail" in answer else Outcome.info(answer["info"])
-
-    def role(self) -> str | None:
-        """Return what the class's `role` says, or None if it has none. Raises `OSError` if the replica doesn't answer."""
-        role = self._ask_for({"role": True})
-        return None if role is None else str(role)
-
-    def members(self) -> list[str]:
-        """Return the replicas that count now, as the class's `members` says. Raises `OSError` if the replica doesn't answer."""
-        return [str(name) for name in self._ask_for({"members": True})]
-
-    def change_members(self, f: Literal["join", "leave"], replica: str) -> None:
-        """Call the class's `join` or `leave`. Raises `OSError` if it fails."""
-        self._ask_for({"change": [f, replica]})
-
-    def _ask_for(self, request: Mapping[str, Any]) -> Any:
-        answer = self._ask(request)
-        if "ok" not in answer:
-            raise ConnectionError(next(iter(answer.values())))
-        return answer["ok"]
-
-    def close(self) -> None:
-        self._socket.close()
-
-    def _ask(self, request: Mapping[str, Any]) -> dict[str, Any]:
-        self._stream.write(json.dumps(request).encode() + b"\n")
-        self._stream.flush()
-        try:
-            line = self._stream.readline()
-        except TimeoutError as error:
-            raise TimeoutError(OVERRUN) from error
-        if not line:
-            raise ConnectionError(ENDED)
-        return {key: said if key == "ok" else redact(said)[:_MOST_CHARACTERS] for key, said in json.loads(line).items()}
-
-
 class BadDescription(UnknownName, BadInput):
     """Commands report it as bad input, and campaigns at the line that names the system."""
 
@@ -694,7 +411,7 @@ def _read(path: Path, changed: int) -> type[DescribedSystem]:
     members["client_class"] = client
     members["replicas"] = len(description.replicas or description.addresses) or None
     members["changes_members"] = bool(description.run) and {"members", "join", "leave"} <= (methods or frozenset())
-    members["records_syncs"] = bool(description.run)
+    members["records_syncs"] = members["can_be_watched"] = bool(description.run)
     if description.addresses:
         members |= {"is_attached": True, "begin_run_erases": True}
     return type(path.stem, (DescribedSystem,), {**members, "leader_role": description.leader_role})
@@ -712,7 +429,7 @@ def _refuse_other_files(document: Document) -> None:
         raise document.error(sentence, ("services",))
     options = document.data.get("options")
     for place, word in document.words_in_braces.items():
-        if place[:1] == ("http",) and word in {*_ARGUMENTS, *(options if isinstance(options, dict) else ())}:
+        if place[:1] == ("http",) and word in {*HTTP_ARGUMENTS, *(options if isinstance(options, dict) else ())}:
             raise document.error(f'{{{word}}} is a mapping in YAML: write "{{{word}}}" in quotes', place)
 
 

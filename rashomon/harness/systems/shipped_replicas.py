@@ -47,6 +47,8 @@ class ShippedReplicas(System):
         EXIT_JOURNAL_FAILED: "its disk failed",
     }
     begin_run_erases: ClassVar[bool] = True
+    needs_state_machine = True
+    network_namespaces = "optional"
     most_stored_bytes = (
         512 * 1024**2
     )  # the journal becomes a snapshot again and again, and `rashomon.node.acts` has a limit
@@ -83,6 +85,9 @@ class ShippedReplicas(System):
     @property
     def title_for_people(self) -> str:
         return self.name
+
+    def enable_action_log(self) -> None:
+        self.writes_acts = True
 
     def unsupported_reason(self, machine: type[Machine], functions: Iterable[str] = ()) -> str | None:
         return self.protocol.unsupported_reason(machine, functions)

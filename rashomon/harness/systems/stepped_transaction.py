@@ -20,7 +20,8 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Literal
 
 from rashomon.harness.history.operation_errors import ENDED
-from rashomon.harness.systems.described import DescribedClient, DescribedSystem
+from rashomon.harness.systems.described import DescribedSystem
+from rashomon.harness.systems.described_client import DescribedClient
 from rashomon.node.protocol import Outcome
 
 

@@ -23,7 +23,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, ClassVar, Literal
+from typing import Any, ClassVar, Literal, Protocol
 
 from pydantic import BaseModel, ConfigDict
 
@@ -106,6 +106,25 @@ class SystemOptions(BaseModel):
     model_config = ConfigDict(extra="forbid", frozen=True)
 
 
+class ClientInterface(Protocol):
+    """What is known about the client of a system before it runs. Campaigns are checked against it."""
+
+    @property
+    def client_name(self) -> str:
+        """What messages call the client."""
+
+    @property
+    def methods(self) -> frozenset[str] | None:
+        """The names of the client's methods, or None if they are unknown."""
+
+    @property
+    def problem_of_environment(self) -> str | None:
+        """Why the client cannot work with the current environment variables, or None."""
+
+    def problem_of_call(self, function: str, arguments: int) -> str | None:
+        """Return why the client's method cannot be called with this many arguments, or None."""
+
+
 class System(ABC):
     """The program that all replicas run. Made for one run, with the options of the campaign."""
 
@@ -140,6 +159,21 @@ class System(ABC):
     has crashed, which is a violation."""
     begin_run_erases: ClassVar[bool] = False
     """Whether `begin_run` makes replicas forget an earlier run. If not, the cluster restarts them with empty folders first."""
+    accepts_seeded_bugs: ClassVar[bool] = True
+    """Whether a campaign may list `bugs` for the system. Each bug still decides which protocols it applies to."""
+    needs_state_machine: ClassVar[bool] = False
+    """Whether the system can only run workloads that name a state machine."""
+    redirects_to_leader: ClassVar[bool] = True
+    """Whether clients find the leader without help. If not, they stay with one replica by default, and in `leader` mode the
+    harness tells them who leads."""
+    roles_come_from_client: ClassVar[bool] = False
+    """Whether the role in a replica's status is the client's interpretation, which the harness checks for plausibility."""
+    can_be_watched: ClassVar[bool] = True
+    """Whether the logs and files of its replicas are on this machine, where they can trigger faults."""
+    network_namespaces: ClassVar[Literal["unused", "optional", "required"]] = "unused"
+    """Whether each replica of a local cluster gets its own network namespace. With `optional`, proxies are the fallback."""
+    membership_requirements: ClassVar[str] = ""
+    """What the user has to provide for `changes_members`, for error messages. Empty if the user cannot enable it."""
 
     most_stored_bytes: ClassVar[int | None] = None
     """By one replica, if that is known to be little: then a cluster may keep its folder in memory."""
@@ -164,6 +198,25 @@ class System(ABC):
     def title_for_people(self) -> str:
         """What sentences call the system: `raft`, or the name of the file that describes it."""
         return type(self).__name__
+
+    @property
+    def client_interface(self) -> ClientInterface | None:
+        """The description of a client that may implement only some operations. Workloads leave out the missing ones."""
+        return None
+
+    def enable_action_log(self) -> None:  # noqa: B027
+        """Make the replicas record their actions for the invariant checker, if they can. Called before they start."""
+
+    def enable_sync_tracing(self) -> bool:
+        """Prepare for a simulated power loss, before the replicas start.
+
+        Returns whether their system calls are traced for that purpose, which makes restarts slower.
+        """
+        return False
+
+    def detached_cluster(self, kind: str | None, replicas: int | None) -> tuple[str, int]:
+        """Return the kind and size of the cluster that `rashomon up` starts, given the options that the user passed."""
+        return kind or "docker", replicas or 5
 
     def unsupported_reason(self, machine: type[Machine], functions: Iterable[str] = ()) -> str | None:
         """Return None if the system supports these functions of the state machine, else one sentence: why not."""

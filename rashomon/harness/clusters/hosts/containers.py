@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import IO, Any
 
 from rashomon.faults.cluster import CLIENT, ClusterError, Link, ReplicaState
+from rashomon.faults.cluster_kinds import MAX_DOCKER_REPLICAS
 from rashomon.harness.clusters.children import HOST
 from rashomon.harness.clusters.hosts.docker import compose
 from rashomon.harness.clusters.hosts.docker.engine import Container, Engine, save_log
@@ -39,9 +40,9 @@ class Containers(Host):
 
     def __init__(self, replicas: Sequence[str], repairs: str = "") -> None:
         """`repairs` is the compose project of a command that was killed: its containers are made healthy, and stay."""
-        if len(replicas) > compose.MOST_REPLICAS:
+        if len(replicas) > MAX_DOCKER_REPLICAS:
             raise ClusterError(
-                f"{compose.LARGE_FILE} has {compose.MOST_REPLICAS} replicas, not {len(replicas)}: use fewer, or "
+                f"{compose.LARGE_FILE} has {MAX_DOCKER_REPLICAS} replicas, not {len(replicas)}: use fewer, or "
                 "--cluster local"
             )
         self.replicas = tuple(replicas)

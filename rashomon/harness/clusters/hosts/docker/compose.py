@@ -15,11 +15,11 @@ import yaml
 
 import rashomon
 from rashomon.faults.cluster import ClusterError
+from rashomon.faults.cluster_kinds import MAX_DOCKER_REPLICAS
 from rashomon.harness.clusters.hosts.docker.context import engine_address
 
 FILE, LARGE_FILE = "docker-compose.yml", "docker-compose.nine.yml"
 _REPLICAS_IN_FILE = 5
-MOST_REPLICAS = 9
 """The number of replicas in the large file."""
 PROJECT = "rashomon"
 """The name of the compose project that the harness starts. Containers that run already may have another one."""
@@ -31,7 +31,7 @@ _DOWN_SECONDS = 120
 
 def compose_file(services: Sequence[str] = ()) -> Path:
     """Return the path of the file that has these services: in the checkout of this code, or in the current folder."""
-    large = {f"n{number}" for number in range(_REPLICAS_IN_FILE + 1, MOST_REPLICAS + 1)}
+    large = {f"n{number}" for number in range(_REPLICAS_IN_FILE + 1, MAX_DOCKER_REPLICAS + 1)}
     name = FILE if large.isdisjoint(services) else LARGE_FILE
     for folder in (Path(rashomon.__file__).resolve().parents[1], Path.cwd()):
         if (folder / name).is_file():

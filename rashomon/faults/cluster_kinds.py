@@ -1,0 +1,50 @@
+"""The kinds of clusters, and what each of them can do.
+
+Faults and the harness ask for a trait (`run.cluster_kind.controls_disks`) instead of comparing the name of the cluster.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+MAX_DOCKER_REPLICAS = 9
+"""The number of replicas in the compose files."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class ClusterKind:
+    """The traits of one value of the campaign key `cluster`."""
+
+    has_virtual_time: bool = False
+    """Whether the simulator executes the run, with the settings under `simulation`. Otherwise it takes wall-clock time."""
+    is_deterministic: bool = False
+    """Whether a run repeats exactly, so that it can be shrunk, traced afterwards, and executed on another machine."""
+    controls_messages: bool = False
+    """Whether faults can drop, duplicate and delay single messages."""
+    controls_disks: bool = False
+    """Whether faults can make a disk fail, or erase it without the replica noticing."""
+    can_lose_unsynced_writes: bool = False
+    """Whether a kill can discard the writes that a replica has not synced, provided that the system records its syncs."""
+    reports_protocol_events: bool = False
+    """Whether a fault can be triggered by a step of the protocol, such as sending a message."""
+    runs_on_this_machine: bool = False
+    """Whether the harness starts the cluster's processes itself. They need free ports, can get network namespaces, and their
+    logs and files can be watched."""
+    needs_docker: bool = False
+    """Whether the cluster consists of the containers of Rashomon's own compose file."""
+    max_replicas: int | None = None
+    """The largest cluster of this kind, if the kind has a limit."""
+
+
+CLUSTER_KINDS = {
+    "local": ClusterKind(can_lose_unsynced_writes=True, runs_on_this_machine=True),
+    "docker": ClusterKind(needs_docker=True, max_replicas=MAX_DOCKER_REPLICAS),
+    "simulated": ClusterKind(
+        has_virtual_time=True,
+        is_deterministic=True,
+        controls_messages=True,
+        controls_disks=True,
+        can_lose_unsynced_writes=True,
+        reports_protocol_events=True,
+    ),
+}

@@ -1,0 +1,212 @@
+"""What `rashomon up`, `status` and `down` do differently for each kind of cluster. `detached.py` has the commands."""
+
+from __future__ import annotations
+
+import importlib.util
+import os
+from abc import ABC, abstractmethod
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from rashomon.faults.cluster import ClusterError, ReplicaState
+from rashomon.harness.clusters.cleanup import remove_cluster
+from rashomon.harness.clusters.failed_starts import FailedStart
+from rashomon.harness.clusters.process_ids import is_alive, is_stopped
+from rashomon.harness.clusters.records import ClusterRecord, present_folder, records
+from rashomon.harness.systems.shipped_replicas import ShippedReplicas
+from rashomon.harness.systems.system import Place, System
+
+_SYSTEM = ShippedReplicas("multi-paxos")
+"""Asks replicas for their status, whatever protocol they run."""
+
+
+class DetachedReplica(NamedTuple):
+    """One replica of a running cluster."""
+
+    place: Place
+    address: str
+    """For clients, through the proxy."""
+    state: ReplicaState
+
+    def status(self) -> dict[str, Any] | None:
+        """Return the status that the replica reports; None if it doesn't answer."""
+        return _SYSTEM.status(self.place) if self.state == "up" else None
+
+
+class DetachedKind(ABC):
+    """Finds and stops the clusters of one kind that outlive their command.
+
+    `record` is None for a cluster that `rashomon up` has not started.
+    """
+
+    name: str
+    is_shared = False
+    """Whether all directories share one cluster, so that `down` stops that of another directory only if the kind is named."""
+
+    def check_available(self, other: ClusterRecord | None) -> None:  # noqa: B027
+        """Raise `ClusterError` if no further cluster can be started. `other` is a running cluster of another directory."""
+
+    def remember(self, system: System) -> None:  # noqa: B027
+        """Write the record of a cluster that was just left running, unless its host has done so."""
+
+    def describe_unrecorded(self) -> str | None:
+        """Describe a running cluster that has no record, if there is one."""
+        return None
+
+    @abstractmethod
+    def is_up(self, record: ClusterRecord) -> bool:
+        """Return whether the recorded cluster still exists."""
+
+    @abstractmethod
+    def replicas(self, record: ClusterRecord | None) -> list[DetachedReplica]:
+        """Return the built-in replicas of the cluster."""
+
+    @abstractmethod
+    def stop(self, record: ClusterRecord | None) -> str:
+        """Stop the cluster and remove its data. Returns what was done. Only a shared kind may lack the record."""
+
+
+class DetachedProcesses(DetachedKind):
+    """Processes on this machine. Each directory can have its own cluster."""
+
+    name = "local"
+
+    def is_up(self, record: ClusterRecord) -> bool:
+        return record.is_alive
+
+    def replicas(self, record: ClusterRecord | None) -> list[DetachedReplica]:
+        if record is None:
+            return []
+        ports, token = record.facts["ports"], record.facts["token"]
+        found = []
+        for replica in record.facts["replicas"]:
+            state = replica_state(record, replica)
+            place = Place(replica, "127.0.0.1", ports[replica], ports[f"{replica} control"], token=token)
+            found.append(DetachedReplica(place, f"http://127.0.0.1:{ports[f'client->{replica}']}", state))
+        return found
+
+    def stop(self, record: ClusterRecord | None) -> str:
+        assert record is not None
+        stopped = record.stop_children()
+        remove_cluster(record)
+        if "addresses" in record.facts:
+            return "Rashomon's own processes are stopped; the replicas run on, since it had not started them"
+        return f"stopped {stopped} processes of the local cluster and removed their data"
+
+
+class DetachedContainers(DetachedKind):
+    """The containers of docker-compose.yml. Their ports are fixed, so a machine has at most one such cluster."""
+
+    name = "docker"
+    is_shared = True
+
+    def check_available(self, other: ClusterRecord | None) -> None:
+        if not _find_containers():
+            return
+        folders = _folders_of_containers()
+        owner = describe_origin(other) if other else f"containers of {_list_files(folders)}" if folders else ""
+        there = other.folder if other else "" if _is_here(folders) else next(iter(folders), "")
+        raise ClusterError(
+            f"a docker cluster is up already{f' ({owner})' if owner else ''}, and as its ports are fixed, a machine can have "
+            f"only one: call `rashomon down --cluster docker`{f' in {there}' if there else ''}, or add --cluster local"
+        )
+
+    def remember(self, system: System) -> None:
+        self._forget()
+        facts = {
+            "folder": present_folder(),
+            "title": system.title_for_people,
+            "token": _find_containers()[0].place.token,
+        }
+        ClusterRecord(f"docker-{os.getpid()}", self.name, None, facts=facts).save()
+
+    def describe_unrecorded(self) -> str | None:
+        if not _find_containers():
+            return None
+        return f"the containers of {_list_files(_folders_of_containers())}, which `rashomon up` has not started"
+
+    def is_up(self, record: ClusterRecord) -> bool:
+        """Return whether the containers are still those that `rashomon up` has started, and not removed or made anew since."""
+        try:
+            return record.facts.get("token") in {replica.place.token for replica in _find_containers()}
+        except ClusterError:  # the engine isn't running, so they aren't either
+            return False
+
+    def replicas(self, record: ClusterRecord | None) -> list[DetachedReplica]:
+        return _find_containers()
+
+    def stop(self, record: ClusterRecord | None) -> str:
+        from rashomon.harness.clusters.hosts.containers import remove_containers
+
+        done = remove_containers()
+        self._forget()
+        return done
+
+    def _forget(self) -> None:
+        for record in records():
+            if record.kind == self.name and record.owner is None:
+                record.remove()
+
+
+DETACHED_KINDS = {kind.name: kind for kind in (DetachedProcesses(), DetachedContainers())}
+
+
+def kind_without_record() -> DetachedKind | None:
+    """Return the kind of a cluster that belongs to this directory although `rashomon up` has not started it."""
+    return DETACHED_KINDS[DetachedContainers.name] if _is_here(_folders_of_containers()) else None
+
+
+def describe_foreign_containers() -> list[str]:
+    """Return a line about the containers of other directories, if there are any."""
+    folders = _folders_of_containers()
+    return (
+        [f"not of this folder: the containers of {_list_files(folders)} (--cluster docker means them)"]
+        if folders
+        else []
+    )
+
+
+def describe_origin(record: ClusterRecord | FailedStart) -> str:
+    return f"{record.title}, started in {record.folder or 'an unknown folder'}"
+
+
+def replica_state(record: ClusterRecord, replica: str) -> ReplicaState:
+    if "compose_project" in record.facts:
+        from rashomon.harness.clusters.hosts.compose_services import state_of_container
+
+        return state_of_container(record, replica)
+    process = record.children[replica]
+    return "down" if not is_alive(process) else "paused" if is_stopped(process.pid) else "up"
+
+
+def _find_containers() -> list[DetachedReplica]:
+    from rashomon.harness.clusters.hosts.containers import running_replicas
+
+    return [
+        DetachedReplica(place, f"http://127.0.0.1:{port}", container.state)
+        for place, container, port in running_replicas()
+    ]
+
+
+def _folders_of_containers() -> list[str]:
+    """Return the folders of the docker-compose.yml files that have containers; none without a Docker engine."""
+    if importlib.util.find_spec("docker") is None:
+        return []
+    from rashomon.harness.clusters.hosts.docker.engine import Engine
+
+    try:
+        with Engine() as engine:
+            return engine.folders()
+    except ClusterError:  # nobody has asked for Docker
+        return []
+
+
+def _is_here(folders: Iterable[str]) -> bool:
+    """Return whether this is one of the folders, or lies in one, where `docker compose` finds its file as well."""
+    here = Path(os.path.realpath(present_folder()))
+    return any(here.is_relative_to(os.path.realpath(folder)) for folder in folders if folder)
+
+
+def _list_files(folders: Iterable[str]) -> str:
+    return " and ".join(str(Path(folder) / "docker-compose.yml") for folder in folders) or "docker-compose.yml"

@@ -1,0 +1,105 @@
+"""The client of a described system: forwards operations over a Unix socket to the process that runs the user's class."""
+
+from __future__ import annotations
+
+import json
+import os
+import socket
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any, Literal
+
+from rashomon.harness.history.operation_errors import ENDED, OVERRUN
+from rashomon.harness.history.operations import TRANSACTION
+from rashomon.harness.systems.client import Client, RequestId
+from rashomon.harness.systems.redact import redact
+from rashomon.node.machine import Operation
+from rashomon.node.protocol import Outcome
+
+_GRACE_SECONDS = 0.2
+_PATIENCE = 1.5
+"""How many times its own limit a library may take, but at least the grace: its own error says more than the harness's."""
+_SEARCH_SECONDS = 10.0
+"""For the search for what clients remember together."""
+_MOST_CHARACTERS = 300
+"""Of an error."""
+
+
+class DescribedClient(Client):
+    """Speaks to an object of the client's class, which lives in another process: see `programs/clients.py`."""
+
+    def __init__(self, path: Path, key_prefix: str = "") -> None:
+        self._socket = socket.socket(socket.AF_UNIX)
+        self._path = path
+        self._key_prefix = key_prefix
+
+    def open(self, address: str, timeout_seconds: float) -> None:
+        self._patience_seconds = max(timeout_seconds + _GRACE_SECONDS, timeout_seconds * _PATIENCE)
+        self._reach_process(self._patience_seconds)
+        answer = self._ask({"connect": [address, timeout_seconds]})
+        if "ok" not in answer:
+            raise ConnectionError(next(iter(answer.values())))
+
+    def shared(self) -> list[str]:
+        """Return the names of what all objects of the class share and has remembered operations, instead of `open`."""
+        self._reach_process(_SEARCH_SECONDS)
+        found: list[str] = self._ask({"shared": True}).get("ok", [])
+        return found
+
+    def _reach_process(self, patience_seconds: float) -> None:
+        self._socket.settimeout(patience_seconds)
+        # A socket's path may have 107 characters: this one is short, whatever the folder.
+        folder = os.open(self._path.parent, os.O_RDONLY)
+        try:
+            self._socket.connect(f"/proc/self/fd/{folder}/{self._path.name}")
+        except ConnectionRefusedError as error:
+            raise ConnectionError(ENDED) from error
+        finally:
+            os.close(folder)
+        self._stream = self._socket.makefile("rwb")
+
+    def invoke(self, operation: Operation, request: RequestId) -> Outcome:
+        if operation["f"] == TRANSACTION:
+            self._socket.settimeout(2 * self._patience_seconds)  # after an error it begins with a new connection
+            steps = [[f, self._key_prefix + key, value] for f, key, value in operation["value"]]
+            answer = self._ask({"f": TRANSACTION, "value": steps})
+        else:
+            answer = self._ask({**operation, "key": self._key_prefix + operation["key"]})
+        if "ok" in answer and operation["f"] == TRANSACTION:
+            return Outcome.ok([[f, key.removeprefix(self._key_prefix), value] for f, key, value in answer["ok"]])
+        if "ok" in answer:
+            return Outcome.ok(answer["ok"])
+        return Outcome.fail(answer["fail"]) if "fail" in answer else Outcome.info(answer["info"])
+
+    def role(self) -> str | None:
+        """Return what the class's `role` says, or None if it has none. Raises `OSError` if the replica doesn't answer."""
+        role = self._ask_for({"role": True})
+        return None if role is None else str(role)
+
+    def members(self) -> list[str]:
+        """Return the replicas that count now, as the class's `members` says. Raises `OSError` if the replica doesn't answer."""
+        return [str(name) for name in self._ask_for({"members": True})]
+
+    def change_members(self, f: Literal["join", "leave"], replica: str) -> None:
+        """Call the class's `join` or `leave`. Raises `OSError` if it fails."""
+        self._ask_for({"change": [f, replica]})
+
+    def _ask_for(self, request: Mapping[str, Any]) -> Any:
+        answer = self._ask(request)
+        if "ok" not in answer:
+            raise ConnectionError(next(iter(answer.values())))
+        return answer["ok"]
+
+    def close(self) -> None:
+        self._socket.close()
+
+    def _ask(self, request: Mapping[str, Any]) -> dict[str, Any]:
+        self._stream.write(json.dumps(request).encode() + b"\n")
+        self._stream.flush()
+        try:
+            line = self._stream.readline()
+        except TimeoutError as error:
+            raise TimeoutError(OVERRUN) from error
+        if not line:
+            raise ConnectionError(ENDED)
+        return {key: said if key == "ok" else redact(said)[:_MOST_CHARACTERS] for key, said in json.loads(line).items()}
