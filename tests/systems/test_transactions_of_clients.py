@@ -11,7 +11,8 @@ import pytest
 from inline_snapshot import snapshot
 
 from rashomon.harness.cli.check_client import useless_operation
-from rashomon.harness.systems.programs.clients import NO_ROLLBACK, Session, load_class
+from rashomon.harness.history.operation_errors import NO_ROLLBACK
+from rashomon.harness.systems.programs.clients import Session, load_class
 from tests.support.snapshots import wording
 
 DATABASE = """

@@ -2,19 +2,15 @@
 
 from __future__ import annotations
 
-import re
 import time
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters.replicas import ReplicaSet
 from rashomon.harness.clusters.waiting import POLL_SECONDS
+from rashomon.harness.history.operation_errors import OperationError
 from rashomon.harness.systems.death import last_lines
 
 _MISTAKEN_SECONDS = 5.0
-_UNREADABLE = re.compile(r"\(mistake in |`role` got status [34]")
-"""In errors that waiting doesn't mend. A status from 500 on may be that of a replica that is starting."""
-_STATUS = re.compile(r"\bstatus \d{3}\b")
-"""In an error that was an answer."""
 _MANY_REPLICAS = 5
 
 
@@ -47,7 +43,7 @@ def wait_until_healthy(replicas: ReplicaSet, deadline: float) -> None:
             if not replicas.system.is_ready(replicas.places[replica])
         }
         missing = list(errors)
-        unreadable = [replica for replica, error in errors.items() if _UNREADABLE.search(error)]
+        unreadable = [replica for replica, error in errors.items() if _is_permanent(OperationError.parse(error))]
         roles = (
             [(replicas.status(replica) or {}).get("role") for replica in replicas.names] if replicas.leader_role else []
         )
@@ -63,13 +59,18 @@ def wait_until_healthy(replicas: ReplicaSet, deadline: float) -> None:
         if time.monotonic() > deadline:
             lacking = f"no replica became {replicas.leader_role}, only {', '.join(sorted(set(map(str, roles))))}"
             if missing:
-                has_answered = _STATUS.search(errors[missing[0]])
+                has_answered = OperationError.parse(errors[missing[0]]).http_status is not None
                 what = "gave no usable answer" if has_answered else "did not answer"
                 lacking = f"{', '.join(missing)} {what}{_why_silent(replicas, missing[0])}"
             if (count := len(replicas.names)) > _MANY_REPLICAS:
                 lacking += f"; this machine may be too slow for {count} replicas: use fewer, or raise their timeouts"
             raise ClusterError(f"the cluster was not healthy within {replicas.ready_seconds:.0f} s: {lacking}")
         time.sleep(POLL_SECONDS)
+
+
+def _is_permanent(error: OperationError) -> bool:
+    """Return whether waiting cannot fix the error. A status of 500 or more may come from a replica that is still starting."""
+    return error.is_mistake or 300 <= (error.role_status or 0) < 500
 
 
 def _why_silent(replicas: ReplicaSet, replica: str) -> str:

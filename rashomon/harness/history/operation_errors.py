@@ -35,6 +35,7 @@ TOO_EARLY = "though `timeout` is"
 _CANNOT_CONNECT = "cannot connect"
 _MISTAKE = "mistake in "
 _STATUS = "status"
+_ROLE_STATUS = f"`role` got {_STATUS}"
 
 _CONNECT_PREFIX = re.compile(rf"(?:NotDone: )?{_CANNOT_CONNECT}: ")
 _ERROR = re.compile(
@@ -42,6 +43,8 @@ _ERROR = re.compile(
     re.DOTALL,
 )
 _STATUS_MESSAGE = re.compile(rf"({_STATUS} \d{{3}})(?:: )?(.*)", re.DOTALL)
+_ANY_STATUS = re.compile(rf"\b{_STATUS} (\d{{3}})\b")
+_ANY_ROLE_STATUS = re.compile(rf"{_ROLE_STATUS} (\d{{3}})")
 
 # These match the names of exceptions, which come from Python and from the libraries of clients.
 _NETWORK_ERROR = re.compile(r"time(d )?out|connect|refused|reset|broken ?pipe|no answer", re.IGNORECASE)
@@ -114,6 +117,16 @@ class OperationError(NamedTuple):
         return self._contains(NO_ROLLBACK)
 
     @property
+    def http_status(self) -> int | None:
+        """The status of the HTTP response that caused the error; None if there was no such response."""
+        return self._find_number(_ANY_STATUS)
+
+    @property
+    def role_status(self) -> int | None:
+        """The same, only if the request was the operation `role` of a system that is described under `http`."""
+        return self._find_number(_ANY_ROLE_STATUS)
+
+    @property
     def follows_unread_response(self) -> bool:
         """Whether `http.client` rejected the request because the response to an earlier one had not been read."""
         return self.name in _UNREAD_RESPONSE_ERRORS
@@ -134,6 +147,10 @@ class OperationError(NamedTuple):
     def _contains(self, phrase: str) -> bool:
         return phrase in self.name or phrase in self.message
 
+    def _find_number(self, pattern: re.Pattern[str]) -> int | None:
+        found = pattern.search(self.name) or pattern.search(self.message)
+        return int(found[1]) if found else None
+
 
 def connect_failure(reason: str) -> str:
     """Return the stored error of an operation for which no connection could be opened."""
@@ -146,6 +163,11 @@ def is_connect_failure(text: str | None) -> bool:
     Unlike `OperationError.while_connecting`, this leaves out an HTTP client that fails to reopen an idle connection.
     """
     return text is not None and text.startswith(_CANNOT_CONNECT)
+
+
+def unexpected_status(status: int, is_role: bool = False) -> str:
+    """Return how the message begins if an HTTP response has a status that the system's file gives no result for."""
+    return f"{_ROLE_STATUS if is_role else _STATUS} {status}"
 
 
 def early_timeout(seconds: float, timeout_seconds: float) -> str:

@@ -37,6 +37,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
+from rashomon.harness.history.operation_errors import OperationError, connect_failure
 from rashomon.harness.systems.programs.clients import describe
 from rashomon.node.machine import Operation
 from rashomon.node.protocol import Outcome
@@ -97,7 +98,7 @@ class Connections:
                 client.open(self._addresses[replica], self._timeout_seconds)
             except Exception as error:
                 _close(client)
-                return Outcome.fail(f"cannot connect: {_reason(error, client)}")
+                return Outcome.fail(connect_failure(_reason(error, client)))
             self._open[replica] = client
         try:
             outcome = client.invoke(operation, request)
@@ -119,5 +120,5 @@ def _close(client: Client) -> None:
 
 def _reason(error: Exception, client: Client) -> str:
     if type(client).__module__.startswith("rashomon."):  # its errors aren't those of a user's file
-        return f"{type(error).__name__}: {str(error) or 'no reason given'}"[:_MOST_CHARACTERS]
+        return str(OperationError(type(error).__name__, str(error) or "no reason given"))[:_MOST_CHARACTERS]
     return describe(error, type(client))[0][:_MOST_CHARACTERS]

@@ -24,6 +24,7 @@ from urllib.parse import urlsplit
 import requests
 from requests.adapters import BaseAdapter
 
+from rashomon.harness.history.operation_errors import connect_failure
 from rashomon.harness.systems.client import Client, Connect, RequestId
 from rashomon.node.machine import Operation
 from rashomon.node.protocol import Outcome
@@ -74,7 +75,7 @@ class HttpClient(Client):
             return Outcome.info(f"no answer within {self._timeout_seconds:g} s")
         except NotConnected as error:
             refused = isinstance(error.__cause__, ConnectionRefusedError)
-            return Outcome.fail(REFUSED) if refused else Outcome.info(f"cannot connect: {error}")
+            return Outcome.fail(REFUSED) if refused else Outcome.info(connect_failure(str(error)))
         except requests.RequestException as error:
             return Outcome.info(str(error))
         return _parse_answer(number, response.status_code, response.content)

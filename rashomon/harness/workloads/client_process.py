@@ -32,10 +32,11 @@ from typing import Any, NamedTuple, TypeVar
 
 from rashomon.faults.randomness import rng_for
 from rashomon.harness.history.events import Event
+from rashomon.harness.history.operation_errors import is_connect_failure
 from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.spec import ClientsSpec
 from rashomon.harness.workloads.pacing import Pace, client_of, next_process
-from rashomon.harness.workloads.replica_activity import CANNOT_CONNECT, ReplicaActivity
+from rashomon.harness.workloads.replica_activity import ReplicaActivity
 from rashomon.harness.workloads.workload import Memory, Workload, keys_of
 from rashomon.node.machine import Operation
 from rashomon.node.protocol import Outcome
@@ -120,7 +121,7 @@ class ReplicaSelector:
 
     def record(self, outcome: Outcome) -> None:
         """Update the choice after an attempt. After a failure: follow the leader hint, else take the next replica."""
-        self._unconnected = self._unconnected + 1 if (outcome.error or "").startswith(CANNOT_CONNECT) else 0
+        self._unconnected = self._unconnected + 1 if is_connect_failure(outcome.error) else 0
         if outcome.type == "ok":
             self._failures = 0
             return

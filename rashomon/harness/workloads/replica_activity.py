@@ -5,10 +5,9 @@ from __future__ import annotations
 import re
 import threading
 
+from rashomon.harness.history.operation_errors import is_connect_failure
 from rashomon.node.protocol import Outcome
 
-CANNOT_CONNECT = "cannot connect"
-"""How the error of an attempt begins if no connection could be opened (`rashomon.harness.systems.client`)."""
 _MAX_ERRORS_PER_REPLICA = 20
 _FAULT_MARGIN_NS = 250_000_000
 """A fault may take effect this long before the run notices that it is active."""
@@ -16,7 +15,7 @@ _FAULT_MARGIN_NS = 250_000_000
 
 def is_unreachable(outcome: Outcome) -> bool:
     """Return whether an attempt got no response from the replica."""
-    return outcome.type == "info" or (outcome.error or "").startswith(CANNOT_CONNECT)
+    return outcome.type == "info" or is_connect_failure(outcome.error)
 
 
 class ReplicaActivity:

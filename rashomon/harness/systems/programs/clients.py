@@ -68,13 +68,18 @@ from collections.abc import Iterator
 from contextlib import suppress
 from http.client import ImproperConnectionState
 from pathlib import Path
-from types import TracebackType
-from typing import Any
+from types import SimpleNamespace, TracebackType
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING or __package__:
+    from rashomon.harness.history import operation_errors
+else:  # this Python may not have Rashomon installed
+    operation_errors = SimpleNamespace(
+        **runpy.run_path(str(Path(__file__).resolve().parents[2] / "history/operation_errors.py"))
+    )
 
 PROBE_KEY = "rashomon-probe"
 """A key that no workload uses: reading it shows whether a replica answers."""
-
-NO_ROLLBACK = "`transaction` has kept what it wrote before an error: let it send ROLLBACK, never COMMIT"
 
 _MISTAKES = (
     ArithmeticError,
@@ -203,12 +208,12 @@ class Session:
             is_listed = _is_listed(error, self.client)
             seconds = time.monotonic() - began
             is_early = _is_timeout(error) and seconds < _TOO_EARLY * self.address[1]
-            early = f"it came after {seconds:.3f} s, though `timeout` is {self.address[1]:g} s" if is_early else ""
+            early = operation_errors.early_timeout(seconds, self.address[1]) if is_early else ""
             text, is_mistake = describe(error, self.kind, is_listed, early)
             if "connect" in request:
                 return json.dumps({"fail": text})
             if steps is not None and self.client is None:
-                return json.dumps({"fail": f"cannot connect: {text}"})
+                return json.dumps({"fail": operation_errors.connect_failure(text)})
             if steps is not None and not is_listed:
                 self._close_client()  # the connection may be broken
                 is_listed = self.rollback.works is True and not steps.all_taken
@@ -245,7 +250,7 @@ class Session:
             self._connect()
             self.rollback.find_out(self, written)
         if self.rollback.works is False:
-            raise ValueError(NO_ROLLBACK)
+            raise ValueError(operation_errors.NO_ROLLBACK)
         self._connect()
         done = self.call("transaction", steps)
         if not steps.all_taken:
@@ -325,11 +330,7 @@ def _is_timeout(error: BaseException | None) -> bool:
 def describe(error: BaseException, kind: Any, is_listed: bool = False, mistake: str = "") -> tuple[str, bool]:
     """Return the error in words, and whether it is a mistake of the client's class `kind`, by the table above.
 
-    `mistake` says why it is one whatever its class.
-
-        IndexError (mistake in client.py:14): list index out of range
-        RuntimeError (client.py:45): status 500
-        ConnectionRefusedError: [Errno 111] Connection refused
+    `mistake` says why it is one whatever its class. `rashomon.harness.history.operation_errors` defines the format.
 
     The place is the last line that was reached in the client's own file, or in one beside it.
     """
@@ -351,13 +352,11 @@ def describe(error: BaseException, kind: Any, is_listed: bool = False, mistake: 
     else:
         is_python_own = type(error).__module__ == "builtins" and isinstance(error, _MISTAKES)
         is_mistake = is_python_own and not (was_raised and is_listed and own)
-    name, text = type(error).__name__, mistake or str(error)
-    if is_mistake:
-        name += f" (mistake in {_place(own, file)})"
-        text += _unread(error, own)
-    elif own and not isinstance(error, OSError) and not _is_http(file):
-        name += f" ({_place(own, file)})"
-    return f"{name}: {text}".strip(": ")[:3000], is_mistake
+    message = (mistake or str(error)) + (_unread(error, own) if is_mistake else "")
+    has_place = is_mistake or (own and not isinstance(error, OSError) and not _is_http(file))
+    place = _place(own, file) if has_place else ""
+    described = operation_errors.OperationError(type(error).__name__, message, place, is_mistake)
+    return str(described).strip(": ")[:3000], is_mistake
 
 
 def _steps(error: BaseException) -> list[TracebackType]:

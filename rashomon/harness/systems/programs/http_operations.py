@@ -7,10 +7,20 @@ the options of the system as `options`. The process that runs this file imports 
 import json
 import os
 import re
+import runpy
 import select
 from http.client import HTTPConnection, HTTPException
-from typing import Any
+from pathlib import Path
+from types import SimpleNamespace
+from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
+
+if TYPE_CHECKING or __package__:
+    from rashomon.harness.history import operation_errors
+else:  # this Python may not have Rashomon installed
+    operation_errors = SimpleNamespace(
+        **runpy.run_path(str(Path(__file__).resolve().parents[2] / "history/operation_errors.py"))
+    )
 
 _WORD = re.compile(r"\$\{(\w+)\}|\$(\w+)|\{(\w+)\}")
 
@@ -36,15 +46,7 @@ class HttpOperations:
     def role(self) -> Any:
         """Return the role, if the description says how to ask for it. Else any answer shows that the replica is up."""
         if "role" in self.options["operations"]:
-            try:
-                return self.request("role", {})
-            except (RuntimeError, NotDone) as error:
-                if found := re.match(r"status (\d+)", str(error)):
-                    raise RuntimeError(
-                        f"`role` got {found[0]}, which is not in its `results`: let them say what it means, as in "
-                        f"`results: {{{found[1]}: follower}}`, or mend the request{str(error)[found.end() :]}"
-                    ) from error
-                raise
+            return self.request("role", {})
         self.connection.request("GET", "/", headers=self.headers({}, self.options["options"]))
         try:
             self.connection.getresponse().read()
@@ -79,15 +81,24 @@ class HttpOperations:
         text = response.read()
         if str(response.status) in operation["results"]:
             return operation["results"][str(response.status)]
-        if response.status in self.options["not_done"]:
-            raise NotDone(f"status {response.status}")
-        if response.status >= 300:
-            # The harness replaces passwords in it, and then shortens it more: so none is cut in the middle.
-            raise RuntimeError(f"status {response.status}: {text[:2000].decode('utf-8', 'replace')}")
+        if response.status in self.options["not_done"] or response.status >= 300:
+            raise self.status_error(function, response.status, text)
         result: Any = json.loads(text) if operation["result"] is not None else None
         for part in (operation["result"] or "").split("."):
             result = result[part] if part else result
         return result
+
+    def status_error(self, function: str, status: int, body: bytes) -> Exception:
+        """Return the exception for a response whose status has no result."""
+        is_not_done = status in self.options["not_done"]
+        # The harness replaces passwords in it, and then shortens it more: so none is cut in the middle.
+        quoted = "" if is_not_done else f": {body[:2000].decode('utf-8', 'replace')}"
+        if function == "role":
+            return RuntimeError(
+                f"{operation_errors.unexpected_status(status, is_role=True)}, which is not in its `results`: let them say "
+                f"what it means, as in `results: {{{status}: follower}}`, or mend the request{quoted}"
+            )
+        return (NotDone if is_not_done else RuntimeError)(operation_errors.unexpected_status(status) + quoted)
 
     def headers(self, own: dict[str, str], values: dict[str, Any]) -> dict[str, bytes]:
         """Return the headers of a request, with the values of environment variables, options and arguments."""
@@ -112,7 +123,7 @@ class HttpOperations:
         try:
             self.connection.connect()
         except OSError as error:
-            raise NotDone(f"cannot connect: {type(error).__name__}: {error}") from error
+            raise NotDone(operation_errors.connect_failure(f"{type(error).__name__}: {error}")) from error
 
 
 def _text(value: Any) -> str:
