@@ -10,8 +10,8 @@ import pytest
 from rashomon.harness.checkers.checker import Limits
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.linearizable import Linearizable
-from rashomon.harness.checkers.linearizable.fast import register as near_linear
 from rashomon.harness.checkers.models.register import Register
+from rashomon.harness.checkers.models.register import fast as near_linear
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations, set_positions_by_time
 from tests.support.brute import linearizable, linearizable_register_history, make_invalid, operation

@@ -15,7 +15,12 @@ from rashomon.harness.history.operations import HistoryOperation, set_positions_
 from tests.support import ROOT
 from tests.support.brute import operation
 
-FILES = [ROOT / "docs" / "checker.md", *sorted((ROOT / "harness" / "checkers" / "linearizable").rglob("*.py"))]
+CHECKERS = ROOT / "harness" / "checkers"
+FILES = [
+    ROOT / "docs" / "checker.md",
+    *sorted((CHECKERS / "linearizable").rglob("*.py")),
+    *sorted((CHECKERS / "models").rglob("*.py")),
+]
 BAR = re.compile(r" +(?:(\w+): )?(\w+)(?: (?!->)([^|]+?))?(?: -> ([^|]+?))?(: false)? +(\|(?:=+\||\.{3,})).*")
 """Owner, function, value, result, whether it failed, and the bar; for example `dequeue -> 1    |===|   a remark`."""
 MODEL_OF = {
@@ -35,7 +40,11 @@ def drawings() -> list[Any]:
         for paragraph in re.split(r"\n\s*\n", file.read_text()):
             bars = [match for line in paragraph.splitlines() if (match := BAR.fullmatch(line))]
             if bars and "linearizable" in paragraph:
-                found.append(pytest.param(bars, "not linearizable" not in paragraph, id=f"{file.name}, {bars[0][2]}"))
+                found.append(
+                    pytest.param(
+                        bars, "not linearizable" not in paragraph, id=f"{file.parent.name}/{file.name}, {bars[0][2]}"
+                    )
+                )
     return found
 
 

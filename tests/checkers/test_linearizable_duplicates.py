@@ -12,12 +12,13 @@ from rashomon.harness.checkers.checker import Limits
 from rashomon.harness.checkers.limits import Budget, Stopped
 from rashomon.harness.checkers.linearizable.decide import decide
 from rashomon.harness.checkers.linearizable.decision import Decision
-from rashomon.harness.checkers.linearizable.fast import FastAlgorithm, duplicates
-from rashomon.harness.checkers.linearizable.fast.duplicates import match_duplicates
+from rashomon.harness.checkers.linearizable.fast import FastAlgorithm
 from rashomon.harness.checkers.linearizable.linearization import find_linearization, verify_linearization
 from rashomon.harness.checkers.linearizable.search import SearchProgress, search_any, take_turns
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.queue import Queue, Stack
+from rashomon.harness.checkers.models.shared import duplicates
+from rashomon.harness.checkers.models.shared.duplicates import match_duplicates
 from rashomon.harness.history.operations import HistoryOperation, set_positions_by_time
 from tests.support.brute import linearizable, operation
 from tests.support.histories import history_with_one_error, linearizable_history

@@ -11,11 +11,11 @@ import pytest
 from rashomon.harness.checkers.checker import Limits
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.linearizable.decide import decide
-from rashomon.harness.checkers.linearizable.fast import kv_states
-from rashomon.harness.checkers.linearizable.fast.kv_states import LookaheadModel, with_lookahead
 from rashomon.harness.checkers.linearizable.linearization import verify_linearization
 from rashomon.harness.checkers.linearizable.search import search_any, take_turns
 from rashomon.harness.checkers.models.kv import KeyValue
+from rashomon.harness.checkers.models.kv import merged_states as kv_states
+from rashomon.harness.checkers.models.kv.merged_states import LookaheadModel, with_lookahead
 from rashomon.harness.history.operations import HistoryOperation, set_positions_by_time
 from rashomon.harness.history.values import canonical
 from tests.support.brute import linearizable, operation

@@ -14,11 +14,7 @@ from rashomon.harness.checkers.limits import Budget, Stopped
 from rashomon.harness.checkers.linearizable.decide import decide
 from rashomon.harness.checkers.linearizable.explain.counterexample import prefix_until
 from rashomon.harness.checkers.linearizable.linearization import verify_linearization
-from rashomon.harness.checkers.linearizable.queue_search import search_queue
 from rashomon.harness.checkers.linearizable.search import SearchProgress, SearchResult, Turns, search_any, take_turns
-from rashomon.harness.checkers.linearizable.sequence_search import search_sequence
-from rashomon.harness.checkers.linearizable.set_search import search_set
-from rashomon.harness.checkers.linearizable.stack_search import search_stack
 from rashomon.harness.checkers.models.counter import Counter as Counting
 from rashomon.harness.checkers.models.kv import KeyValue
 from rashomon.harness.checkers.models.lock import Lock
@@ -26,8 +22,12 @@ from rashomon.harness.checkers.models.log import Log
 from rashomon.harness.checkers.models.mailbox import Mailbox
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.queue import Queue, Stack
+from rashomon.harness.checkers.models.queue.search import search_queue
 from rashomon.harness.checkers.models.register import Register
 from rashomon.harness.checkers.models.set import Set
+from rashomon.harness.checkers.models.set.search import search_set
+from rashomon.harness.checkers.models.shared.sequence_search import search_sequence
+from rashomon.harness.checkers.models.stack.search import search_stack
 from rashomon.harness.history.operations import HistoryOperation, set_positions_by_time
 from tests.support.brute import linearizable, linearizable_register_history, operation
 from tests.support.soundness import history_count, report

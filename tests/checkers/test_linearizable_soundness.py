@@ -10,11 +10,11 @@ import pytest
 from rashomon.harness.checkers.checker import Limits
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.linearizable.decide import decide
-from rashomon.harness.checkers.linearizable.fast import failed_cas, register
-from rashomon.harness.checkers.linearizable.fast.windows import WithInitialState, split_into_windows
 from rashomon.harness.checkers.linearizable.search import search_any, take_turns
 from rashomon.harness.checkers.models.model import Model
-from rashomon.harness.checkers.models.register import Register
+from rashomon.harness.checkers.models.register import Register, failed_cas
+from rashomon.harness.checkers.models.register import fast as register
+from rashomon.harness.checkers.models.register.windows import WithInitialState, split_into_windows
 from rashomon.harness.history.operations import HistoryOperation, set_positions_by_time
 from tests.support.brute import (
     linearizable,

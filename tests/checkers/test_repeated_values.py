@@ -8,11 +8,11 @@ import pytest
 
 from rashomon.harness.checkers.checker import Limits
 from rashomon.harness.checkers.limits import Budget
-from rashomon.harness.checkers.linearizable import last_operations
-from rashomon.harness.checkers.linearizable.fast.stale_value import find_stale_value
 from rashomon.harness.checkers.linearizable.search import SearchProgress
 from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.checkers.models.model import Model
+from rashomon.harness.checkers.models.shared import last_operations
+from rashomon.harness.checkers.models.shared.stale_value import find_stale_value
 from rashomon.harness.history.formats.python import record_from
 from rashomon.harness.history.operations import HistoryOperation
 from tests.support.every_order import JsonOperation, has_order, service

@@ -17,10 +17,10 @@ from rashomon.harness.checkers.checker import Limits
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.linearizable import Linearizable
 from rashomon.harness.checkers.linearizable.decide import decide, search
-from rashomon.harness.checkers.linearizable.fast import revisions
 from rashomon.harness.checkers.linearizable.linearization import verify_linearization
 from rashomon.harness.checkers.linearizable.search import SearchProgress
 from rashomon.harness.checkers.models.revisions import Revisions
+from rashomon.harness.checkers.models.revisions import fast as revisions
 from rashomon.harness.cli.main import main
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations, set_positions_by_time
 from rashomon.node.machines.kv import json_equal

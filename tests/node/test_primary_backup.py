@@ -11,7 +11,7 @@ import pytest
 from rashomon.harness.campaign.checks import check_options
 from rashomon.harness.campaign.load import Overrides, load_campaign
 from rashomon.harness.checkers.checker import Limits, run_checker
-from rashomon.harness.checkers.single_pass.mailbox import MailboxChecker
+from rashomon.harness.checkers.models.mailbox.single_pass import MailboxChecker
 from rashomon.harness.explore.simulate_and_check import check_run
 from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec import RunSpec

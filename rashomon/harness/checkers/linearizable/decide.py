@@ -10,28 +10,30 @@ from typing import Literal
 
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.linearizable.decision import Contradiction, Decision, Undecided
-from rashomon.harness.checkers.linearizable.fast import FAST_ALGORITHMS, register, revisions
-from rashomon.harness.checkers.linearizable.fast.duplicates import match_duplicates
-from rashomon.harness.checkers.linearizable.fast.element import find_failing_operation
-from rashomon.harness.checkers.linearizable.fast.kv import KeyAsRegister, as_register
-from rashomon.harness.checkers.linearizable.fast.kv_states import with_lookahead
-from rashomon.harness.checkers.linearizable.fast.set import split_by_element
-from rashomon.harness.checkers.linearizable.fast.stale_value import find_stale_value
-from rashomon.harness.checkers.linearizable.fast.windows import WithInitialState, split_into_windows
-from rashomon.harness.checkers.linearizable.last_operations import search_last_operations
-from rashomon.harness.checkers.linearizable.queue_search import search_queue
+from rashomon.harness.checkers.linearizable.fast import FAST_ALGORITHMS
 from rashomon.harness.checkers.linearizable.search import SearchProgress, SearchResult, search_any, take_turns
-from rashomon.harness.checkers.linearizable.sequence_search import search_sequence
-from rashomon.harness.checkers.linearizable.set_search import search_set
-from rashomon.harness.checkers.linearizable.stack_search import search_stack
 from rashomon.harness.checkers.models.kv import KeyValue
+from rashomon.harness.checkers.models.kv.as_register import KeyAsRegister, as_register
+from rashomon.harness.checkers.models.kv.merged_states import with_lookahead
 from rashomon.harness.checkers.models.log import Log
 from rashomon.harness.checkers.models.mailbox import Mailbox
 from rashomon.harness.checkers.models.model import Model, State
 from rashomon.harness.checkers.models.queue import Queue, Stack
+from rashomon.harness.checkers.models.queue.search import search_queue
 from rashomon.harness.checkers.models.register import Register
+from rashomon.harness.checkers.models.register import fast as register
+from rashomon.harness.checkers.models.register.windows import WithInitialState, split_into_windows
 from rashomon.harness.checkers.models.revisions import Revisions
+from rashomon.harness.checkers.models.revisions import fast as revisions
 from rashomon.harness.checkers.models.set import Set
+from rashomon.harness.checkers.models.set.element import find_failing_operation
+from rashomon.harness.checkers.models.set.fast import split_by_element
+from rashomon.harness.checkers.models.set.search import search_set
+from rashomon.harness.checkers.models.shared.duplicates import match_duplicates
+from rashomon.harness.checkers.models.shared.last_operations import search_last_operations
+from rashomon.harness.checkers.models.shared.sequence_search import search_sequence
+from rashomon.harness.checkers.models.shared.stale_value import find_stale_value
+from rashomon.harness.checkers.models.stack.search import search_stack
 from rashomon.harness.history.garbage import garbage_collection_paused
 from rashomon.harness.history.operations import HistoryOperation, end_of
 from rashomon.harness.history.values import canonical

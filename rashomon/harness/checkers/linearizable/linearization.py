@@ -17,17 +17,19 @@ from collections.abc import Sequence
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.linearizable.decide import search
 from rashomon.harness.checkers.linearizable.decision import Contradiction, Undecided, merge_orders
-from rashomon.harness.checkers.linearizable.fast import FAST_ALGORITHMS, register, revisions
-from rashomon.harness.checkers.linearizable.fast.kv import as_register
-from rashomon.harness.checkers.linearizable.fast.set import split_by_element
+from rashomon.harness.checkers.linearizable.fast import FAST_ALGORITHMS
 from rashomon.harness.checkers.linearizable.processes import Job, NotTransferable, ProcessPool
 from rashomon.harness.checkers.linearizable.scheduler import KeyPartition, should_isolate
 from rashomon.harness.checkers.linearizable.search import SearchProgress
 from rashomon.harness.checkers.models.kv import KeyValue
+from rashomon.harness.checkers.models.kv.as_register import as_register
 from rashomon.harness.checkers.models.model import Model, State
 from rashomon.harness.checkers.models.register import Register
+from rashomon.harness.checkers.models.register import fast as register
 from rashomon.harness.checkers.models.revisions import Revisions
+from rashomon.harness.checkers.models.revisions import fast as revisions
 from rashomon.harness.checkers.models.set import Set
+from rashomon.harness.checkers.models.set.fast import split_by_element
 from rashomon.harness.checkers.models.user_model import GuardedModel, guard_model, limit_guarded_model
 from rashomon.harness.history.garbage import garbage_collection_paused
 from rashomon.harness.history.operations import HistoryOperation

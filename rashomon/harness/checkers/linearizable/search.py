@@ -32,7 +32,7 @@ from operator import le
 from typing import Any, NamedTuple
 
 from rashomon.harness.checkers.limits import Budget, Stopped
-from rashomon.harness.checkers.linearizable.fast.kv_states import LookaheadModel, StateAbstraction
+from rashomon.harness.checkers.models.kv.merged_states import LookaheadModel, StateAbstraction
 from rashomon.harness.checkers.models.model import Model, State
 from rashomon.harness.history.garbage import garbage_collection_paused
 from rashomon.harness.history.operations import NEVER, HistoryOperation, end_of

@@ -12,11 +12,11 @@ MODELS = Registry(
     {
         "register": "rashomon.harness.checkers.models.register:Register",
         "kv": "rashomon.harness.checkers.models.kv:KeyValue",
-        "write-once": "rashomon.harness.checkers.models.register:WriteOnce",
+        "write-once": "rashomon.harness.checkers.models.write_once:WriteOnce",
         "counter": "rashomon.harness.checkers.models.counter:Counter",
         "set": "rashomon.harness.checkers.models.set:Set",
         "queue": "rashomon.harness.checkers.models.queue:Queue",
-        "stack": "rashomon.harness.checkers.models.queue:Stack",
+        "stack": "rashomon.harness.checkers.models.stack:Stack",
         "lock": "rashomon.harness.checkers.models.lock:Lock",
         "log": "rashomon.harness.checkers.models.log:Log",
         "auction": "rashomon.harness.checkers.models.auction:Auction",

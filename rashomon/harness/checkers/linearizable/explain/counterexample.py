@@ -24,16 +24,16 @@ from rashomon.harness.checkers.limits import Budget, Stopped
 from rashomon.harness.checkers.linearizable.decide import PartitionResult, decide
 from rashomon.harness.checkers.linearizable.explain.proof import Proof, prefix_until, prove, return_of, unfinished
 from rashomon.harness.checkers.linearizable.explain.values import project, values_of
-from rashomon.harness.checkers.linearizable.fast.register_clusters import (
+from rashomon.harness.checkers.models.lock import Lock
+from rashomon.harness.checkers.models.model import Model
+from rashomon.harness.checkers.models.queue import Queue, Stack
+from rashomon.harness.checkers.models.register import Register
+from rashomon.harness.checkers.models.register.clusters import (
     is_failed_cas,
     is_writer,
     observed_values,
     written_value,
 )
-from rashomon.harness.checkers.models.lock import Lock
-from rashomon.harness.checkers.models.model import Model
-from rashomon.harness.checkers.models.queue import Queue, Stack
-from rashomon.harness.checkers.models.register import Register
 from rashomon.harness.checkers.models.revisions import Revisions
 from rashomon.harness.checkers.models.set import Set
 from rashomon.harness.history.operations import HistoryOperation, end_of

@@ -17,16 +17,17 @@ from rashomon.harness.checkers.limits import Budget, Stopped
 from rashomon.harness.checkers.linearizable.decide import PartitionResult
 from rashomon.harness.checkers.linearizable.decision import Contradiction, Undecided
 from rashomon.harness.checkers.linearizable.explain.counterexample import Counterexample, find_counterexamples
-from rashomon.harness.checkers.linearizable.explain.sentences import explain, register
-from rashomon.harness.checkers.linearizable.explain.sentences.kv import explain_lost_append
+from rashomon.harness.checkers.linearizable.explain.sentences import explain
 from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation
-from rashomon.harness.checkers.linearizable.fast.kv import KeyAsRegister, as_register
 from rashomon.harness.checkers.linearizable.processes import Job, NotTransferable, ProcessPool
 from rashomon.harness.checkers.linearizable.scheduler import KeyPartition, should_isolate
 from rashomon.harness.checkers.linearizable.search import SearchProgress
 from rashomon.harness.checkers.models.kv import KeyValue
+from rashomon.harness.checkers.models.kv.as_register import KeyAsRegister, as_register
+from rashomon.harness.checkers.models.kv.explain import explain_lost_append
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.register import Register
+from rashomon.harness.checkers.models.register import sentences as register
 from rashomon.harness.checkers.models.user_model import GuardedModel, guard_model, limit_guarded_model
 from rashomon.harness.checkers.result import Finding, sort_findings
 from rashomon.harness.history.garbage import garbage_collection_paused

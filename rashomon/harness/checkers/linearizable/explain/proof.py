@@ -27,20 +27,20 @@ from rashomon.harness.checkers.linearizable.explain.values import (
     with_possible_writers,
     with_writers,
 )
-from rashomon.harness.checkers.linearizable.fast.kv_states import NEVER_READ, with_values_read
-from rashomon.harness.checkers.linearizable.fast.register_clusters import (
-    is_failed_cas,
-    is_writer,
-    observed_values,
-    written_value,
-)
 from rashomon.harness.checkers.models.counter import Counter
 from rashomon.harness.checkers.models.kv import KeyValue
+from rashomon.harness.checkers.models.kv.merged_states import NEVER_READ, with_values_read
 from rashomon.harness.checkers.models.lock import Lock
 from rashomon.harness.checkers.models.log import Log
 from rashomon.harness.checkers.models.model import Model, State
 from rashomon.harness.checkers.models.queue import Queue, Stack
 from rashomon.harness.checkers.models.register import Register
+from rashomon.harness.checkers.models.register.clusters import (
+    is_failed_cas,
+    is_writer,
+    observed_values,
+    written_value,
+)
 from rashomon.harness.history.operations import HistoryOperation, end_of, precedes
 
 _MAX_SMALL_PROOF = 5

@@ -27,15 +27,20 @@ from typing import NamedTuple
 
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.linearizable.decision import Decision
-from rashomon.harness.checkers.linearizable.fast import counter, lock, log, queue, stack, write_once
-from rashomon.harness.checkers.linearizable.fast import set as set_
 from rashomon.harness.checkers.models.counter import Counter
+from rashomon.harness.checkers.models.counter import fast as counter
 from rashomon.harness.checkers.models.lock import Lock
+from rashomon.harness.checkers.models.lock import fast as lock
 from rashomon.harness.checkers.models.log import Log
+from rashomon.harness.checkers.models.log import fast as log
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.queue import Queue, Stack
+from rashomon.harness.checkers.models.queue import fast as queue
 from rashomon.harness.checkers.models.register import WriteOnce
 from rashomon.harness.checkers.models.set import Set
+from rashomon.harness.checkers.models.set import fast as set_
+from rashomon.harness.checkers.models.stack import fast as stack
+from rashomon.harness.checkers.models.write_once import fast as write_once
 from rashomon.harness.history.operations import HistoryOperation
 
 

@@ -12,31 +12,29 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from rashomon.harness.checkers.limits import Stopped
-from rashomon.harness.checkers.linearizable.explain.sentences import (
-    any_model,
-    counter,
-    kv,
-    lock,
-    log,
-    mailbox,
-    queue,
-    register,
-    revisions,
-    set,
-    write_once,
-)
+from rashomon.harness.checkers.linearizable.explain.sentences import any_model
 from rashomon.harness.checkers.linearizable.explain.sentences.failed_operation import add_failed_operations
 from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation
 from rashomon.harness.checkers.models.counter import Counter
+from rashomon.harness.checkers.models.counter import explain as counter
 from rashomon.harness.checkers.models.kv import KeyValue
+from rashomon.harness.checkers.models.kv import explain as kv
 from rashomon.harness.checkers.models.lock import Lock
+from rashomon.harness.checkers.models.lock import explain as lock
 from rashomon.harness.checkers.models.log import Log
+from rashomon.harness.checkers.models.log import explain as log
 from rashomon.harness.checkers.models.mailbox import Mailbox
+from rashomon.harness.checkers.models.mailbox import explain as mailbox
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.queue import Queue, Stack
+from rashomon.harness.checkers.models.queue import explain as queue
 from rashomon.harness.checkers.models.register import Register, WriteOnce
+from rashomon.harness.checkers.models.register import sentences as register
 from rashomon.harness.checkers.models.revisions import Revisions
+from rashomon.harness.checkers.models.revisions import explain as revisions
 from rashomon.harness.checkers.models.set import Set
+from rashomon.harness.checkers.models.set import explain as set
+from rashomon.harness.checkers.models.write_once import explain as write_once
 
 _EXPLAIN: dict[type[Model], Callable[[Violation], Explanation]] = {
     Counter: counter.explain,

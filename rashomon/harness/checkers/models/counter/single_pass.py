@@ -1,0 +1,98 @@
+"""The checker `counter`: is every sum that was read possible, given the amounts that were added?
+
+The sum must contain every positive `add` that had returned before the read was called, and can contain every `add` that was
+called before the read returned::
+
+    add 1   |===|
+    add 5          |======|
+    add 7                            |===|
+    read                |======|              at least 1, at most 6
+
+With negative amounts it is the other way round. An `add` of unknown outcome may be in a sum or not. The sum that an `add`
+returns is checked in the same way. Below the bounds is a **counter too low** (an add was lost, or seen too late), above them a
+**counter too high** (an add was carried out twice, or never asked for).
+
+Statistics: `reads` (sums checked, those of adds included), `too_low`, `too_high`, `loosest` (the largest distance between the
+bounds: the smaller, the more this checker can find).
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections.abc import Callable, Sequence
+from itertools import accumulate
+
+from rashomon.harness.checkers.describe import called, returned, via, who
+from rashomon.harness.checkers.single_pass.base import MOST_FINDINGS, KeyHistory, SinglePassChecker
+from rashomon.harness.history.operations import HistoryOperation, precedes
+
+
+class CounterChecker(SinglePassChecker):
+    name = "counter"
+    question = "Is every sum that was read possible, given the amounts that were added?"
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.statistics = {"reads": 0, "too_low": 0, "too_high": 0, "loosest": 0}
+
+    def summary(self) -> str:
+        reads, low, high = (self.statistics[name] for name in ("reads", "too_low", "too_high"))
+        if low or high:
+            return f"of {reads} sums {low} were too low and {high} too high"
+        return f"all {reads} sums lie between what must and what can have been added"
+
+    def check_key(self, history: KeyHistory) -> None:
+        adds = history.possible("add")
+        returned_adds = _Sums([add for add in adds if add.type == "ok"], lambda add: add.ended or 0)
+        called_adds = _Sums(adds, lambda add: add.began)
+        for operation in history.operations:
+            if operation.type == "ok" and operation.result is not None and operation.f in ("read", "add"):
+                self._check_sum(history, operation, returned_adds, called_adds)
+
+    def _check_sum(self, history: KeyHistory, read: HistoryOperation, returned_adds: _Sums, called_adds: _Sums) -> None:
+        """Check the sum that `read`, a read or an add, returned."""
+        own = read.value if read.f == "add" else 0
+        end = read.ended or 0
+        # The sum that an add returns contains its own amount for certain, but `returned_adds` doesn't have it yet.
+        least = returned_adds.positive(read.began) + called_adds.negative(end) + max(own, 0)
+        most = called_adds.positive(end) + returned_adds.negative(read.began) + min(own, 0)
+        self.count("reads")
+        self.statistics["loosest"] = max(self.statistics["loosest"], most - least)
+        if least <= read.result <= most:
+            return
+        low = read.result < least
+        self.count("too_low" if low else "too_high")
+        if len(self.findings) >= MOST_FINDINGS:
+            return
+        verb = "read" if read.f == "read" else f"added {own} and was told"
+        sentence = (
+            f"{who(read)} {verb} {read.result}{via(read)} between {called(read)} and {returned(read)}, but by then no "
+            f"{'less' if low else 'more'} than {least if low else most} can have been there"
+        )
+        # The bound contains what had surely been added. The largest of these amounts are shown, as many as are needed.
+        sign = 1 if low else -1
+        known = [add for add in history.ok("add") if add.value * sign > 0 and precedes(add, read)]
+        bound = least - returned_adds.positive(read.began) if low else most - returned_adds.negative(read.began)
+        proof = [read]
+        for add in sorted(known, key=lambda add: -abs(add.value)):
+            if (bound - read.result) * sign > 0:
+                break
+            bound += add.value
+            proof.append(add)
+        self.add_finding("counter too low" if low else "counter too high", sentence, history, proof)
+
+
+class _Sums:
+    """The sum of all positive, and of all negative, amounts that were added before a position in the history."""
+
+    def __init__(self, adds: Sequence[HistoryOperation], position: Callable[[HistoryOperation], int]) -> None:
+        ordered = sorted(adds, key=position)
+        self._positions = [position(add) for add in ordered]
+        self._positive: list[int] = [0, *accumulate(max(add.value, 0) for add in ordered)]
+        self._negative: list[int] = [0, *accumulate(min(add.value, 0) for add in ordered)]
+
+    def positive(self, until: int) -> int:
+        return self._positive[bisect_left(self._positions, until)]
+
+    def negative(self, until: int) -> int:
+        return self._negative[bisect_left(self._positions, until)]

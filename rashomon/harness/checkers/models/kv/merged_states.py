@@ -1,0 +1,208 @@
+"""Merges states of a key that is appended to, so that the search has fewer of them to try.
+
+Every order of appends gives another value. But the history tells which values will be read. A value that is not the beginning
+of one of these is as good as any other such value. All of them become one state, NEVER_READ:
+
+    append "a"       |=====|
+    append "b"       |=====|                    states that are kept apart: null, "a" and "ab"
+    append "c"       |=====|                    NEVER_READ: "b", "c", "ac", "ba", "abc", ...
+    get -> "ab"         |=====|
+
+No get returns such a value, appending to it gives another one, and a put replaces it.
+
+Which values will be read changes with time. At any moment, these are the values that a get returned or a compare-and-set
+expected, if that operation returned later, and was called before the next put or delete had surely replaced the value. For a
+delete that tells whether it found something, it is the initial value. An abstraction applies to a range of events, and contains
+all values that will be read after any of them.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left, bisect_right
+from collections.abc import Hashable, Iterable, Iterator, Sequence
+from itertools import pairwise
+
+from rashomon.harness.checkers.models.kv.model import KeyValue
+from rashomon.harness.checkers.models.model import Model, State
+from rashomon.harness.history.operations import NEVER, HistoryOperation, end_of
+from rashomon.harness.history.values import canonical
+
+NEVER_READ: State = ("other",)  # different from the canonical form of every JSON value
+_MIN_EVENTS = 64
+"""The shortest range of an abstraction. It is longer where more values will be read: making abstractions takes linear time."""
+_FIRST_CODE = 0x100
+_MAX_CODES = 0x100000
+_UNKNOWN_ITEM = "\0"
+
+
+class LookaheadModel(Model):
+    """A model for the history of these operations only. The search uses its `abstractions` one after the other."""
+
+    name = "lookahead"
+    functions = {}
+
+    def __init__(self, model: Model, operations: Sequence[HistoryOperation], texts: _Texts) -> None:
+        self.model = model
+        self._texts = texts
+        self._events = sorted(
+            position for one in operations for position in (one.began, one.ended) if position is not None
+        )
+        self._expected = [expected for one in operations for expected in _expected_value(one, model, texts)]
+        self._values = sorted({text for _, _, text in self._expected})
+        replacing = [one for one in operations if _replaces_value(one, model)]
+        self._replacing_calls = [one.began for one in replacing]
+        ends: list[float] = []
+        for one in reversed(replacing):
+            assert one.ended is not None
+            ends.append(min(one.ended, ends[-1]) if ends else one.ended)
+        self._replaced_by = [*reversed(ends), NEVER]
+        """For each put or delete, the first return of those called then or later."""
+
+    def initial(self) -> State:
+        return self.model.initial()
+
+    def step(self, state: State, operation: HistoryOperation) -> Sequence[State] | str:
+        return self.model.step(state, operation)
+
+    def pure(self, operation: HistoryOperation) -> bool:
+        return self.model.pure(operation)
+
+    def abstractions(self) -> Iterator[tuple[int, StateAbstraction]]:
+        """Yield each abstraction with the position of the event from which it applies."""
+        rank = {text: number for number, text in enumerate(self._values)}
+        expected: list[tuple[float, int]] = []
+        added = place = 0
+        while place < len(self._events):
+            length = max(_MIN_EVENTS, len(expected) // 2)
+            first, last = self._events[place], self._events[min(place + length, len(self._events)) - 1]
+            place += length
+            until = self._replaced_by[bisect_right(self._replacing_calls, last)]
+            while added < len(self._expected) and self._expected[added][0] < until:
+                _, end, text = self._expected[added]
+                expected.append((end, rank[text]))
+                added += 1
+            expected = [one for one in expected if one[0] >= first]
+            yield first, self.abstraction(sorted({number for _, number in expected}))
+
+    def abstraction(self, ranks: Iterable[int] | None = None) -> StateAbstraction:
+        """Return the abstraction for some of the values that will be read, by their places in sorted order; or for all."""
+        values = self._values if ranks is None else [self._values[rank] for rank in ranks]
+        # In sorted order, a value that begins another one stands right before such a value. Only the longest are needed.
+        longest = [one for one, other in pairwise(values) if not other.startswith(one)] + values[-1:]
+        return StateAbstraction(self.model, longest, self._texts)
+
+
+class StateAbstraction(Model):
+    """The model if only these values will be read: every state that begins none of them is NEVER_READ."""
+
+    name = "abstraction"
+    functions = {}
+
+    def __init__(self, model: Model, values: Sequence[str], texts: _Texts) -> None:
+        """`values` are sorted, and none begins another one."""
+        self.model = model
+        self._values = values
+        self._texts = texts
+
+    def initial(self) -> State:
+        return self.model.initial()
+
+    def pure(self, operation: HistoryOperation) -> bool:
+        return self.model.pure(operation)
+
+    def step(self, state: State, operation: HistoryOperation) -> Sequence[State] | str:
+        if state != NEVER_READ:
+            answer = self.model.step(state, operation)
+        elif operation.f == "append":
+            return [NEVER_READ]
+        elif operation.f == "get":
+            return [NEVER_READ] if operation.type == "info" else "the key held another value than the one that was read"
+        elif operation.f == "cas":
+            return "the cas was carried out on another value" if operation.result is True else [NEVER_READ]
+        else:  # a put, or a delete: the key certainly has a value
+            answer = self.model.step(NEVER_READ, operation)
+        return answer if isinstance(answer, str) else [self.abstract(after) for after in answer]
+
+    def abstract(self, state: State) -> State:
+        """Return the state itself if it begins a value that will be read, else NEVER_READ."""
+        if state in (NEVER_READ, self.model.initial()):
+            return state
+        text = self._texts.encode(state)
+        if text is None:
+            return NEVER_READ
+        place = bisect_left(self._values, text)
+        return state if place < len(self._values) and self._values[place].startswith(text) else NEVER_READ
+
+
+class _Texts:
+    """Encodes arrays as strings, with one character for each different item. Strings stay as they are."""
+
+    def __init__(self) -> None:
+        self._codes: dict[Hashable, str] = {}
+
+    def add(self, value: Hashable) -> bool:
+        """Assign characters to the items of an array. Returns False if there are too many."""
+        if isinstance(value, tuple):
+            for item in value[1:]:
+                self._codes.setdefault(item, chr(_FIRST_CODE + len(self._codes)))
+        return len(self._codes) < _MAX_CODES
+
+    def encode(self, value: Hashable) -> str | None:
+        if isinstance(value, str):
+            return value
+        if not isinstance(value, tuple) or value[0] != "array":
+            return None
+        return "".join([self._codes.get(item, _UNKNOWN_ITEM) for item in value[1:]])
+
+
+def with_lookahead(model: Model, operations: Sequence[HistoryOperation]) -> Model:
+    """Return a `LookaheadModel` for a key that is appended to and holds only strings or only arrays, else the model itself.
+
+    With both kinds of values an append may fail, so values that are never read matter too.
+    """
+    if type(model) is not KeyValue or not any(one.f == "append" for one in operations):
+        return model
+    written = [canonical(one.value[1] if one.f == "cas" else one.value) for one in operations if _writes(one)]
+    kinds = {type(value) for value in written}
+    if len(kinds) > 1 or not kinds <= {str, tuple}:
+        return model
+    if any(isinstance(value, tuple) and value[0] != "array" for value in written):
+        return model
+    if model.initial() is not None and not isinstance(model.initial(), kinds.pop()):
+        return model
+    texts = _Texts()
+    if not all(map(texts.add, written)) or not texts.add(model.initial()):
+        return model
+    return LookaheadModel(model, operations, texts)
+
+
+def with_values_read(model: Model, operations: Sequence[HistoryOperation]) -> Model:
+    """Return the model with one state for all values that are never read, under the same conditions."""
+    lookahead = with_lookahead(model, operations)
+    return lookahead.abstraction() if isinstance(lookahead, LookaheadModel) else model
+
+
+def _writes(operation: HistoryOperation) -> bool:
+    return operation.f in ("put", "append") or (operation.f == "cas" and operation.result is not False)
+
+
+def _replaces_value(operation: HistoryOperation, model: Model) -> bool:
+    """Return whether the operation surely replaced the whole value."""
+    return operation.f in ("put", "delete") and operation.type == "ok" and not model.pure(operation)
+
+
+def _expected_value(operation: HistoryOperation, model: Model, texts: _Texts) -> Iterator[tuple[int, float, str]]:
+    """Yield the call, the return and the encoded value that the operation read or expected, if it did.
+
+    A delete tells whether the key held its initial value.
+    """
+    if operation.f == "get" and operation.type == "ok":
+        text = texts.encode(canonical(operation.result))
+    elif operation.f == "cas":
+        text = texts.encode(canonical(operation.value[0]))
+    elif operation.f == "delete" and operation.result is not None:
+        text = texts.encode(model.initial())
+    else:
+        return
+    if text is not None:
+        yield operation.began, end_of(operation), text

@@ -1,0 +1,76 @@
+"""The model `kv`: a key-value store. Every key is checked by itself.
+
+A missing key holds null, so `delete` is the same as `put` of null. `append` adds a string to the string, or the items of an
+array to the array, that the key holds; if it holds null, `append` is a `put`. `cas` with the value `[from, to]` is that of
+the model `register`. Results of `put` and `append` are ignored.
+
+In other stores a missing key holds, for example, the empty string: `KeyValue(initial="")`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from rashomon.harness.checkers.models.model import State
+from rashomon.harness.checkers.models.register.model import OneValue, compare_and_set, problem_of_cas
+from rashomon.harness.history.operations import HistoryOperation
+from rashomon.harness.history.values import canonical, describe_unexpected_value, is_boolean_or_null, show
+
+
+class KeyValue(OneValue):
+    name = "kv"
+    functions = {
+        "get": "the result is the value of the key, null if it isn't there",
+        "put": "value is that of the key from now on",
+        "append": "value, a string or an array, goes behind the string or array that the key holds",
+        "cas": "value is [from, to]; the result is true if the key held `from` and holds `to` now, else false",
+        "delete": "the key isn't there any more; the result, if any, is whether it was",
+    }
+
+    def step(self, state: State, operation: HistoryOperation) -> Sequence[State] | str:
+        unknown = operation.type == "info"
+        if operation.f == "get":
+            if unknown or canonical(operation.result) == state:
+                return [state]
+            return "the key held another value than the one that was read"
+        if operation.f == "put":
+            return [canonical(operation.value)]
+        if operation.f == "append":
+            longer = _appended(state, canonical(operation.value))
+            if longer is None:
+                return [state] if unknown else "nothing can be appended to what the key held"
+            return [longer]
+        if operation.f == "delete":
+            was_there = state != self._initial
+            if not unknown and operation.result is not None and operation.result is not was_there:
+                return (
+                    "the key was not there to be deleted" if operation.result else "the key was there, and is deleted"
+                )
+            return [self._initial]
+        return compare_and_set(state, operation)
+
+    def pure(self, operation: HistoryOperation) -> bool:
+        is_refused = operation.f == "delete" and operation.result is False
+        return operation.f == "get" or is_refused or super().pure(operation)
+
+    def problem(self, operation: HistoryOperation) -> str | None:
+        if operation.f == "cas":
+            return problem_of_cas(operation)
+        if operation.f in ("get", "delete") and operation.value is not None:
+            return describe_unexpected_value(operation.f, operation.value)
+        if operation.f == "append" and not isinstance(operation.value, str | list | tuple):
+            return f"an append takes a string or an array, not {show(operation.value)}"
+        if operation.f == "delete" and not is_boolean_or_null(operation.result):
+            return f"a delete returns true, false or null, not {show(operation.result)}"
+        return super().problem(operation)
+
+
+def _appended(state: State, tail: State) -> State:
+    """Return the state after the append; None if nothing can be appended to the present value."""
+    if state is None:
+        return tail
+    if isinstance(state, str) and isinstance(tail, str):
+        return state + tail
+    if isinstance(state, tuple) and isinstance(tail, tuple) and state[0] == tail[0] == "array":
+        return (*state, *tail[1:])
+    return None

@@ -1,0 +1,209 @@
+"""Sentences for violations of a lock: two holders, a wrong refusal, a release without holding it, fencing tokens."""
+
+from __future__ import annotations
+
+import dataclasses
+from itertools import permutations
+
+from msgspec.structs import replace
+
+from rashomon.harness.checkers.anomalies import Anomaly
+from rashomon.harness.checkers.describe import REENTRANT_LOCK, called, returned, span, via, what, who
+from rashomon.harness.checkers.linearizable.explain.core import is_contradiction
+from rashomon.harness.checkers.linearizable.explain.sentences import any_model
+from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation, did_by
+from rashomon.harness.checkers.models.lock.model import holder_of
+from rashomon.harness.history.operations import HistoryOperation, end_of, precedes
+from rashomon.harness.history.values import canonical, show
+
+_MAX_ACQUIRES = 4
+"""If a violation has no name, the acquires whose lock may have been released are shown too, unless there are more than this."""
+
+
+def explain(violation: Violation) -> Explanation:
+    """Explain a violation of a lock."""
+    explanation = (
+        _wrong_token(violation)
+        or _wrong_refusal(violation)
+        or _wrong_release(violation)
+        or _two_holders(violation)
+        or any_model.explain(violation)
+    )
+    if explanation.anomaly != "no order":
+        return explanation
+    acquires = {one for release in _releases(violation) for one in _acquires_of(violation, release)}
+    return (
+        dataclasses.replace(explanation, also_named=tuple(acquires)) if len(acquires) <= _MAX_ACQUIRES else explanation
+    )
+
+
+def _is_token(result: object) -> bool:
+    return isinstance(result, int | float) and not isinstance(result, bool)
+
+
+def _wrong_token(violation: Violation) -> Explanation | None:
+    """A fencing token that isn't greater than an earlier one, if there would be no violation without tokens."""
+    released = _released_holds(violation)
+    known = {one.index: one for one in (*violation.core, *released)}
+    given = [one for one in known.values() if one.f == "acquire" and _is_token(one.result)]
+    explanations = (
+        _compare_tokens(early, late, released.get(early))
+        for late, early in permutations(reversed(given), 2)
+        if early.result >= late.result
+    )
+    explanation = next((one for one in explanations if one is not None), None)
+    if explanation is None:
+        return None
+    without_tokens = [replace(one, result=True) if _is_token(one.result) else one for one in violation.known]
+    is_violation = is_contradiction(violation.core, without_tokens, violation.model, violation.budget)
+    return explanation if is_violation is False else None
+
+
+def _compare_tokens(
+    early: HistoryOperation, late: HistoryOperation, release: HistoryOperation | None
+) -> Explanation | None:
+    if early.result == late.result:
+        sentence = f"{_given(early)}, and {_given(late)}: the same token was given twice"
+        return Explanation("fencing token given twice", sentence, (early, late))
+    greater = f"{_given(late)}, but {who(early)} had been given the greater one {show(early.result)}{via(early)}"
+    then = f"before {who(late)} asked at {called(late)}"
+    if precedes(early, late):
+        return Explanation("fencing token went back", f"{greater} by {returned(early)}, {then}", (early, late))
+    if release is not None and precedes(release, late):
+        freed = f"{who(release)} released it{via(release)} by {returned(release)}, {then}"
+        return Explanation("fencing token went back", f"{greater} before: {freed}", (early, release, late))
+    return None
+
+
+def _releases(violation: Violation) -> list[HistoryOperation]:
+    return [one for one in violation.core if one.f == "release" and one.result is not False]
+
+
+def _acquires_of(violation: Violation, release: HistoryOperation) -> list[HistoryOperation]:
+    """Return the acquires of the lock that this operation may have released."""
+    owner = canonical(release.value)
+    return [
+        one
+        for one in violation.history
+        if one.f == "acquire"
+        and one.result is not False
+        and not precedes(release, one)
+        and (owner is None or one.value is None or canonical(one.value) == owner)
+    ]
+
+
+def _released_holds(violation: Violation) -> dict[HistoryOperation, HistoryOperation]:
+    """Return acquires that certainly took effect, each with its release: no other acquire can belong to it."""
+    holds = {}
+    for release in [] if violation.assumes_owners else _releases(violation):
+        acquires = _acquires_of(violation, release)
+        if len(acquires) == 1:
+            holds[acquires[0]] = release
+    return holds
+
+
+def _given(one: HistoryOperation) -> str:
+    return f"{who(one)} was given the lock with the token {show(one.result)}{via(one)} by {returned(one)}"
+
+
+def _wrong_refusal(violation: Violation) -> Explanation | None:
+    """An acquire that was refused although the lock was free."""
+    refusal = next((one for one in violation.core if one.f == "acquire" and one.result is False), None)
+    if refusal is None:
+        return None
+    sentence = f"{who(refusal)} was refused the lock{via(refusal)}, {_asked_and_answered(refusal)}, but "
+    others = [one for one in violation.core if one is not refusal and one.type == "ok"]
+    freed = [one for one in others if one.f == "release" and one.result is not False and precedes(one, refusal)]
+    if freed:
+        last = max(freed, key=end_of)
+        others = [one for one in others if one is not last and not precedes(one, last)]
+        sentence += f"{who(last)} had released it{via(last)} by {returned(last)}, and nobody can have held it since"
+    else:
+        sentence += "nobody can have held it then"
+    crashed = _crashed_acquires(violation, refusal)
+    if crashed:
+        more = f" and {len(crashed) - 1} more" if len(crashed) > 1 else ""
+        sentence += f", whatever became of {what(crashed[0])} ({span(crashed[0])}){more}"
+    if violation.assumes_owners:
+        sentence += ", if each process releases only its own"
+    if others:
+        sentence += f": {', and '.join(map(did_by, others))}"
+    return Explanation("acquire refused wrongly", sentence, tuple(crashed[:1]))
+
+
+def _asked_and_answered(one: HistoryOperation) -> str:
+    return f"asked at {called(one)} and answered at {returned(one)}"
+
+
+def _crashed_acquires(violation: Violation, refusal: HistoryOperation) -> list[HistoryOperation]:
+    """Return acquires without an answer that may have taken effect before the refusal."""
+    return [
+        one
+        for one in violation.history
+        if one.f == "acquire"
+        and one.result is not False
+        and not precedes(refusal, one)
+        and end_of(one) > end_of(violation.last)
+    ]
+
+
+def _wrong_release(violation: Violation) -> Explanation | None:
+    """A release by a process that didn't hold the lock, or a refused release by the process that held it."""
+    release = violation.last
+    if release.f != "release":
+        return None
+    if release.result is False:
+        refused = f"{who(release)} was refused its release{_owner(release)}{via(release)} ({span(release)})"
+        said = f"{refused}, but {'somebody' if release.value is None else 'it'} must have held the lock"
+        return Explanation("release refused wrongly", said + _last_change(violation))
+    if _two_holders(violation) is not None:
+        return None
+    holder = "nobody can" if release.value is None and not violation.assumes_owners else "it can't"
+    released = f"{who(release)} released the lock{_owner(release)}{via(release)} ({span(release)})"
+    said = f"{released}, but {holder} have held it then"
+    return Explanation("released without holding", said + _last_change(violation))
+
+
+def _owner(one: HistoryOperation) -> str:
+    """Name the owner for whom the process asked, if it isn't the process itself."""
+    return "" if one.value is None or one.value == who(one) else f" for {show(one.value)}"
+
+
+def _last_change(violation: Violation) -> str:
+    """Say who was given the lock, or released it, last."""
+    others = [one for one in violation.others if one.result is not False and one.type == "ok"]
+    if not others:
+        return ""
+    last = max(others, key=end_of)
+    if last.f == "acquire":
+        return f": {who(last)} was given it{via(last)} by {returned(last)}"
+    return f": {who(last)} had released it{via(last)} by {returned(last)}"
+
+
+def _two_holders(violation: Violation) -> Explanation | None:
+    """Two acquires, the first of which was released too late for the second one, or not at all.
+
+    If both are of the same holder, the lock had one holder, who took it twice.
+    """
+    acquires = [one for one in violation.core if one.f == "acquire" and one.type == "ok" and one.result is not False]
+    for early, late in permutations(sorted(acquires, key=end_of), 2):
+        owner = canonical(early.value)
+        releases = [one for one in _releases(violation) if canonical(one.value) == owner and not precedes(one, early)]
+        is_same = holder_of(early) == holder_of(late)
+        name: Anomaly = "acquired twice" if is_same else "two holders"
+        remedy = f"; {REENTRANT_LOCK}" if is_same else ""
+        given = (
+            f"{who(early)} was given the lock{_owner(early)}{via(early)}, {span(early)}, and {who(late)} was given it"
+            f"{_owner(late)} {'again' if is_same else 'too'}{via(late)}, {span(late)}"
+        )
+        if releases:
+            release = min(releases, key=lambda one: one.began)
+            if release.began > end_of(late) and end_of(early) < end_of(late):
+                asked = f"before {who(release)} began to release it at {called(release)}{via(release)}"
+                return Explanation(name, f"{given}, {asked}{remedy}")
+        elif len(acquires) == 2 and len(violation.core) == 2:
+            if not violation.assumes_owners:
+                return Explanation(name, f"{given}, and nobody can have released it in between{remedy}")
+            unless = "neither can have released it before the other had it, if each process releases only its own"
+            return Explanation(name, f"{given}, and {unless}{remedy}")
+    return None

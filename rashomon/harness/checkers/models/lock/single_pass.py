@@ -1,0 +1,146 @@
+"""The checker `lock`: did the lock have at most one holder at a time, and did its fencing tokens grow?
+
+A client certainly holds a lock from the return of its `acquire` until the call of the next `release` that can have freed it:
+its own, or one without an owner. Two such intervals that overlap are **two holders**, or a lock that was **acquired twice** if
+they are of one holder::
+
+    p1  acquire |==|- - - - - - - - - - -|==| release
+    p2            acquire |==|- - - - - - - - - - - -
+
+An `acquire` must return a greater token than every `acquire` that had returned before it was called. Else the **fencing token
+went back**, or was **given twice**, and the resource that the token protects would accept a client that lost the lock.
+
+Statistics: `acquired`, `refused`, `two_holders`, `acquired_twice`, `tokens_back`, `longest_held_seconds`.
+"""
+
+from __future__ import annotations
+
+from typing import Any, NamedTuple
+
+from rashomon.harness.checkers.anomalies import Anomaly
+from rashomon.harness.checkers.describe import REENTRANT_LOCK, called, returned, via, who
+from rashomon.harness.checkers.models.lock.model import holder_of
+from rashomon.harness.checkers.single_pass.base import KeyHistory, SinglePassChecker
+from rashomon.harness.history.operations import HistoryOperation
+from rashomon.harness.history.values import canonical
+
+
+class _Held(NamedTuple):
+    """An interval in which one client certainly held the lock."""
+
+    acquire: HistoryOperation
+    release: HistoryOperation | None
+    """The release that may have ended it; None if there was none until the end of the history."""
+
+    @property
+    def begin(self) -> int:
+        return self.acquire.ended or 0
+
+    @property
+    def end(self) -> float:
+        return float("inf") if self.release is None else self.release.began
+
+
+class LockChecker(SinglePassChecker):
+    name = "lock"
+    question = "Did a lock ever have two holders, or give a fencing token that was not greater than the last?"
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.statistics = {
+            "acquired": 0,
+            "refused": 0,
+            "two_holders": 0,
+            "acquired_twice": 0,
+            "tokens_back": 0,
+            "longest_held_seconds": 0.0,
+        }
+
+    def summary(self) -> str:
+        problems = []
+        if self.statistics["two_holders"]:
+            problems.append(f"{self.statistics['two_holders']} times there were two holders")
+        if self.statistics["acquired_twice"]:
+            problems.append(f"{self.statistics['acquired_twice']} times a holder was given it again")
+        if self.statistics["tokens_back"]:
+            problems.append(f"{self.statistics['tokens_back']} times a token went back")
+        found = " and ".join(problems) or "never two holders, and every token greater than the last"
+        return f"{self.statistics['acquired']} acquisitions: {found}"
+
+    def check_key(self, history: KeyHistory) -> None:
+        acquires = [acquire for acquire in history.ok("acquire") if acquire.result is not False]
+        self.count("acquired", len(acquires))
+        self.count("refused", len(history.ok("acquire")) - len(acquires))
+        self._find_two_holders(history, acquires)
+        self._check_tokens(history, acquires)
+
+    def _find_two_holders(self, history: KeyHistory, acquires: list[HistoryOperation]) -> None:
+        releases = [
+            release for release in history.possible("release") if release.result is not False or release.type == "info"
+        ]
+        intervals = [_Held(acquire, _first_release(acquire, releases)) for acquire in acquires]
+        intervals = [held for held in intervals if held.begin < held.end]
+        for acquire, release in intervals:
+            if release is not None:
+                seconds = round((release.call_ns - (acquire.return_ns or 0)) / 1e9, 3)
+                self.statistics["longest_held_seconds"] = max(self.statistics["longest_held_seconds"], seconds)
+        longest: _Held | None = None
+        for held in sorted(intervals, key=lambda held: held.begin):
+            if longest is not None and held.begin < longest.end:
+                self._add_overlap(history, longest, held)
+            if longest is None or held.end > longest.end:
+                longest = held
+
+    def _add_overlap(self, history: KeyHistory, first: _Held, second: _Held) -> None:
+        is_same = holder_of(first.acquire) == holder_of(second.acquire)
+        self.count("acquired_twice" if is_same else "two_holders")
+        still = "had not given it back" if first.release is None else f"gave it back only after {called(first.release)}"
+        again, remedy = (" again", f"; {REENTRANT_LOCK}") if is_same else ("", "")
+        sentence = (
+            f"{who(first.acquire)} held the lock{via(first.acquire)} from {returned(first.acquire)} and {still}, but "
+            f"{who(second.acquire)} was given it{again}{via(second.acquire)} by {returned(second.acquire)}{remedy}"
+        )
+        proof = [first.acquire, second.acquire, *([] if first.release is None else [first.release])]
+        self.add_finding("acquired twice" if is_same else "two holders", sentence, history, proof)
+
+    def _check_tokens(self, history: KeyHistory, acquires: list[HistoryOperation]) -> None:
+        with_token = [acquire for acquire in acquires if _is_number(acquire.result)]
+        by_return = sorted(with_token, key=lambda acquire: acquire.ended or 0)
+        greatest: HistoryOperation | None = None
+        """The acquire with the greatest token, of those that had returned before the present `acquire` was called."""
+        place = 0
+        for acquire in with_token:
+            while place < len(by_return) and (by_return[place].ended or 0) < acquire.began:
+                earlier = by_return[place]
+                greatest = earlier if greatest is None or earlier.result > greatest.result else greatest
+                place += 1
+            if greatest is not None and acquire.result <= greatest.result:
+                self.count("tokens_back")
+                sentence = (
+                    f"{who(greatest)} was given the token {greatest.result}{via(greatest)} by {returned(greatest)}, but "
+                    f"{who(acquire)}, who asked at {called(acquire)}, was given {acquire.result}{via(acquire)}"
+                )
+                twice = acquire.result == greatest.result
+                anomaly: Anomaly = "fencing token given twice" if twice else "fencing token went back"
+                self.add_finding(anomaly, sentence, history, [greatest, acquire])
+
+
+def _first_release(acquire: HistoryOperation, releases: list[HistoryOperation]) -> HistoryOperation | None:
+    """Return the first release that can have freed the lock after this acquire; None if there is none.
+
+    Its owner must be the same, or missing, and it must not have returned before the acquire was called.
+    """
+    owner = canonical(acquire.value)
+    for release in releases:
+        can_free = release.value is None or owner is None or canonical(release.value) == owner
+        if can_free and release.began > (acquire.ended or 0):
+            return release
+        # A release that was open when the lock was given may take effect right after that.
+        was_open = release.ended is None or release.ended > acquire.began
+        if can_free and was_open and release.began < (acquire.ended or 0):
+            return release
+    return None
+
+
+def _is_number(value: Any) -> bool:
+    return isinstance(value, int | float) and not isinstance(value, bool)

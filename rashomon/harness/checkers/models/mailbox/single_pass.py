@@ -1,0 +1,119 @@
+"""The checker `mailbox`: are all messages that were sent still there, and was every marked message marked by a client?
+
+Violations are:
+
+- **lost mail**: a message was acknowledged, is missing in a later list, and never shown again.
+- **stale read**: the same, but the message is shown again.
+- **mark from nowhere**: a message is shown as read before any client marked it.
+
+A mark may be late, or be lost: that is measured and is no violation.
+
+Statistics: `sent`, `marked`, `lost_mail`, `late_mail`, `from_nowhere`, `lagging` (lists that showed a marked message as
+unread), `marks_lost` (marks that no later list showed), `lag_seconds` (median and largest time from the return of a mark to the
+call of the last list without it, for marks that were shown in the end).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Hashable, Sequence
+from statistics import median
+from typing import NamedTuple
+
+from rashomon.harness.checkers.describe import called, returned, via, what, who
+from rashomon.harness.checkers.single_pass.base import KeyHistory, SinglePassChecker
+from rashomon.harness.history.operations import HistoryOperation, precedes
+from rashomon.harness.history.values import canonical, show
+
+
+class _Listing(NamedTuple):
+    """A `list` operation, and for each message that it showed whether the message was marked."""
+
+    operation: HistoryOperation
+    messages: dict[Hashable, bool]
+
+
+class MailboxChecker(SinglePassChecker):
+    name = "mailbox"
+    question = "Are all messages that were sent still there, and was every marked message marked by a client?"
+
+    def __init__(self) -> None:
+        super().__init__()
+        names = ("sent", "marked", "lost_mail", "late_mail", "from_nowhere", "lagging", "marks_lost")
+        self.statistics = dict.fromkeys(names, 0)
+        self._lag_seconds: list[float] = []
+
+    def summary(self) -> str:
+        statistics, lags = self.statistics, self._lag_seconds
+        if lags:
+            statistics["lag_seconds"] = {"median": round(median(lags), 3), "largest": round(max(lags), 3)}
+        words = {"lost_mail": "lost", "late_mail": "shown too late", "from_nowhere": "marked by nobody"}
+        problems = " and ".join(f"{statistics[name]} {text}" for name, text in words.items() if statistics[name])
+        lost = statistics["marks_lost"]
+        marks = f"of {statistics['marked']} marks {lost or 'none'} {'was' if lost < 2 else 'were'} lost"
+        lag = f", others lagged by up to {max(lags):.3f} s" if lags else ""
+        return f"of {statistics['sent']} messages sent {problems or 'none was lost'}; {marks}{lag}"
+
+    def check_key(self, history: KeyHistory) -> None:
+        listings = [
+            _Listing(listing, {canonical(message): marked for message, marked in listing.result})
+            for listing in history.ok("list")
+        ]
+        sends, marks = history.ok("send"), history.possible("mark")
+        successful = [mark for mark in marks if mark.type == "ok" and mark.result is True]
+        self.count("sent", len(sends))
+        self.count("marked", len(successful))
+        self._find_missing_mail(history, sends, listings)
+        self._find_false_marks(history, marks, listings)
+        for mark in successful:
+            self._measure_lag(mark, listings)
+
+    def _find_missing_mail(
+        self, history: KeyHistory, sends: Sequence[HistoryOperation], listings: Sequence[_Listing]
+    ) -> None:
+        for send in sends:
+            message = canonical(send.value)
+            without = (listing for listing, messages in listings if precedes(send, listing) and message not in messages)
+            missing = next(without, None)
+            if missing is None:
+                continue
+            shown_later = any(
+                message in messages and (listing.ended or 0) > missing.began for listing, messages in listings
+            )
+            self.count("late_mail" if shown_later else "lost_mail")
+            sentence = (
+                f"{what(send)} was acknowledged at {returned(send)}, but "
+                f"{who(missing)} listed the mailbox{via(missing)} at {called(missing)} and it was not there"
+            )
+            self.add_finding("stale read" if shown_later else "lost mail", sentence, history, [send, missing])
+
+    def _find_false_marks(
+        self, history: KeyHistory, marks: Sequence[HistoryOperation], listings: Sequence[_Listing]
+    ) -> None:
+        first_mark: dict[Hashable, int] = {}
+        for mark in marks:  # in order of invocation
+            first_mark.setdefault(canonical(mark.value), mark.began)
+        found: set[Hashable] = set()
+        for listing, _ in listings:
+            for message, marked in listing.result:
+                name = canonical(message)
+                too_early = marked and first_mark.get(name, float("inf")) > (listing.ended or 0)
+                if too_early and name not in found:
+                    found.add(name)
+                    self.count("from_nowhere")
+                    saw = f"{who(listing)} saw {show(message)} marked as read{via(listing)} by {returned(listing)}"
+                    self.add_finding("mark from nowhere", f"{saw}, but nobody had marked it", history, [listing])
+
+    def _measure_lag(self, mark: HistoryOperation, listings: Sequence[_Listing]) -> None:
+        """Measure how long after the mark the message was still shown as unread."""
+        name = canonical(mark.value)
+        later = [
+            (listing, messages[name]) for listing, messages in listings if precedes(mark, listing) and name in messages
+        ]
+        unread = [listing for listing, marked in later if not marked]
+        if not unread:
+            return
+        self.count("lagging", len(unread))
+        if not any(marked for _, marked in later):
+            self.count("marks_lost")
+            return
+        self._lag_seconds.append((max(listing.call_ns for listing in unread) - (mark.return_ns or 0)) / 1e9)

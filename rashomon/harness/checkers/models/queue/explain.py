@@ -1,0 +1,179 @@
+"""Sentences for violations of queues and stacks: lost elements, values out of order, taken twice, found empty wrongly."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Hashable, Sequence
+
+from rashomon.harness.checkers.anomalies import Anomaly
+from rashomon.harness.checkers.describe import called, span, via, who
+from rashomon.harness.checkers.linearizable.explain.sentences.missing_value import are_enough
+from rashomon.harness.checkers.linearizable.explain.sentences.unwritten_value import explain_unwritten_value
+from rashomon.harness.checkers.linearizable.explain.sentences.violation import (
+    Explanation,
+    Violation,
+    did_by,
+    did_during,
+)
+from rashomon.harness.checkers.models.queue.model import Queue
+from rashomon.harness.history.operations import HistoryOperation, end_of, precedes
+from rashomon.harness.history.values import canonical, show
+
+
+def explain(violation: Violation) -> Explanation:
+    """Explain a violation of a queue or a stack."""
+    is_queue = type(violation.model) is Queue
+    put, take = ("enqueue", "dequeue") if is_queue else ("push", "pop")
+    takes = [one for one in violation.core if one.f == take and one.type == "ok"]
+    takes.sort(key=end_of, reverse=True)
+    full = [one for one in takes if one.result is not None]
+    return (
+        _from_nowhere(violation, full, put)
+        or _taken_twice(violation, full, put)
+        or _found_empty(violation, [one for one in takes if one.result is None], put)
+        or _wrong_turn(violation, full, put)
+        or _wrong_order(violation, "first in, first out" if is_queue else "last in, first out")
+    )
+
+
+def _from_nowhere(violation: Violation, takes: Sequence[HistoryOperation], put: str) -> Explanation | None:
+    for one in takes:
+        explanation = explain_unwritten_value(violation, one, one.result, put, did_by(one))
+        if explanation is not None:
+            return explanation
+    return None
+
+
+def _taken_twice(violation: Violation, takes: Sequence[HistoryOperation], put: str) -> Explanation | None:
+    """A value that was taken out more often than it had been put in."""
+    for name, times in Counter(canonical(one.result) for one in takes).items():
+        takers = sorted((one for one in takes if canonical(one.result) == name), key=lambda one: one.began)
+        puts = [one for one in violation.history if one.f == put and canonical(one.value) == name]
+        in_time = [one for one in puts if any(not precedes(taker, one) for taker in takers)]
+        if times > len(in_time):
+            by_then = " by then" if len(in_time) < len(puts) else ""
+            often = "once" if len(in_time) == 1 else f"{len(in_time)} times"
+            sentence = f"{', and '.join(map(did_by, takers[:4]))}, but it was put in only {often}{by_then}"
+            return Explanation("dequeued twice" if put == "enqueue" else "popped twice", sentence)
+    return None
+
+
+def _found_empty(violation: Violation, empties: Sequence[HistoryOperation], put: str) -> Explanation | None:
+    """An operation that found nothing although something was inside."""
+    puts = [one for one in violation.shown if one.f == put]
+    for empty in empties:
+        found = f"{who(empty)} found the {violation.model.name} empty{via(empty)} ({span(empty)})"
+        lost = [one for one in puts if precedes(one, empty) and not _takers(violation, one)]
+        if len(lost) > _count_crashed_takes(violation, empty) or (lost and len(violation.core) == 2):
+            sentence = f"{found}, but {did_by(lost[0])}, and {_nobody_took(violation, lost[0])}"
+            name = _lost_or(violation, lost, put, "empty although it was not")
+            return Explanation(name, sentence + _too_few_crashed(violation, lost, empty))
+    for empty in empties[:1]:
+        found = f"{who(empty)} found the {violation.model.name} empty{via(empty)} ({span(empty)})"
+        inside = [one for one in puts if not precedes(empty, one)]
+        inside = [one for one in inside if not any(precedes(taker, empty) for taker in _takers(violation, one))] or puts
+        listed = f": {', and '.join(map(did_by, inside[:3]))}" if inside else ""
+        sentence = f"{found}, but all that time something was inside{listed}"
+        return Explanation("empty although it was not", sentence)
+    return None
+
+
+def _takers(violation: Violation, put: HistoryOperation) -> list[HistoryOperation]:
+    """Return the operations that took out the value that `put` put in, or an equal one."""
+    name = canonical(put.value)
+    takes = [one for one in violation.history if one.f in ("dequeue", "pop") and one.type == "ok"]
+    return [one for one in takes if one.result is not None and canonical(one.result) == name]
+
+
+def _count_crashed_takes(violation: Violation, until: HistoryOperation) -> int:
+    """Return how many operations of unknown outcome may have taken out a value before `until` returned."""
+    crashed = [one for one in violation.history if one.f in ("dequeue", "pop") and one.type == "info"]
+    return sum(one.began < end_of(until) for one in crashed)
+
+
+def _too_few_crashed(violation: Violation, lost: Sequence[HistoryOperation], until: HistoryOperation) -> str:
+    if len(lost) < 2 or not _count_crashed_takes(violation, until):
+        return ""
+    return f"; operations of unknown outcome can't have taken all {len(lost)} such values"
+
+
+def _nobody_took(violation: Violation, put: HistoryOperation) -> str:
+    unsure = any(one.f in ("dequeue", "pop") and one.type == "info" for one in violation.history)
+    return f"nobody {'is known to have taken' if unsure else 'took'} {show(put.value)} out"
+
+
+def _wrong_turn(violation: Violation, takes: Sequence[HistoryOperation], put: str) -> Explanation | None:
+    """A value that was taken out though another one was before it in the queue, or above it in the stack."""
+    puts, sources = [one for one in violation.core if one.f == put], _puts(violation.known, put)
+    for take in takes:
+        for first in puts:
+            if not _should_come_first(first, take, sources[canonical(take.result)], put):
+                continue
+            takers = _takers(violation, first)
+            if not takers:
+                where = "before" if put == "enqueue" else "above"
+                sentence = (
+                    f"{did_by(first)}, and {_nobody_took(violation, first)}, but {did_by(take)}, and {show(first.value)} was "
+                    f"{where} it"
+                )
+                lost = [first, *(one for one in puts if one is not first and not _takers(violation, one))]
+                name = _lost_or(violation, lost, put, "out of order")
+                return Explanation(name, sentence + _too_few_crashed(violation, lost, take))
+            if all(precedes(take, one) for one in takers):
+                (next_taker, *_) = sorted(takers, key=lambda one: one.began)
+                sentence = f"{did_by(take)}, but it was the turn of {show(first.value)}: {did_by(first)}"
+                if next_taker in violation.core:
+                    sentence += f", and {who(next_taker)} took it out only after {called(next_taker)}{via(next_taker)}"
+                else:
+                    sentence += ", and nobody can have taken it out before"
+                return Explanation("out of order", sentence)
+    return None
+
+
+def _puts(history: Sequence[HistoryOperation], put: str) -> defaultdict[Hashable, list[HistoryOperation]]:
+    """Return the operations that put something in, by value."""
+    puts = defaultdict(list)
+    for one in history:
+        if one.f == put:
+            puts[canonical(one.value)].append(one)
+    return puts
+
+
+def _lost_or(violation: Violation, missed: Sequence[HistoryOperation], put: str, otherwise: Anomaly) -> Anomaly:
+    """Choose the name for values that an operation missed, and that nobody is known to have taken out.
+
+    One of them is lost if another operation missed it too, and if not all can have gone to operations of unknown outcome. If
+    there are final reads, these must have found nothing after the last value had been taken out.
+    """
+    takes = [one for one in violation.history if one.f in ("dequeue", "pop") and one.type == "ok"]
+    taken = [end_of(one) for one in takes if one.result is not None]
+    final_reads = None if violation.final_reads is None else max([violation.final_reads, *taken])
+    puts = _puts(violation.history, put)
+
+    def misses(one: HistoryOperation) -> bool:
+        if one.result is None:
+            return precedes(missed[0], one)
+        sources = puts[canonical(one.result)]
+        return bool(sources) and _should_come_first(missed[0], one, sources, put)
+
+    crashed = sum(one.f in ("dequeue", "pop") and one.type == "info" for one in violation.history)
+    is_lost = len(missed) > crashed and are_enough(list(filter(misses, takes)), final_reads)
+    return "lost element" if is_lost else otherwise
+
+
+def _should_come_first(
+    first: HistoryOperation, take: HistoryOperation, puts: Sequence[HistoryOperation], put: str
+) -> bool:
+    """Whether the value of `first` should have been taken out before the one that `take` took, which `puts` had put in."""
+    if canonical(first.value) == canonical(take.result):
+        return False
+    sources = [one for one in puts if not precedes(take, one)]
+    if put == "enqueue":
+        return all(precedes(first, one) for one in sources)
+    return precedes(first, take) and all(precedes(one, first) for one in sources)
+
+
+def _wrong_order(violation: Violation, order: str) -> Explanation:
+    """List the operations, if nothing else explains the violation."""
+    listed = "; ".join(map(did_during, violation.shown[:6]))
+    return Explanation("out of order", f"these can't have been {order}: {listed}")

@@ -1,0 +1,281 @@
+"""FIFO queues whose values are enqueued once: decided in O(n log n), with crashed operations and empty dequeues.
+
+The history is linearizable exactly if none of four patterns is in it (Henzinger, Sezgin and Vafeiadis, "Aspect-oriented
+linearizability proofs", 2013; Emmi and Enea 2018):
+
+    from nowhere     a value is dequeued that was never enqueued, or enqueued only later
+    twice            a value is dequeued twice
+    wrong order      one value is enqueued before another, and dequeued after it (or never)
+    wrongly empty    a dequeue finds nothing although some value is surely inside at every moment of its interval
+
+A value is surely inside from the return of its enqueue to the call of its dequeue:
+
+    enqueue 1            |==|
+    dequeue -> 1                     |=====|       1 is surely inside from 3 to 12,
+    enqueue 2                  |==|                2 from 9 on,
+    dequeue -> nothing             |=======|       so the queue is never empty here: not linearizable
+                         0  3  6  9  12    18
+
+The patterns are about histories without crashed operations. These are completed first:
+
+- A crashed enqueue took effect exactly if its value was dequeued.
+- A crashed dequeue took one of the remaining values, or nothing. A remaining value has a DEADLINE if a value that was surely
+  enqueued later was dequeued, or if the queue was found empty later: a crashed dequeue called before that must have taken it.
+  The earliest deadline gets the earliest crashed dequeue. If that fails, every other choice fails too.
+- Crashed dequeues that are left over take other values, which can only help. If an empty dequeue contradicts only this choice,
+  the algorithm is `Undecided`.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left, bisect_right
+from collections.abc import Hashable, Sequence
+from dataclasses import dataclass
+
+from rashomon.harness.checkers.limits import Budget
+from rashomon.harness.checkers.linearizable.decision import Contradiction, Decision, Undecided, to_decision
+from rashomon.harness.checkers.models.shared.emptiness import first_empty_moments, prove_never_empty, suffix_minima
+from rashomon.harness.history.operations import NEVER, HistoryOperation, end_of, precedes
+from rashomon.harness.history.values import canonical, show
+
+_VALUES_PER_BUDGET_CHECK = 1024
+
+
+@dataclass(slots=True, eq=False)
+class _QueuedValue:
+    """One value: the operations that enqueued and dequeued it."""
+
+    enqueue: HistoryOperation
+    dequeue: HistoryOperation | None = None
+    taker: HistoryOperation | None = None
+    """`dequeue`, or the crashed dequeue that is assumed to have taken the value."""
+    inside_until: float = NEVER
+    """The call of `taker`. Until then the value is surely inside."""
+
+    @property
+    def inside_from(self) -> float:
+        return NEVER if self.enqueue.ended is None else self.enqueue.ended
+
+    def take(self, taker: HistoryOperation) -> None:
+        self.taker, self.inside_until = taker, taker.began
+
+
+_Occupied = list[tuple[float, float, _QueuedValue]]
+"""Intervals in which a value is surely inside; those that end before they begin are empty."""
+
+
+def decide(operations: Sequence[HistoryOperation], budget: Budget) -> Decision:
+    """Decide a queue that is empty at first. Undecided if a value was enqueued twice. Raises `Stopped`."""
+    return to_decision(lambda: _Queue(operations, budget).check())
+
+
+def linearize(operations: Sequence[HistoryOperation], budget: Budget) -> list[HistoryOperation]:
+    """Return the operations in an order that explains them. Raises `Contradiction`, `Undecided`, `Stopped`."""
+    queue = _Queue(operations, budget)
+    queue.check()
+    return _linearize(list(queue.values.values()), queue.empty_dequeues, budget)
+
+
+class _Queue:
+    """The history of one queue, grouped by value."""
+
+    def __init__(self, operations: Sequence[HistoryOperation], budget: Budget) -> None:
+        self.operations = operations
+        self.budget = budget
+        self.values: dict[Hashable, _QueuedValue] = {}
+        self.empty_dequeues: list[HistoryOperation] = []
+        self.crashed_dequeues: list[HistoryOperation] = []
+        self.dequeued: list[_QueuedValue] = []
+        self.remaining: list[_QueuedValue] = []
+        """Values that were not dequeued and have no deadline."""
+
+    def check(self) -> None:
+        """Raises `Contradiction` or `Undecided` if the history isn't linearizable, or may not be."""
+        self._collect_values()
+        self.budget.check()
+        self._check_order()
+        self.budget.check()
+        occupied = [(value.inside_from, value.inside_until, value) for value in self.budget.checking(self.dequeued)]
+        self._check_empty_dequeues(occupied, is_certain=True)
+        left_over = self._assign_crashed_dequeues()
+        for value, crashed in zip(self.remaining, left_over, strict=False):
+            value.take(crashed)
+        occupied += [(one.inside_from, one.inside_until, one) for one in self.values.values() if one.dequeue is None]
+        self._check_empty_dequeues(occupied, is_certain=not self.crashed_dequeues)
+
+    def _collect_values(self) -> None:
+        for operation in self.budget.checking(self.operations):
+            if operation.f == "enqueue":
+                name = canonical(operation.value)
+                if name in self.values:
+                    raise Undecided(f"the value {show(operation.value)} was not enqueued only once")
+                self.values[name] = _QueuedValue(operation)
+            elif operation.type == "info":
+                self.crashed_dequeues.append(operation)
+            elif operation.result is None:
+                self.empty_dequeues.append(operation)
+        for operation in self.operations:
+            if operation.f == "dequeue" and operation.type == "ok" and operation.result is not None:
+                self._dequeue(operation)
+        for name, value in list(self.values.items()):
+            if value.dequeue is not None:
+                self.dequeued.append(value)
+            elif value.enqueue.type == "info":
+                del self.values[name]
+
+    def _dequeue(self, dequeue: HistoryOperation) -> None:
+        value = self.values.get(canonical(dequeue.result))
+        if value is not None and value.dequeue is None and not precedes(dequeue, value.enqueue):
+            value.dequeue = dequeue
+            value.take(dequeue)
+            return
+        others = [] if value is None else [value.enqueue, value.dequeue]
+        proof = [*(one for one in others if one is not None), dequeue]
+        raise Contradiction("a value was dequeued that wasn't inside", proof, is_minimal=True)
+
+    def _check_order(self) -> None:
+        """Compare each value with the one that was dequeued last among those that were surely enqueued before it."""
+        by_call = sorted(self.dequeued, key=lambda value: value.enqueue.began)
+        by_return = sorted(self.dequeued, key=lambda value: value.inside_from)
+        place, latest = 0, None
+        for later in by_call:
+            while place < len(by_return) and by_return[place].inside_from < later.enqueue.began:
+                if latest is None or by_return[place].inside_until > latest.inside_until:
+                    latest = by_return[place]
+                place += 1
+            if latest is not None and later.dequeue is not None and latest.inside_until > (later.dequeue.ended or 0):
+                proof = _operations(latest) | _operations(later)
+                raise Contradiction("two values were dequeued in the wrong order", proof, is_minimal=True)
+
+    def _assign_crashed_dequeues(self) -> list[HistoryOperation]:
+        """Assign crashed dequeues to the values that have a deadline, and collect the others in `remaining`.
+
+        Returns the crashed dequeues that are left over.
+        """
+        by_call = sorted(self.dequeued, key=lambda value: value.enqueue.began)
+        calls = [value.enqueue.began for value in by_call]
+        first_dequeued = suffix_minima([(end_of(value.dequeue), value) for value in by_call])
+        first_empty = suffix_minima([(end_of(empty), empty) for empty in self.empty_dequeues])
+        empty_calls = [empty.began for empty in self.empty_dequeues]
+        due: list[tuple[float, int, _QueuedValue, _QueuedValue | HistoryOperation]] = []
+        for value in self.values.values():
+            if value.dequeue is not None:
+                continue
+            reasons: list[tuple[float, _QueuedValue | HistoryOperation]] = []
+            if (place := bisect_right(calls, value.inside_from)) < len(first_dequeued):
+                reasons.append(first_dequeued[place])
+            if (place := bisect_right(empty_calls, value.inside_from)) < len(first_empty):
+                reasons.append(first_empty[place])
+            if reasons:
+                deadline, reason = min(reasons, key=lambda entry: entry[0])
+                due.append((deadline, value.enqueue.began, value, reason))
+            else:
+                self.remaining.append(value)
+        due.sort(key=lambda entry: entry[:2])
+        for number, (deadline, _, value, _) in enumerate(due):
+            if number >= len(self.crashed_dequeues) or self.crashed_dequeues[number].began > deadline:
+                raise self._never_dequeued(due[: number + 1])
+            value.take(self.crashed_dequeues[number])
+        return self.crashed_dequeues[len(due) :]
+
+    def _never_dequeued(
+        self, due: Sequence[tuple[float, int, _QueuedValue, _QueuedValue | HistoryOperation]]
+    ) -> Contradiction:
+        last_deadline = due[-1][0]
+        proof = {crashed for crashed in self.crashed_dequeues if crashed.began < last_deadline}
+        for _, _, value, reason in due:
+            proof |= {value.enqueue}
+            proof |= {reason} if isinstance(reason, HistoryOperation) else _operations(reason)
+        return Contradiction("a value that must have been dequeued was not", proof, is_minimal=True)
+
+    def _check_empty_dequeues(self, occupied: _Occupied, is_certain: bool) -> None:
+        """`is_certain`: whether the intervals are the same whatever crashed dequeues took."""
+        moments = first_empty_moments(self.empty_dequeues, occupied)
+        for empty, moment in zip(self.empty_dequeues, moments, strict=True):
+            if end_of(empty) < moment:
+                if not is_certain:
+                    raise Undecided("which values crashed dequeues took decides whether the queue was empty")
+                cover = prove_never_empty(empty, sorted(occupied, key=lambda entry: entry[0]))
+                proof = {empty}.union(*map(_operations, cover))
+                raise Contradiction("found empty while a value was inside", proof, is_minimal=True)
+
+
+def _operations(value: _QueuedValue) -> set[HistoryOperation]:
+    return {value.enqueue} if value.dequeue is None else {value.enqueue, value.dequeue}
+
+
+def _linearize(
+    values: Sequence[_QueuedValue], empty_dequeues: Sequence[HistoryOperation], budget: Budget
+) -> list[HistoryOperation]:
+    """Return all operations in order, for a history without the four patterns. Raises `Stopped`.
+
+    Each empty dequeue takes effect at the first moment at which no value is surely inside. These moments divide the values into
+    groups: a value that can be dequeued before such a moment is, all others are enqueued after it.
+    """
+    moments = first_empty_moments(empty_dequeues, ((one.inside_from, one.inside_until, one) for one in values))
+    borders = sorted(set(moments))
+    groups: list[list[_QueuedValue]] = [[] for _ in range(len(borders) + 1)]
+    for value in budget.checking(values):
+        groups[bisect_left(borders, max(value.enqueue.began, value.inside_until))].append(value)
+    entries: list[tuple[float, int, int, int, HistoryOperation]] = []
+    """Moment; group; enqueues, then dequeues, then empty dequeues; place in the queue; operation."""
+    for moment, empty in zip(moments, empty_dequeues, strict=True):
+        entries.append((moment, bisect_left(borders, moment), 2, empty.began, empty))
+    enqueued = dequeued = -1.0
+    place = 0
+    for number, group in enumerate(groups):
+        enqueued = max(enqueued, borders[number - 1] if number else -1)
+        for value in budget.checking(_in_queue_order(group, budget)):
+            place += 1
+            enqueued = max(enqueued, value.enqueue.began)
+            entries.append((enqueued, number, 0, place, value.enqueue))
+            if value.taker is not None:
+                dequeued = max(dequeued, value.inside_until, enqueued)
+                entries.append((dequeued, number, 1, place, value.taker))
+    budget.check()
+    entries.sort()  # the first four differ, so operations are never compared
+    return [entry[4] for entry in entries]
+
+
+def _in_queue_order(values: Sequence[_QueuedValue], budget: Budget) -> list[_QueuedValue]:
+    """Return the values in an order in which they can be enqueued and dequeued. Values that stay inside come last.
+
+    One value must come before another if its enqueue or dequeue returned before the other's enqueue was called, or its dequeue
+    before the other's dequeue was called. Without the four patterns this has no cycle: some value can always come next.
+    """
+    leaving = [value for value in values if value.inside_until < NEVER]
+    by_enqueue_return = sorted(leaving, key=lambda value: value.inside_from, reverse=True)
+    by_dequeue_return = sorted(leaving, key=lambda value: end_of(value.taker), reverse=True)
+    by_enqueue_call = sorted(leaving, key=lambda value: value.enqueue.began, reverse=True)
+    by_dequeue_call = sorted(leaving, key=lambda value: value.inside_until, reverse=True)
+    budget.check()
+    half_ready: set[_QueuedValue] = set()
+    """Values of which one operation, enqueue or dequeue, needn't wait for another value."""
+    ready: list[_QueuedValue] = []
+    order: list[_QueuedValue] = []
+    done: set[_QueuedValue] = set()
+
+    def release(value: _QueuedValue) -> None:
+        if value in half_ready:
+            ready.append(value)
+        else:
+            half_ready.add(value)
+
+    while len(order) < len(leaving):
+        if len(order) % _VALUES_PER_BUDGET_CHECK == 0:
+            budget.check()
+        while by_enqueue_return[-1] in done:
+            by_enqueue_return.pop()
+        while by_dequeue_return[-1] in done:
+            by_dequeue_return.pop()
+        first_dequeue_return = end_of(by_dequeue_return[-1].taker)
+        first_return = min(by_enqueue_return[-1].inside_from, first_dequeue_return)
+        while by_enqueue_call and by_enqueue_call[-1].enqueue.began < first_return:
+            release(by_enqueue_call.pop())
+        while by_dequeue_call and by_dequeue_call[-1].inside_until < first_dequeue_return:
+            release(by_dequeue_call.pop())
+        value = ready.pop()
+        done.add(value)
+        order.append(value)
+    staying = sorted((value for value in values if value.inside_until == NEVER), key=lambda value: value.enqueue.began)
+    return order + staying

@@ -1,0 +1,18 @@
+"""The model `queue`: first in, first out, empty at first.
+
+`dequeue` returns the value that it takes out, or null if there is none. So null can't be put in. Results of `enqueue` are
+ignored.
+"""
+
+from __future__ import annotations
+
+from rashomon.harness.checkers.models.shared.queue_or_stack import QueueOrStack
+
+
+class Queue(QueueOrStack):
+    name = "queue"
+    put, take, end = "enqueue", "dequeue", 0
+    functions = {
+        "enqueue": "value, never null, is put behind all others",
+        "dequeue": "the result is the value that was put in first of all that are there; null if there is none",
+    }

@@ -1,0 +1,176 @@
+"""The checker `queue`: was every enqueued value dequeued once and in order, and no other value?
+
+It finds four kinds of violations, on each key:
+
+- **dequeued twice**: a value came out more often than it was enqueued (enqueues of unknown outcome included).
+- **value from nowhere**: nobody enqueued the value.
+- **lost element**: a value was acknowledged and never dequeued, although a later dequeue found the queue empty. If there are
+  dequeues of unknown outcome, each of them may have taken one such value; only the others are lost.
+- **out of order**: a value that was enqueued later came out first::
+
+    enqueue a   |===|
+    enqueue b         |===|
+    dequeue b                |===|
+    dequeue a                      |===|
+
+Statistics: `enqueued`, `dequeued`, `lost`, `unaccounted` (acknowledged and not dequeued, but perhaps still in the queue or
+taken by a dequeue of unknown outcome), `repeated`, `from_nowhere`, `reordered`.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections import Counter, defaultdict
+from collections.abc import Hashable
+
+from rashomon.harness.checkers.describe import called, did, doubt_failures, returned, via, what, who
+from rashomon.harness.checkers.single_pass.base import KeyHistory, SinglePassChecker
+from rashomon.harness.history.operations import HistoryOperation, precedes
+from rashomon.harness.history.values import canonical, show
+
+_Enqueues = dict[Hashable, list[HistoryOperation]]
+"""By value."""
+
+
+class QueueChecker(SinglePassChecker):
+    name = "queue"
+    question = "Was every enqueued value dequeued once and in order, and no other value?"
+
+    def __init__(self) -> None:
+        super().__init__()
+        names = ("enqueued", "dequeued", "lost", "unaccounted", "repeated", "from_nowhere", "reordered")
+        self.statistics = dict.fromkeys(names, 0)
+
+    def summary(self) -> str:
+        words = {
+            "lost": "lost",
+            "repeated": "dequeued twice",
+            "from_nowhere": "from nowhere",
+            "reordered": "out of order",
+        }
+        problems = [f"{self.statistics[name]} {text}" for name, text in words.items() if self.statistics[name]]
+        found = ", ".join(problems) or "none lost, repeated or out of order"
+        return f"of {self.statistics['enqueued']} values enqueued {self.statistics['dequeued']} came out: {found}"
+
+    def check_key(self, history: KeyHistory) -> None:
+        dequeues = [dequeue for dequeue in history.ok("dequeue") if dequeue.result is not None]
+        enqueues: _Enqueues = {}
+        for enqueue in history.possible("enqueue"):
+            enqueues.setdefault(canonical(enqueue.value), []).append(enqueue)
+        self.count("enqueued", len(history.ok("enqueue")))
+        self.count("dequeued", len(dequeues))
+        self._find_repeated(history, dequeues, enqueues)
+        self._find_lost(history, dequeues)
+        self._find_reordered(history, dequeues, enqueues)
+
+    def _find_repeated(self, history: KeyHistory, dequeues: list[HistoryOperation], enqueues: _Enqueues) -> None:
+        """Find values that were dequeued too often, or never enqueued."""
+        earlier: defaultdict[Hashable, list[HistoryOperation]] = defaultdict(list)
+        """By value: at most as many dequeues as there were enqueues."""
+        for dequeue in dequeues:
+            value = canonical(dequeue.result)
+            possible = enqueues.get(value, [])
+            if not possible:
+                self._add_from_nowhere(history, dequeue, value)
+            elif len(earlier[value]) < len(possible):
+                earlier[value].append(dequeue)
+            else:
+                self.count("repeated")
+                before = did(earlier[value][0]) + f" by {returned(earlier[value][0])}"
+                if len(possible) > 1:
+                    before = f"{show(dequeue.result)} was dequeued {_times(len(possible))}"
+                sentence = (
+                    f"{before} and {who(dequeue)} did so again{via(dequeue)} by {returned(dequeue)}, but it was enqueued only "
+                    f"{_times(len(possible))}"
+                )
+                self.add_finding("dequeued twice", sentence, history, [dequeue, *earlier[value], *possible])
+
+    def _add_from_nowhere(self, history: KeyHistory, dequeue: HistoryOperation, value: Hashable) -> None:
+        self.count("from_nowhere")
+        seen = f"{did(dequeue)} by {returned(dequeue)}, but"
+        for failed in history.failed:
+            if failed.f == "enqueue" and canonical(failed.value) == value and not precedes(dequeue, failed):
+                sentence = f"{seen} {who(failed)}'s enqueue{via(failed)} of it had been answered with a failure"
+                doubt = f"it must never happen; {doubt_failures([failed])}"
+                self.add_finding("failed write seen", f"{sentence}: {doubt}", history, [dequeue, failed])
+                return
+        self.add_finding("value from nowhere", f"{seen} nobody had enqueued it", history, [dequeue])
+
+    def _find_lost(self, history: KeyHistory, dequeues: list[HistoryOperation]) -> None:
+        """Find acknowledged values that never came out, although the queue was empty later."""
+        out = Counter(canonical(dequeue.result) for dequeue in dequeues)
+        missing = []
+        # Of equal values the ones enqueued first count as dequeued: so the missing ones were enqueued as late as possible.
+        for enqueue in sorted(history.ok("enqueue"), key=lambda enqueue: enqueue.ended or 0):
+            value = canonical(enqueue.value)
+            if out[value]:
+                out[value] -= 1
+            else:
+                missing.append(enqueue)
+        found_empty = [dequeue for dequeue in history.ok("dequeue") if dequeue.result is None]
+        last = max(found_empty, key=lambda dequeue: dequeue.began, default=None)
+        if last is None:
+            self.count("unaccounted", len(missing))
+            return
+        gone = [enqueue for enqueue in missing if precedes(enqueue, last)]
+        unknown = [
+            dequeue
+            for dequeue in history.possible("dequeue")
+            if dequeue.type == "info" and dequeue.began < (last.ended or 0)
+        ]
+        lost = max(0, len(gone) - len(unknown))
+        self.count("lost", lost)
+        self.count("unaccounted", len(missing) - lost)
+        if not lost:
+            return
+        sentence = (
+            f"{what(gone[0])} was acknowledged at {returned(gone[0])} and nobody dequeued it, but "
+            f"{who(last)} found the queue empty{via(last)}, from {called(last)} to {returned(last)}"
+        )
+        if len(gone) > 1:
+            sentence += f"; so it is with {len(gone)} values of this queue"
+        if unknown:
+            sentence += f", of which {len(unknown)} may have gone to dequeues of unknown outcome"
+        # Equal values that were enqueued before belong to the proof: somebody may have dequeued one of them.
+        shown = gone[: len(unknown) + 1]
+        values = {canonical(enqueue.value) for enqueue in shown}
+        equal = [one for one in history.ok("enqueue") if one not in shown and canonical(one.value) in values]
+        earlier = [one for one in equal if precedes(one, last)]
+        self.add_finding("lost element", sentence, history, [*shown, last, *earlier, *unknown])
+
+    def _find_reordered(self, history: KeyHistory, dequeues: list[HistoryOperation], enqueues: _Enqueues) -> None:
+        """Find values that overtook others. Looks only at values that were enqueued once and dequeued once."""
+        times = Counter(canonical(dequeue.result) for dequeue in dequeues)
+        pairs = []
+        for dequeue in dequeues:
+            value = canonical(dequeue.result)
+            if times[value] == 1 and len(enqueues.get(value, [])) == 1:
+                pairs.append((enqueues[value][0], dequeue))
+        pairs.sort(key=lambda pair: pair[0].began)
+        # For each pair: among this pair and all with a later enqueue, the pair whose dequeue returned first.
+        earliest: list[tuple[HistoryOperation, HistoryOperation]] = []
+        for pair in reversed(pairs):
+            if not earliest or (pair[1].ended or 0) < (earliest[-1][1].ended or 0):
+                earliest.append(pair)
+            else:
+                earliest.append(earliest[-1])
+        earliest.reverse()
+        calls = [enqueue.began for enqueue, _ in pairs]
+        for enqueue, dequeue in pairs:
+            place = len(calls) if enqueue.ended is None else bisect_right(calls, enqueue.ended)
+            if place == len(calls):
+                continue
+            later_enqueue, earlier_dequeue = earliest[place]
+            if precedes(earlier_dequeue, dequeue):
+                self.count("reordered")
+                sentence = (
+                    f"{show(enqueue.value)} was enqueued by {returned(enqueue)}, before {show(later_enqueue.value)} (from "
+                    f"{called(later_enqueue)}), but {did(earlier_dequeue)} by "
+                    f"{returned(earlier_dequeue)} and {did(dequeue)} after {called(dequeue)}"
+                )
+                proof = [enqueue, later_enqueue, earlier_dequeue, dequeue]
+                self.add_finding("out of order", sentence, history, proof)
+
+
+def _times(number: int) -> str:
+    return "once" if number == 1 else f"{number} times"

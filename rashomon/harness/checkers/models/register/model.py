@@ -1,0 +1,80 @@
+"""The model `register`: one value, null at first.
+
+`read` returns the value, `write` replaces it. `cas` (compare-and-set) with the value `[from, to]` replaces `from` by `to`
+and returns true; if the register holds another value, it changes nothing and returns false. So a `cas` that returned false
+is an observation, like a read: at some moment of its interval the register did not hold `from`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+from rashomon.harness.checkers.models.model import Model, State
+from rashomon.harness.history.operations import HistoryOperation
+from rashomon.harness.history.values import canonical, describe_unexpected_value, json_value, show
+
+
+class OneValue(Model):
+    """The base class of models whose state is one JSON value, which a `cas` may replace."""
+
+    def __init__(self, initial: Any = None) -> None:
+        """`initial` is the JSON value that is held at first: by a register, or by a missing key."""
+        self.initial_value = json_value(initial)
+        self._initial = canonical(self.initial_value)
+
+    def initial(self) -> State:
+        return self._initial
+
+    def pure(self, operation: HistoryOperation) -> bool:
+        if operation.f != "cas":
+            return False
+        expected, new = operation.value
+        return operation.result is False or canonical(expected) == canonical(new)
+
+
+class Register(OneValue):
+    name = "register"
+    functions = {
+        "read": "the result is the value held, null at first",
+        "write": "value is what is held from now on",
+        "cas": "value is [from, to]; the result is true if `from` was held and `to` is now, else false",
+    }
+
+    def step(self, state: State, operation: HistoryOperation) -> Sequence[State] | str:
+        if operation.f == "write":
+            return [canonical(operation.value)]
+        unknown = operation.type == "info"
+        if operation.f == "read":
+            if unknown or canonical(operation.result) == state:
+                return [state]
+            return "the register held another value than the one that was read"
+        return compare_and_set(state, operation)
+
+    def pure(self, operation: HistoryOperation) -> bool:
+        return operation.f == "read" or super().pure(operation)
+
+    def problem(self, operation: HistoryOperation) -> str | None:
+        if operation.f == "cas":
+            return problem_of_cas(operation)
+        if operation.f == "read":
+            return None if operation.value is None else describe_unexpected_value("read", operation.value)
+        return None if operation.f == "write" else super().problem(operation)
+
+
+def compare_and_set(state: State, operation: HistoryOperation) -> Sequence[State] | str:
+    """The step of a `cas`, for models whose state is one value."""
+    expected, new = map(canonical, operation.value)
+    if operation.type == "info":
+        return [new if state == expected else state]
+    if operation.result == (state == expected):
+        return [new if operation.result else state]
+    return "the cas was carried out on another value" if operation.result else "the cas was refused on its own value"
+
+
+def problem_of_cas(operation: HistoryOperation) -> str | None:
+    if not isinstance(operation.value, list | tuple) or len(operation.value) != 2:
+        return f"a cas takes the value [from, to], not {show(operation.value)}"
+    if operation.type == "ok" and not isinstance(operation.result, bool):
+        return f"a cas returns true or false, not {show(operation.result)}"
+    return None

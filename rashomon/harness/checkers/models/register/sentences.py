@@ -1,0 +1,575 @@
+"""Sentences for violations of a register: stale reads, lost writes, wrong compare-and-sets."""
+
+from __future__ import annotations
+
+import shlex
+from collections import Counter
+from collections.abc import Callable, Hashable, Sequence
+from typing import Any
+
+from rashomon.harness.checkers.anomalies import IGNORED_ON_MISSING_KEY, Anomaly
+from rashomon.harness.checkers.describe import (
+    called,
+    change,
+    did,
+    doubt_failures,
+    returned,
+    seen,
+    span,
+    via,
+    what,
+    who,
+)
+from rashomon.harness.checkers.linearizable.explain.sentences.missing_value import are_enough
+from rashomon.harness.checkers.linearizable.explain.sentences.unwritten_value import explain_other_type
+from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation
+from rashomon.harness.checkers.models.register.clusters import (
+    is_failed_cas,
+    is_writer,
+    observed_values,
+    written_value,
+)
+from rashomon.harness.checkers.models.register.model import Register
+from rashomon.harness.history.operations import NEVER, HistoryOperation, end_of, precedes
+from rashomon.harness.history.values import canonical, show
+
+_NONE = object()  # null is a value
+
+
+def explain(
+    violation: Violation,
+    original: Callable[[HistoryOperation], HistoryOperation] = lambda one: one,
+    read_of: Callable[[HistoryOperation], HistoryOperation | None] = lambda one: None,
+) -> Explanation:
+    """Explain which results of a register contradict each other. The first explanation that fits is returned.
+
+    A key of a key-value store is explained as a register too. Then `original` returns the operation of the key, and `read_of`
+    the read that shows what an append was appended to.
+    """
+    explainer = _Explainer(violation, original, read_of)
+    attempts = [
+        explainer.from_nowhere,
+        explainer.from_the_future,
+        lambda: explainer.stale_read_of_repeated_value(violation.core),
+        explainer.cas_refused_wrongly,
+    ]
+    if not explainer.is_ambiguous():
+        attempts += [
+            explainer.two_cas_from_one_value,
+            explainer.cas_in_a_circle,
+            explainer.stale_value_or_reversed_order,
+        ]
+    for attempt in attempts:
+        explanation = attempt()
+        if explanation is not None:
+            return explanation
+    return explainer.no_order()
+
+
+class _Explainer:
+    """Explains one violation of a register. Each public method is named after what it explains, and returns None if it was
+    something else.
+
+    An OBSERVER is an operation that saw a value: a read, or a cas that was carried out.
+    """
+
+    def __init__(
+        self,
+        violation: Violation,
+        original: Callable[[HistoryOperation], HistoryOperation],
+        read_of: Callable[[HistoryOperation], HistoryOperation | None],
+    ) -> None:
+        self.original = original
+        self.read_of = read_of
+        assert isinstance(violation.model, Register)
+        self.initial = violation.model.initial()
+        self.initial_json = violation.model.initial_value
+        self.proof = sorted(violation.shown, key=lambda operation: operation.began)
+        self.history = violation.history
+        self.final_reads = violation.final_reads
+        self.failed = violation.failed
+        self.writer_of: dict[Hashable, HistoryOperation] = {}
+        for operation in self.proof:
+            if is_writer(operation):
+                self.writer_of.setdefault(written_value(operation), operation)
+        self.observers = [
+            one
+            for one in self.proof
+            if observed_values(one) and not is_failed_cas(one) and self._shown_by(one) is not None
+        ]
+        """Also cas of unknown outcome, if what they wrote was seen."""
+        self.writers_of: dict[Hashable, list[HistoryOperation]] = {}
+        """Of the whole history."""
+        for operation in self.history:
+            if is_writer(operation):
+                self.writers_of.setdefault(written_value(operation), []).append(operation)
+        self.repeated = {value for value, writers in self.writers_of.items() if len(writers) > 1}
+        """The values that were written more than once."""
+        self.first_seen: dict[Hashable, float] = {}
+        """By value: when the first operation returned that saw it."""
+        for operation in self.history:
+            if _is_observer(operation):
+                (value,) = observed_values(operation)
+                self.first_seen[value] = min(self.first_seen.get(value, NEVER), end_of(operation))
+
+    def _what(self, operation: HistoryOperation) -> str:
+        return what(self.original(operation))
+
+    def _did(self, operation: HistoryOperation) -> str:
+        one = self.original(operation)
+        if one.f == "append" and operation.f == "cas" and operation.value[0]:
+            return f"{who(one)} appended {show(one.value)} behind {show(operation.value[0])}{via(one)}"
+        return did(one)
+
+    def _shown_by(
+        self, operation: HistoryOperation, path: tuple[HistoryOperation, ...] = ()
+    ) -> HistoryOperation | None:
+        """The operation whose return first shows that this one happened: itself, or one that saw what it wrote."""
+        known = [operation] if operation.type == "ok" else []
+        if operation.f == "cas" and operation not in path:
+            for other in self.proof:
+                if (
+                    not is_failed_cas(other)
+                    and other is not operation
+                    and written_value(operation) in observed_values(other)
+                ):
+                    shown_by = self._shown_by(other, (*path, operation))
+                    known += [] if shown_by is None else [shown_by]
+        return min(known, key=lambda o: o.ended or 0, default=None)
+
+    def _did_by(self, operation: HistoryOperation) -> str:
+        """`p7 read 17 (n3) by 1.000 s`; of a cas of unknown outcome, with the operation that shows that it was carried out."""
+        shown_by = self._shown_by(operation)
+        if shown_by is None:
+            return self._did(operation)
+        if shown_by is operation:
+            return f"{self._did(operation)} by {returned(operation)}"
+        return f"{self._did(operation)}, for {self._did(shown_by)} by {returned(shown_by)}"
+
+    def is_ambiguous(self) -> bool:
+        """Whether a value that was seen may have been written by several operations."""
+        places = Counter(written_value(operation) for operation in self.proof if is_writer(operation))
+        places[self.initial] += 1
+        return any(places[value] > 1 for operation in self.observers for value in observed_values(operation))
+
+    def from_nowhere(self) -> Explanation | None:
+        """A value was seen that nobody wrote."""
+        for observer in self.observers:
+            (value,) = observed_values(observer)
+            if value == self.initial or value in self.writers_of:
+                continue
+            said = self._did_by(observer)
+            for attempt in self.failed:
+                if is_writer(attempt) and written_value(attempt) == value and not precedes(observer, attempt):
+                    failed = f"{self._what(attempt)} had been answered with a failure: it must never happen"
+                    sentence = f"{said}, but {failed}; {doubt_failures([attempt])}"
+                    return Explanation("failed write seen", sentence, (attempt,))
+            return self._explain_unwritten(observer, value)
+        return None
+
+    def _explain_unwritten(self, observer: HistoryOperation, value: Hashable) -> Explanation:
+        """Nobody wrote the value, but a cas that was refused may have been carried out all the same."""
+        attempts = [
+            one
+            for one in self.history
+            if is_failed_cas(one) and written_value(one) == value and not precedes(observer, one)
+        ]
+        said, shown = self._did_by(observer), show(_seen_json(observer))
+        if not attempts:
+            writes = ((self.original(write), _written_json(write)) for write in self.history if is_writer(write))
+            nobody = f"{said}, but nobody ever wrote {shown}"
+            if explanation := explain_other_type(observer, _seen_json(observer), writes, nobody):
+                return explanation
+            has_begun = any(is_writer(one) and precedes(one, observer) for one in self.history)
+            at_first = f"`rashomon check --initial {shown}`, but in a run let the client return null for them"
+            hint = "" if has_begun else f" (if new keys hold it: {at_first})"
+            if observer.f == "cas" and not has_begun and self.original(observer).f == "cas":
+                hint = f": {IGNORED_ON_MISSING_KEY} (if new keys do hold it: `rashomon check --initial {shown}`)"
+            return Explanation("value from nowhere", f"{nobody}{hint}")
+        (first, *others) = map(self.original, attempts)
+        more = f", and so {'was' if len(others) == 1 else 'were'} {len(others)} more" if others else ""
+        refused = f"{what(first)} was refused ({span(first)}){more}"
+        return Explanation("value from nowhere", f"{said}, but nobody wrote {shown}: {refused}", (first,))
+
+    def from_the_future(self) -> Explanation | None:
+        """A value was seen before its write was called."""
+        for observer in self.observers:
+            (value,) = observed_values(observer)
+            writers = self._writers_in_history(value)
+            shown_by = self._shown_by(observer)
+            if value == self.initial or not writers or shown_by is None:
+                continue
+            if all(precedes(shown_by, writer) for writer in writers):
+                first = min(writers, key=lambda writer: writer.began)
+                reader = self.read_of(observer)
+                if reader is not None:
+                    return self._appended_too_early(observer, shown_by, first, reader)
+                sentence = f"{self._did_by(observer)}, but {self._what(first)} began only at {called(first)}"
+                return Explanation("value from the future", sentence + self._default_value_hint(observer), (first,))
+        return None
+
+    def _default_value_hint(self, observer: HistoryOperation) -> str:
+        """Suggest `--initial` if a typical default such as 0 or "" was seen before any write had been acknowledged."""
+        value = _seen_json(observer)
+        if value or self.initial_json is not None:
+            return ""
+        if any(is_writer(write) and precedes(write, observer) for write in self.history):
+            return ""
+        return f" (if new keys hold it: `rashomon check --initial {shlex.quote(show(value))}`)"
+
+    def _appended_too_early(
+        self, append: HistoryOperation, shown_by: HistoryOperation, writer: HistoryOperation, reader: HistoryOperation
+    ) -> Explanation:
+        """A read shows an append behind a value whose write was called only after the append had returned."""
+        late = f"{self._what(writer)} began only at {called(writer)}"
+        read = f"{did(reader)} by {returned(reader)}"
+        if precedes(reader, writer):
+            return Explanation("value from the future", f"{read}, but {late}", (writer, reader))
+        one = self.original(append)
+        behind = f"{show(one.value)} behind {show(_seen_json(append))}"
+        if shown_by is append:
+            there = f"{self._what(append)} had been acknowledged at {returned(one)}"
+        else:
+            there = f"{self._did(shown_by)} by {returned(shown_by)}"
+        return Explanation("order reversed", f"{read}, {behind}, but {there}, and {late}", (writer, reader))
+
+    def stale_read_of_repeated_value(self, core: Sequence[HistoryOperation]) -> Explanation | None:
+        """The later of two operations saw an old value, which was written several times."""
+        if len(core) != 2:
+            return None
+        early, late = sorted(core, key=lambda operation: operation.began)
+        if not precedes(early, late) or not _is_observer(late) or is_failed_cas(late):
+            return None
+        (value,) = observed_values(late)
+        if value not in self.repeated:
+            return None
+        if is_writer(early):
+            said = f"{self._what(early)} had been acknowledged at {returned(early)}"
+        else:
+            said = f"{self._did(early)} by {returned(early)}"
+        shown = show(_seen_json(late))
+        sources = [one for one in self._writers_in_history(value) if one is not late and one.began < (late.ended or 0)]
+        past = [one for one in sources if precedes(one, early)]
+        when = ""
+        if past:
+            last = max(past, key=lambda one: one.ended or 0)
+            when = f"{shown} was last written before that, by {who(last)}{via(last)}, acknowledged at {returned(last)}"
+        if len(past) < len(sources):
+            others = f"no other write of {shown} can have taken effect in between"
+            when = f"{when}; {others}" if when else others
+        sentence = f"{self._began_and_saw(late)}, but {said}" + (f", and {when}" if when else "")
+        return Explanation("cas on a stale value" if late.f == "cas" else "stale read", sentence)
+
+    def cas_refused_wrongly(self) -> Explanation | None:
+        """A cas was refused, though the value that it expected was there all the time."""
+        refusal = next((operation for operation in reversed(self.proof) if is_failed_cas(operation)), None)
+        if refusal is None:
+            return None
+        (expected,) = observed_values(refusal)
+        writer = self.writer_of.get(expected)
+        held = "was there from the beginning" if writer is None else f"had been put there by {self._what(writer)}"
+        sentence = (
+            f"{who(refusal)}'s cas {change(refusal)}{via(refusal)} was refused, but {show(refusal.value[0])} {held}, "
+            f"and no other value can have been there between {called(refusal)} and {returned(refusal)}"
+        )
+        return Explanation("cas refused wrongly", sentence)
+
+    def two_cas_from_one_value(self) -> Explanation | None:
+        """Two cas replaced the same value, which was there only once."""
+        first_from: dict[Hashable, HistoryOperation] = {}
+        for operation in self.proof:
+            if operation.f != "cas" or is_failed_cas(operation):
+                continue
+            (value,) = observed_values(operation)
+            other = first_from.setdefault(value, operation)
+            if other is not operation:
+                return Explanation(
+                    self._for_appends("two CAS from one value", "two appends behind one value", operation),
+                    f"{self._cas_succeeded(other)}, and {self._cas_succeeded(operation)}: both came "
+                    f"right after {show(operation.value[0])}, which was there only once",
+                )
+        return None
+
+    def cas_in_a_circle(self) -> Explanation | None:
+        """Each cas of a circle replaced what another one of them wrote: 1 -> 2, 2 -> 1."""
+        for operation in self.observers:
+            ring = [operation]
+            while (writer := self.writer_of.get(observed_values(ring[-1])[0])) is not None and writer.f == "cas":
+                if writer in ring:
+                    return self._explain_circle(ring[ring.index(writer) :])
+                ring.append(writer)
+        return None
+
+    def _explain_circle(self, ring: Sequence[HistoryOperation]) -> Explanation:
+        # Cas of unknown outcome were carried out too, since the next one replaced their value.
+        parts = [
+            f"{self._did(one)} by {returned(one)}" if one.type == "ok" else self._did(one)
+            for one in sorted(ring, key=lambda one: one.began)
+        ]
+        known = None if any(one.type == "ok" for one in ring) else self._shown_by(ring[0])
+        proof = "" if known is None else f" (for {self._did(known)} by {returned(known)})"
+        needed = "the other" if len(ring) == 2 else "another of them"
+        sentence = f"{', and '.join(parts)}{proof}: each needs {needed} to have come first"
+        return Explanation("cas in a circle", sentence, tuple(ring) if known is None else (*ring, known))
+
+    def _for_appends(self, of_cas: Anomaly, of_append: Anomaly, operation: HistoryOperation) -> Anomaly:
+        """Choose the name of the anomaly: an append that a read showed is explained as a cas."""
+        return of_append if self.original(operation).f == "append" else of_cas
+
+    def _cas_succeeded(self, operation: HistoryOperation) -> str:
+        """`p1's cas 3 -> 4 (n1) succeeded at 1.000 s`, or how it is known to have succeeded."""
+        if operation.type == "ok":
+            return f"{self._what(operation)} succeeded at {returned(operation)}"
+        shown_by = self._shown_by(operation)
+        proof = "" if shown_by is None else f", for {self._did(shown_by)} by {returned(shown_by)}"
+        return f"{self._what(operation)} succeeded{proof}"
+
+    def _writers_in_history(self, value: Hashable) -> list[HistoryOperation]:
+        return self.writers_of.get(value, [])
+
+    def stale_value_or_reversed_order(self) -> Explanation | None:
+        """A value was seen after another one had taken its place."""
+        for late in sorted(self.observers, key=lambda operation: operation.began, reverse=True):
+            (old,) = observed_values(late)
+            for writer in reversed(self.proof):
+                if not is_writer(writer) or writer is late or written_value(writer) == old:
+                    continue
+                new = written_value(writer)
+                before_late = [o for o in (writer, *self._observers_of(new)) if o is not late and precedes(o, late)]
+                if not before_late:
+                    continue
+                chain = self._cas_chain(old)
+                older = next((value for value in chain if self._is_older_than(value, writer)), _NONE)
+                if older is _NONE:
+                    older = next((value for value in chain[1:] if self._was_seen_before(value, writer)), _NONE)
+                if new not in chain and older is not _NONE:
+                    return self._explain_stale_value(late, old, older, writer, before_late[0])
+                opposite = None if new in chain else self._find_opposite_order(chain, writer)
+                if opposite is not None:
+                    return self._explain_reversed_order(late, new, before_late[-1], opposite)
+        return None
+
+    def _observers_of(self, value: Hashable) -> list[HistoryOperation]:
+        return [o for o in self.observers if observed_values(o)[0] == value]
+
+    def _cas_chain(self, value: Hashable) -> list[Hashable]:
+        """The value, then the value that a cas replaced by it, and so on: 3, 2, 1 after write 1, cas 1 -> 2, cas 2 -> 3."""
+        chain = [value]
+        while (writer := self.writer_of.get(chain[-1])) is not None and writer.f == "cas":
+            (replaced,) = observed_values(writer)
+            if replaced in chain:
+                break
+            chain.append(replaced)
+        return chain
+
+    def _is_older_than(self, value: Hashable, writer: HistoryOperation) -> bool:
+        """Whether the writes alone show that the value was there before that of `writer`."""
+        older = self.writer_of.get(value)
+        if (value == self.initial and older is None) or (older is not None and precedes(older, writer)):
+            return True
+        return value in self._cas_chain(written_value(writer))[1:]
+
+    def _was_seen_before(self, value: Hashable, writer: HistoryOperation) -> bool:
+        """Whether a read that had returned before `writer` was called saw the value."""
+        return any(precedes(observer, writer) for observer in self._observers_of(value) if not is_writer(observer))
+
+    def _find_opposite_order(
+        self, chain: Sequence[Hashable], writer: HistoryOperation
+    ) -> tuple[HistoryOperation, HistoryOperation] | None:
+        """Find two operations that show that a value of the chain was there before that of `writer`."""
+        for value in chain:
+            older = self.writer_of.get(value)
+            for first in [*self._observers_of(value), *([] if older is None else [older])]:
+                for second in (*self._observers_of(written_value(writer)), writer):
+                    if precedes(first, second):
+                        return first, second
+        return None
+
+    def _explain_stale_value(
+        self,
+        late: HistoryOperation,
+        old: Hashable,
+        older: Hashable,
+        writer: HistoryOperation,
+        shown_by: HistoryOperation,
+    ) -> Explanation:
+        """`late` saw `old` after the value of `writer` had taken its place.
+
+        `older` is `old`, or a value from which cas led to `old`. `shown_by` shows that the newer value was there before `late`.
+        """
+        new = written_value(writer)
+        if shown_by is writer:
+            sentence = (
+                f"{self._began_and_saw(late)}, but {self._what(writer)} had been acknowledged at {returned(writer)}"
+            )
+            observer = None if new in self.repeated else self._first_observer(new, late)
+            if observer is not None:
+                sentence += f" and {_seen_by(self.original(observer))} by {returned(observer)}"
+        else:
+            sentence = (
+                f"{self._began_and_saw(late)}, but {self._what(writer)} had taken effect before: {self._did(shown_by)} "
+                f"by {returned(shown_by)}"
+            )
+        older_writer = self.writer_of.get(older)
+        if older != old:
+            shown = show(self.initial_json) if older_writer is None else show(_written_json(older_writer))
+            sentence += f", and {show(_seen_json(late))} came in the place of {shown}, which was older"
+        elif old in self.repeated:
+            sentence += f", and no other write of {show(_seen_json(late))} can have taken effect in between"
+        elif older_writer is not None and precedes(older_writer, writer) and not self._replaced(older_writer, writer):
+            written = f"{self._what(older_writer)} was acknowledged at {returned(older_writer)}"
+            sentence += f", and {show(_seen_json(late))} was older ({written})"
+        anomaly, why = self._name_stale_value(late, old, writer)
+        return Explanation(anomaly, sentence + why)
+
+    def _began_and_saw(self, late: HistoryOperation) -> str:
+        """`p2 began to read at 3.000 s and got 17 (n1)`."""
+        one = self.original(late)
+        if one.f in ("read", "get"):
+            return f"{who(one)} began to read at {called(one)} and got {seen(one.result)}{via(one)}"
+        if one.f == "append":
+            return (
+                f"{who(one)} began to append {show(one.value)} at {called(one)}, behind {show(late.value[0])}{via(one)}"
+            )
+        shown_by = self._shown_by(late)
+        begun = f"{who(one)} began its cas {change(one)} at {called(one)}{via(one)}, and it was carried out"
+        return begun if shown_by in (late, None) else f"{begun}, for {self._did(shown_by)}"
+
+    def _replaced(self, older_writer: HistoryOperation, writer: HistoryOperation) -> bool:
+        return writer.f == "cas" and observed_values(writer)[0] == written_value(older_writer)
+
+    def _first_observer(self, value: Hashable, late: HistoryOperation) -> HistoryOperation | None:
+        """The first operation of the whole history that saw the value and had returned before `late` was called."""
+        observers = [o for o in self.history if precedes(o, late) and _sees(o, value)]
+        return min(observers, key=lambda operation: operation.ended or 0, default=None)
+
+    def _name_stale_value(self, late: HistoryOperation, old: Hashable, writer: HistoryOperation) -> tuple[Anomaly, str]:
+        """Choose between the names of a stale value, and say why:
+
+        lost write    from then on only old values were seen, also by the final reads if there are any, whether anybody had
+                      seen the new one before or not
+        stale read    anything else: the new value, or one that may have replaced it, was seen at the same time or later; or
+                      too few looked, so that it isn't known what would have been seen
+        """
+        new = written_value(writer)
+        if late.f == "cas":
+            return self._for_appends("cas on a stale value", "append to a stale value", late), ""
+        if self.repeated & {old, new}:
+            return "stale read", ""  # the same value may come from another write
+        came_after = self._order_of_values(writer)
+        seen = [(one, came_after(observed_values(one)[0])) for one in self.history if _is_observer(one)]
+        final_reads = self.final_reads
+        until = late.began if final_reads is None else min(late.began, final_reads)
+        if any(is_newer is not False and end_of(one) > until for one, is_newer in seen):
+            return "stale read", ""
+        since = late.began if writer.ended is None else writer.ended
+        olds = [one for one, is_newer in seen if is_newer is False and one.began > since]
+        has_cas = final_reads is None and any(one.f == "cas" for one in olds)
+        if not has_cas and not are_enough(olds, final_reads):
+            return "stale read", ""
+        newer = [one for one, is_newer in seen if is_newer]
+        if not newer:
+            return "lost write", f"; {show(_written_json(writer))} was never seen by anybody"
+        if any(_sees(one, new) for one in newer):
+            return "lost write", f"; {show(_written_json(writer))} was never seen again"
+        return "lost write", f"; {show(_seen_json(newer[-1]))}, which was newer still, was never seen again"
+
+    def _order_of_values(self, writer: HistoryOperation) -> Callable[[Hashable], bool | None]:
+        """Return a function that compares values with that of `writer`, which was written only once.
+
+        It returns True for this value and for those that certainly came after it; False for those that were there before, and
+        for those that cas put in the place of these; None if it isn't known.
+        """
+        known: dict[Hashable, bool | None] = {written_value(writer): True}
+        before: HistoryOperation | None = writer
+        while before is not None and before.f == "cas" and observed_values(before)[0] not in known:
+            (value,) = observed_values(before)
+            known[value] = False
+            before = self._only_writer(value)
+
+        def came_after(value: Hashable) -> bool | None:
+            chain: list[tuple[Hashable, HistoryOperation]] = []
+            while value not in known:
+                writers, only = self._writers_in_history(value), self._only_writer(value)
+                if all(precedes(one, writer) for one in writers):
+                    known[value] = False if writers or value == self.initial else None
+                elif only is not None and only.f == "cas":
+                    known[value] = None  # if cas lead back to it
+                    chain.append((value, only))
+                    (value,) = observed_values(only)
+                elif value != self.initial and all(precedes(writer, one) for one in writers):
+                    known[value] = True
+                else:
+                    was_there = only is not None and self.first_seen.get(value, NEVER) < writer.began
+                    known[value] = False if was_there else None
+            answer = known[value]
+            for value, cas in reversed(chain):
+                answer = known[value] = True if answer is None and precedes(writer, cas) else answer
+            return answer
+
+        return came_after
+
+    def _only_writer(self, value: Hashable) -> HistoryOperation | None:
+        """Return the operation that wrote the value, if it is known: the value was written once, and wasn't there at first."""
+        writers = self._writers_in_history(value)
+        return writers[0] if len(writers) == 1 and value != self.initial else None
+
+    def _explain_reversed_order(
+        self,
+        late: HistoryOperation,
+        new: Hashable,
+        early: HistoryOperation,
+        opposite: tuple[HistoryOperation, HistoryOperation],
+    ) -> Explanation:
+        """`early` and `late` saw two values in one order, and the operations of `opposite` in the other order."""
+        first, second = opposite
+        (old,) = observed_values(late)
+        mine = show(_seen_json(late))
+        if old not in (*observed_values(first), *([written_value(first)] if is_writer(first) else [])):
+            mine += " (which came in the place of what was there then)"
+        sentence = (
+            f"{self._did(early)} by {returned(early)} and {self._did(late)} after {called(late)}, "
+            f"but {self._did(first)} by {returned(first)} and {self._did(second)} after {called(second)}: "
+            f"{mine} and {show(_json_in(early, new))} can't each have come first"
+        )
+        return Explanation("order reversed", sentence)
+
+    def no_order(self) -> Explanation:
+        """List the operations, if nothing else explains the violation."""
+        parts = [f"{self._did(operation)} ({span(operation)})" for operation in self.proof[:6]]
+        more = f" and {len(self.proof) - 6} more" if len(self.proof) > 6 else ""
+        return Explanation("no order", f"no order explains what these saw: {'; '.join(parts)}{more}")
+
+
+def _sees(operation: HistoryOperation, value: Hashable) -> bool:
+    return not is_failed_cas(operation) and value in observed_values(operation)
+
+
+def _is_observer(operation: HistoryOperation) -> bool:
+    """Whether the operation certainly saw a value. Of a cas of unknown outcome that isn't known."""
+    return operation.type == "ok" and not is_failed_cas(operation) and bool(observed_values(operation))
+
+
+def _seen_json(operation: HistoryOperation) -> Any:
+    """The value that the operation saw, as JSON."""
+    return operation.result if operation.f == "read" else operation.value[0]
+
+
+def _written_json(operation: HistoryOperation) -> Any:
+    """The value that the operation wrote, as JSON."""
+    return operation.value if operation.f == "write" else operation.value[1]
+
+
+def _json_in(operation: HistoryOperation, value: Hashable) -> Any:
+    """The value, which the operation wrote or saw, as JSON."""
+    if is_writer(operation) and canonical(_written_json(operation)) == value:
+        return _written_json(operation)
+    return _seen_json(operation)
+
+
+def _seen_by(operation: HistoryOperation) -> str:
+    """How the operation saw a value: `was read by p2 (n1)`."""
+    if operation.f == "append":
+        return f"{who(operation)} appended behind it{via(operation)}"
+    verb = "read" if operation.f in ("read", "get") else "replaced"
+    return f"was {verb} by {who(operation)}{via(operation)}"

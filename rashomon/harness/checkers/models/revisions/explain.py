@@ -1,0 +1,222 @@
+"""Sentences for violations of a store that numbers its changes: revisions that don't fit, and answers that disagree on a key.
+
+They name a key with its value and the revision of its last change: `p2 read a = 5 of revision 3 (n2) at revision 8`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Hashable, Sequence
+from itertools import permutations
+
+from rashomon.harness.checkers.anomalies import Anomaly
+from rashomon.harness.checkers.describe import called, returned, span, via, who
+from rashomon.harness.checkers.linearizable.explain.sentences.missing_value import are_enough
+from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation
+from rashomon.harness.checkers.models.revisions.fast import claim, written
+from rashomon.harness.checkers.models.revisions.model import Revisions, is_change, revision_of
+from rashomon.harness.history.operations import HistoryOperation, end_of, precedes
+from rashomon.harness.history.values import canonical, show
+
+
+def explain(violation: Violation) -> Explanation:
+    """Explain a violation of a store with revisions."""
+    return (
+        _too_low(violation)
+        or _missing_revision(violation)
+        or _given_twice(violation)
+        or _went_back(violation)
+        or _unwritten_value(violation)
+        or _disagreement(violation)
+        or _too_few_changes(violation)
+        or _no_order(violation)
+    )
+
+
+def _too_low(violation: Violation) -> Explanation | None:
+    """A revision that the store had before the history began."""
+    model, one = violation.model, violation.last
+    if not isinstance(model, Revisions) or revision_of(one) >= model.first_revision + is_change(one):
+        return None
+    began = f"the store was at revision {model.first_revision} when the history began"
+    return Explanation("revision went back", f"{_saw(one)} by {returned(one)}, but {began}")
+
+
+def _missing_revision(violation: Violation) -> Explanation | None:
+    """A revision that was shown although too few changes can have been made before."""
+    model, one = violation.model, violation.last
+    if not isinstance(model, Revisions) or model.gaps or len(violation.core) > 1:
+        return None
+    made = {revision_of(other) for other in violation.history if other.type == "ok" and is_change(other)}
+    before = sum(model.first_revision < revision <= revision_of(one) for revision in made)
+    missing = revision_of(one) - model.first_revision - before
+    possible = [other for other in violation.known if other.type == "info" and other.f not in ("get", "range")]
+    if missing <= len(possible):
+        return None
+    latest = next(number for number in range(revision_of(one), model.first_revision, -1) if number not in made)
+    gap = f"nobody can have made revision {latest}"
+    if missing > 1:
+        gap = f"no acknowledged change made {missing} of the revisions up to there, such as {latest}, and "
+        gap += (
+            f"only {len(possible)} of unknown outcome had been called" if possible else "nobody else can have made them"
+        )
+    began = ""
+    if model.first_revision + 1 not in made:
+        began = f" (revision {model.first_revision} is taken for the first one)"
+    return Explanation("revision missing", f"{_saw(one)} by {returned(one)}, but {gap}{began}")
+
+
+def _went_back(violation: Violation) -> Explanation | None:
+    """An answer with a lower revision than one that had been given before."""
+    for early, late in permutations(violation.core, 2):
+        if precedes(early, late) and revision_of(early) > revision_of(late) - is_change(late):
+            sentence = f"{_saw(early)} by {returned(early)}, but later, called at {called(late)}, {_saw(late)}"
+            return Explanation("revision went back", sentence)
+    return None
+
+
+def _given_twice(violation: Violation) -> Explanation | None:
+    for one, other in permutations(violation.core, 2):
+        if is_change(one) and is_change(other) and revision_of(one) == revision_of(other):
+            return Explanation("revision given twice", f"{_saw(one)} ({span(one)}), and {_saw(other)} ({span(other)})")
+    return None
+
+
+def _unwritten_value(violation: Violation) -> Explanation | None:
+    """A value that was read, and that nobody had put by then."""
+    if len(violation.core) > 1:
+        return None
+    (one,) = violation.core
+    for key, value, modified in _values_read(one):
+        writers = [other for other in violation.history if _may_put(other, key) and written(other) == canonical(value)]
+        seen = f"{_saw(one, key)} by {returned(one)}, but"
+        if not writers:
+            return Explanation("value from nowhere", f"{seen} nobody ever put {show(value)} there")
+        first = min(writers, key=lambda other: other.began)
+        if precedes(one, first):
+            sentence = f"{seen} {who(first)} began to put it there only at {called(first)}{via(first)}"
+            return Explanation("value from the future", sentence, (first,))
+        if len(writers) == 1 and first.type == "ok" and revision_of(first) != modified:
+            return Explanation("no order", f"{seen} {_saw(first)} ({span(first)})", (first,))
+    return None
+
+
+def _disagreement(violation: Violation) -> Explanation | None:
+    """Two operations that can't both be right about a key. Others may show that nothing was changed in between."""
+    keys = [set(_keys(one)) for one in violation.core]
+    shared = sorted(set.union(*keys)) if len(keys) > 1 else []
+    for key in shared:
+        pair = [one for one in violation.core if _is_about(one, key)]
+        if len(pair) != 2:
+            continue
+        first, second = sorted(pair, key=lambda one: (revision_of(one), not is_change(one)))
+        others = [one for one in violation.core if one not in pair]
+        if _agree(first, second, key, len(others)):
+            continue
+        between = "".join(f"; in between {_saw(one)} ({span(one)})" for one in others)
+        sentence = f"{_saw(first, key)} ({span(first)}), but {_saw(second, key)} ({span(second)}){between}"
+        return Explanation(_name(violation, key, first, second), sentence)
+    return None
+
+
+def _agree(first: HistoryOperation, second: HistoryOperation, key: str, others: int) -> bool:
+    """Whether both can be right about the key. `others` operations may show that it wasn't changed in between."""
+    (value, modified), (later_value, later_modified) = _seen(first, key), _seen(second, key)
+    if second.f == "put" or later_modified > revision_of(first):
+        return True
+    if later_modified > 0:
+        return modified == later_modified and value == later_value
+    return 0 < others < revision_of(second) - is_change(second) - revision_of(first)
+
+
+def _name(violation: Violation, key: str, first: HistoryOperation, second: HistoryOperation) -> Anomaly:
+    history, final_reads = violation.history, violation.final_reads
+    if second.f == "txn" and second.result[0]:
+        return "cas on a stale value"
+    changed = revision_of(first) if is_change(first) else _seen(first, key)[1]
+    value, modified = _seen(second, key)
+    if modified == changed:
+        was_put = any(_may_put(one, key) and written(one) == value for one in history)
+        return "value changed" if was_put else "value from nowhere"
+    others = [one for one in history if one.type == "ok" and one is not first and _is_about(one, key)]
+    if any(_seen(one, key)[1] >= changed or (is_change(one) and revision_of(one) > changed) for one in others):
+        return "stale read"  # somebody saw this change, or another one that came after it
+    return "lost write" if final_reads is None or are_enough(others, final_reads) else "stale read"
+
+
+def _too_few_changes(violation: Violation) -> Explanation | None:
+    """Missing revisions, none of which contradicts anything by itself. The operations show who can't have made them."""
+    model = violation.model
+    if not isinstance(model, Revisions) or model.gaps:
+        return None
+    made = {revision_of(one) for one in violation.history if one.type == "ok" and is_change(one)}
+    last = max(map(revision_of, violation.core))
+    missing = [number for number in range(model.first_revision + 1, last + 1) if number not in made]
+    if not missing:
+        return None
+    listed = "; ".join(f"{_saw(one)} ({span(one)})" for one in violation.core)
+    which = (
+        f"revision {missing[0]}" if len(missing) == 1 else f"the {len(missing)} missing revisions up to {missing[-1]}"
+    )
+    return Explanation("revision missing", f"nobody can have made {which}, as these show: {listed}")
+
+
+def _no_order(violation: Violation) -> Explanation:
+    listed = "; ".join(f"{_saw(one)} ({span(one)})" for one in sorted(violation.core, key=end_of))
+    return Explanation("no order", f"no order explains what the store answered: {listed}")
+
+
+def _may_put(one: HistoryOperation, key: str) -> bool:
+    return one.f in ("put", "txn") and one.key == key and (one.type == "info" or is_change(one))
+
+
+def _keys(one: HistoryOperation) -> Sequence[str]:
+    return [one.key, *one.result[0]] if one.f == "range" else [one.key]
+
+
+def _is_about(one: HistoryOperation, key: str) -> bool:
+    """Whether an answer says something of the key."""
+    if one.f == "range":
+        return one.key <= key and (one.value is None or key < one.value)
+    return one.key == key
+
+
+def _seen(one: HistoryOperation, key: str) -> tuple[Hashable, int]:
+    """Return the value, in its canonical form, and the revision of the key's last change. A change shows its own revision."""
+    if one.f == "range":
+        value, modified = one.result[0].get(key, (None, 0))
+        return canonical(value), modified
+    return (canonical(one.value), revision_of(one)) if one.f == "put" else claim(one)
+
+
+def _values_read(one: HistoryOperation) -> list[tuple[str, object, int]]:
+    if one.f == "range":
+        return [(key, value, modified) for key, (value, modified) in one.result[0].items()]
+    if one.f == "get" or (one.f == "txn" and not one.result[0]):
+        value, modified = one.result[-3:-1]
+        return [] if value is None else [(one.key, value, modified)]
+    return []
+
+
+def _saw(one: HistoryOperation, key: str | None = None) -> str:
+    """Say what the operation did, and at which revision; of a range, what it showed of the key."""
+    f, value, result = one.f, one.value, one.result
+    at = f"{via(one)} at revision {revision_of(one)}"
+    if f == "put":
+        return f"{who(one)} put {one.key} = {show(value)}{at}"
+    if f == "delete":
+        return f"{who(one)} {'deleted' if result[0] else 'found nothing to delete as'} {one.key}{at}"
+    if f == "txn" and result[0]:
+        did = f"put {one.key} = {show(value[2])}" if value[1] == "put" else f"deleted {one.key}"
+        expected = f"in place of revision {value[0]}" if value[0] else "as there was no such key"
+        return f"{who(one)} {did} {expected}{at}"
+    if f == "txn":
+        return f"{who(one)} expected revision {value[0]} of {one.key}, and found {_content(*result[1:3])}{at}"
+    if f == "range" and key is None:
+        return f"{who(one)} read {len(result[0])} key{'s' * (len(result[0]) != 1)} from {one.key!r} on{at}"
+    name = key or one.key
+    content = result[0].get(name, (None, 0)) if f == "range" else result[:2]
+    return f"{who(one)} read {name} = {_content(*content)}{at}"
+
+
+def _content(value: object, modified: int) -> str:
+    return "nothing" if value is None and not modified else f"{show(value)} of revision {modified}"

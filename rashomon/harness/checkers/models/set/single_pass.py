@@ -1,0 +1,149 @@
+"""The checker `set`: are all elements that were added to a set still in it, and all removed elements gone?
+
+A read (`read` or `contains`) must find every element that was added before the read was called, and never removed. If a
+read misses such an element, the last read decides what that was::
+
+    add a      |==|
+    read            |==| without a
+    read                            |==| with a            the first read was stale
+                                or: |==| without a         a is lost
+
+An element is **resurrected** if it was added once and removed, and a read that was called after that still finds it. An
+element that nobody added comes **from nowhere**. Lost and resurrected elements, and those from nowhere, are violations. Stale
+reads are only measured: whether a service may have them depends on what it promises, and `linearizable` judges that.
+
+Statistics: `added`, `seen`, `never_looked_for`, `lost`, `resurrected`, `from_nowhere`, `stale` (reads that missed an element
+that was found later), `stale_seconds` (median and largest time from the return of an add to the call of the last read without
+the element).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Hashable
+from dataclasses import dataclass, field
+from statistics import median
+
+from rashomon.harness.checkers.describe import called, returned, via, what, who
+from rashomon.harness.checkers.single_pass.base import KeyHistory, SinglePassChecker
+from rashomon.harness.history.operations import HistoryOperation, precedes
+from rashomon.harness.history.values import canonical, show
+
+
+@dataclass
+class _ElementHistory:
+    """The operations on one element."""
+
+    adds: list[HistoryOperation] = field(default_factory=list)
+    removes: list[HistoryOperation] = field(default_factory=list)
+    found_by: list[HistoryOperation] = field(default_factory=list)
+    """The reads that returned the element, in order of their calls."""
+    missed_by: list[HistoryOperation] = field(default_factory=list)
+    """The reads that did not return it."""
+
+
+class SetChecker(SinglePassChecker):
+    name = "set"
+    question = "Are all elements that were added to a set still in it, and all removed elements gone?"
+
+    def __init__(self) -> None:
+        super().__init__()
+        names = ("added", "seen", "never_looked_for", "lost", "resurrected", "from_nowhere", "stale")
+        self.statistics = dict.fromkeys(names, 0)
+        self._stale_seconds: list[float] = []
+
+    def summary(self) -> str:
+        statistics, stale = self.statistics, self._stale_seconds
+        if stale:
+            statistics["stale_seconds"] = {"median": round(median(stale), 3), "largest": round(max(stale), 3)}
+        problems = ", ".join(
+            f"{statistics[name]} {name.replace('_', ' ')}"
+            for name in ("lost", "resurrected", "from_nowhere")
+            if statistics[name]
+        )
+        reads = "1 read was" if statistics["stale"] == 1 else f"{statistics['stale']} reads were"
+        late = f"; {reads} stale, by {max(stale):.3f} s at most" if stale else ""
+        return f"of {statistics['added']} elements added {problems or 'none was lost or resurrected'}{late}"
+
+    def check_key(self, history: KeyHistory) -> None:
+        for element in _elements(history).values():
+            self.count("added", sum(add.type == "ok" for add in element.adds))
+            self.count("seen", bool(element.found_by))
+            if not element.adds:
+                self._check_never_added(history, element)
+            elif len(element.adds) == 1 and element.adds[0].type == "ok":
+                if element.removes:
+                    self._check_removed(history, element, element.adds[0])
+                else:
+                    self._check_present(history, element, element.adds[0])
+
+    def _check_never_added(self, history: KeyHistory, element: _ElementHistory) -> None:
+        if not element.found_by:
+            return
+        self.count("from_nowhere")
+        look = element.found_by[0]
+        saw = f"contains({show(look.value)}) returned true" if look.f == "contains" else f"it read {show(look.result)}"
+        sentence = f"{who(look)} saw an element{via(look)} by {returned(look)} that nobody had added: {saw}"
+        self.add_finding("value from nowhere", sentence, history, [look])
+
+    def _check_present(self, history: KeyHistory, element: _ElementHistory, add: HistoryOperation) -> None:
+        """Check an element that was added once, successfully, and never removed."""
+        missed_by = [look for look in element.missed_by if precedes(add, look)]
+        if not missed_by:
+            self.count("never_looked_for", not any(precedes(add, look) for look in element.found_by))
+            return
+        last = max(missed_by, key=lambda look: look.began)
+        if any(look.ended is not None and look.ended > last.began for look in element.found_by):
+            self.count("stale", len(missed_by))
+            self._stale_seconds.append((last.call_ns - (add.return_ns or 0)) / 1e9)
+            return
+        self.count("lost")
+        seen_before = [look for look in element.found_by if precedes(look, last)][-1:]
+        seen = (
+            f", {who(seen_before[0])} saw it{via(seen_before[0])} by {returned(seen_before[0])}," if seen_before else ""
+        )
+        sentence = (
+            f"{what(add)} was acknowledged at {returned(add)}{seen} and it was never removed, but "
+            f"{who(last)} looked{via(last)} at {called(last)} and it was not there, nor did anybody see it later"
+        )
+        self.add_finding("lost element", sentence, history, [add, *seen_before, last])
+
+    def _check_removed(self, history: KeyHistory, element: _ElementHistory, add: HistoryOperation) -> None:
+        """Check an element that was added once: no read may find it after it was removed."""
+        for remove in element.removes:
+            if remove.type != "ok" or remove.result is False or not precedes(add, remove):
+                continue
+            look = next((look for look in element.found_by if precedes(remove, look)), None)
+            if look is not None:
+                self.count("resurrected")
+                sentence = (
+                    f"{who(remove)} removed {show(remove.value)}{via(remove)} by {returned(remove)}, and nobody added it "
+                    f"again, but {who(look)} looked{via(look)} at {called(look)} and it was there"
+                )
+                self.add_finding("resurrected element", sentence, history, [add, remove, look])
+                return
+
+
+def _elements(history: KeyHistory) -> dict[Hashable, _ElementHistory]:
+    """Return the history of each element, by value. Elements that were read and never added are included."""
+    elements: dict[Hashable, _ElementHistory] = {}
+    reads: list[tuple[HistoryOperation, frozenset[Hashable]]] = []
+    for operation in history.operations:
+        if operation.f == "read":
+            if operation.type == "ok":
+                reads.append((operation, frozenset(map(canonical, operation.result))))
+            continue
+        element = elements.setdefault(canonical(operation.value), _ElementHistory())
+        if operation.f == "add":
+            element.adds.append(operation)
+        elif operation.f == "remove":
+            element.removes.append(operation)
+        elif operation.type == "ok":
+            (element.found_by if operation.result else element.missed_by).append(operation)
+    for read, values in reads:
+        for value in sorted(values.difference(elements), key=repr):
+            elements[value] = _ElementHistory()
+        for value, element in elements.items():
+            (element.found_by if value in values else element.missed_by).append(read)
+    for element in elements.values():
+        element.found_by.sort(key=lambda look: look.began)
+    return elements

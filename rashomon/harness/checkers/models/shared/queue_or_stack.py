@@ -1,0 +1,45 @@
+"""The base class of the models `queue` and `stack`."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import ClassVar
+
+from rashomon.harness.checkers.models.model import Model, State
+from rashomon.harness.history.operations import HistoryOperation
+from rashomon.harness.history.values import canonical, describe_unexpected_value
+
+
+class QueueOrStack(Model):
+    """The base of both models. The state is a tuple of values, the oldest first."""
+
+    put: ClassVar[str]
+    take: ClassVar[str]
+    end: ClassVar[int]
+    """The index of the value that is taken next: 0 is the oldest, -1 the newest."""
+
+    def initial(self) -> State:
+        return ()
+
+    def step(self, state: State, operation: HistoryOperation) -> Sequence[State] | str:
+        assert isinstance(state, tuple)
+        if operation.f == self.put:
+            return [(*state, canonical(operation.value))]
+        rest = state[1:] if self.end == 0 else state[:-1]
+        if operation.type == "info":
+            return [rest]
+        if operation.result is None:
+            return f"the {self.name} was not empty" if state else [state]
+        if state and state[self.end] == canonical(operation.result):
+            return [rest]
+        return "another value was next" if state else f"the {self.name} was empty"
+
+    def pure(self, operation: HistoryOperation) -> bool:
+        return operation.f == self.take and operation.type == "ok" and operation.result is None
+
+    def problem(self, operation: HistoryOperation) -> str | None:
+        if operation.f == self.put and operation.value is None:
+            return f"null can't be put in: it is what {self.take} returns if the {self.name} is empty"
+        if operation.f == self.take and operation.value is not None:
+            return describe_unexpected_value(self.take, operation.value)
+        return super().problem(operation)
