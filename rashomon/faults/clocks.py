@@ -17,6 +17,7 @@ from rashomon.faults.context import FaultContext
 from rashomon.faults.fault import Evidence, Fault, Injection, RunContext
 from rashomon.faults.probing import Measurements, measure_replicas, other_fault
 from rashomon.faults.targets import TargetOptions, choose_targets, target_problem
+from rashomon.faults.traits import EXPLORED_TARGETS, FaultTraits
 
 TOLERANCE_SECONDS = 0.02
 """The accepted error of a clock, in addition to the uncertainty of reading and setting it."""
@@ -45,6 +46,18 @@ class Clock(Fault):
     summary = "a replica's clock jumps, or runs too fast or too slow, and its timers with it"
     Options = ClockOptions
     options: ClockOptions
+    traits = FaultTraits(
+        category="clock",
+        # Offsets and rates are small because overlapping faults add up, and because a clock that is set back stalls until
+        # true time has caught up: a majority with such clocks could not respond in time.
+        option_values={
+            "target": ("all", *EXPLORED_TARGETS),
+            "offset_seconds": (-5.0, -0.5, 0.5, 2.0),
+            "rate": (0.5, 0.8, 1.0, 1.0, 1.25),
+        },
+        trigger_seconds=(0.5, 4.0),
+        needs_explicit_trigger=True,  # a clock that is set back again and again never advances
+    )
 
     def unsupported_reason(self, run: RunContext) -> str | None:
         if not run.has_clocks:

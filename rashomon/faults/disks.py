@@ -21,6 +21,7 @@ from rashomon.faults.fault import Evidence, Fault, Injection, RunContext
 from rashomon.faults.probing import Measurements, measure_replicas
 from rashomon.faults.processes import measure_running
 from rashomon.faults.targets import TargetOptions, choose_targets, target_problem
+from rashomon.faults.traits import EXPLORED_TARGETS, FaultTraits
 
 
 class DiskFault(Fault):
@@ -104,6 +105,11 @@ class DiskSlow(DiskFault):
     summary = "a replica's disk takes longer for every sync, and the replica waits for it (simulated clusters only)"
     Options = DiskSlowOptions
     options: DiskSlowOptions
+    traits = FaultTraits(
+        category="disk",
+        option_values={"target": EXPLORED_TARGETS, "slow_ms": (10, 100, 500)},
+        trigger_seconds=(0.05, 1.0),
+    )
 
     def verify(self, context: FaultContext, injection: Injection) -> Evidence:
         return self._measure(context, injection, faulty=True).evidence(
@@ -160,6 +166,7 @@ class DiskFull(FatalDiskFault):
         "a replica's disk is full: the replica exits at its next write, until it is healed (simulated clusters only)"
     )
     outcome = "full"
+    traits = FaultTraits(category="crash", option_values={"target": EXPLORED_TARGETS})
 
     def verify(self, context: FaultContext, injection: Injection) -> Evidence:
         return self._measure(context, injection, faulty=True).evidence("{} disks accept no writes")
@@ -172,6 +179,7 @@ class SyncFails(FatalDiskFault):
     name = "sync-fails"
     summary = "a replica's disk fails to sync: the replica exits, until it is healed (simulated clusters only)"
     outcome = "failed"
+    traits = FaultTraits(category="crash", option_values={"target": EXPLORED_TARGETS}, trigger_seconds=(0.001, 1.0))
 
     def verify(self, context: FaultContext, injection: Injection) -> Evidence:
         return self._measure(context, injection, faulty=True).evidence("{} disks fail to sync")

@@ -28,6 +28,7 @@ from pydantic import BaseModel, ConfigDict
 
 from rashomon.faults.cluster import SPARE, Link
 from rashomon.faults.context import FaultContext
+from rashomon.faults.traits import FaultTraits
 
 
 class FaultOptions(BaseModel):
@@ -108,6 +109,8 @@ class Fault(ABC):
     summary: ClassVar[str]
     """One sentence for `rashomon list faults`."""
     Options: ClassVar[type[FaultOptions]] = FaultOptions
+    traits: ClassVar[FaultTraits] = FaultTraits()
+    """Its category, the option values to explore, and whether events can trigger it. Subclasses do not inherit traits."""
 
     def __init__(self, options: FaultOptions) -> None:
         self.options = options

@@ -27,6 +27,7 @@ from rashomon.faults.probing import (
     measure_links,
 )
 from rashomon.faults.targets import TARGET_DESCRIPTION, ChosenTargets, TargetOptions, choose_targets, target_problem
+from rashomon.faults.traits import EXPLORED_TARGETS, FaultTraits
 
 ONLY_CLIENT_LINKS = "the replicas of {} run already, so only their links with clients can be impaired"
 MEASURABLE_SECONDS = 0.02
@@ -37,6 +38,9 @@ BUSY_PING_SECONDS = 0.25
 
 LONGEST_WAIT_SECONDS = 3.0
 """How long to wait for a ping that is delayed longer than this."""
+
+EXPLORED_LINKS = ("replicas", "replicas", "both", "clients")
+"""The values of the option `links` that faults are explored with."""
 
 
 class LinkFaultOptions(TargetOptions):
@@ -103,6 +107,15 @@ class Latency(LinkFault):
     summary = "requests take longer to arrive, on every link by another amount"
     Options = LatencyOptions
     options: LatencyOptions
+    traits = FaultTraits(
+        category="link",
+        option_values={
+            "target": ("all", *EXPLORED_TARGETS),
+            "links": EXPLORED_LINKS,
+            "latency_ms": (10, 50, 200, 600, 1500),
+            "jitter_ms": (0, 5, 9),
+        },
+    )
 
     def verify(self, context: FaultContext, injection: Injection) -> Evidence:
         added_ms = injection.details["latency_ms"]
@@ -154,6 +167,14 @@ class Slow(LinkFault):
     summary = "links let only so many bytes a second through, so that messages queue up"
     Options = SlowOptions
     options: SlowOptions
+    traits = FaultTraits(
+        category="link",
+        option_values={
+            "target": EXPLORED_TARGETS,
+            "links": EXPLORED_LINKS,
+            "rate_bytes_per_second": (1_000, 5_000, 50_000),
+        },
+    )
 
     def verify(self, context: FaultContext, injection: Injection) -> Evidence:
         rate = self.options.rate_bytes_per_second
@@ -194,6 +215,7 @@ class Reset(LinkFault):
     summary = "connections are reset: every request ends with an RST"
     Options = ResetOptions
     options: ResetOptions
+    traits = FaultTraits(category="link", option_values={"target": EXPLORED_TARGETS, "links": EXPLORED_LINKS})
 
     def unsupported_reason(self, run: RunContext) -> str | None:
         if self.options.share < 1 and not run.hits_packets:

@@ -26,6 +26,7 @@ from rashomon.faults.context import FaultContext
 from rashomon.faults.fault import Evidence, Fault, Injection, RunContext
 from rashomon.faults.parallel import in_parallel
 from rashomon.faults.targets import TargetOptions, candidates_of, reported_members, target_problem, with_roles
+from rashomon.faults.traits import FaultTraits
 
 CHANGE_SECONDS = 10.0
 """How long the cluster is asked for a change."""
@@ -145,6 +146,7 @@ class Join(MembershipFault):
     summary = "a spare replica becomes a member, and leaves when the fault is healed"
     leaves = False
     Options = JoinOptions
+    traits = FaultTraits(category="membership", hits_triggering_replica=False)
 
     def unsupported_reason(self, run: RunContext) -> str | None:
         if run.changes_members and len(run.members) == len(run.replicas):
@@ -160,6 +162,7 @@ class Leave(MembershipFault):
     summary = "a member leaves the cluster and stays up, and joins again when the fault is healed"
     leaves = True
     Options = LeaveOptions
+    traits = FaultTraits(category="membership", option_values={"target": ("one", "one", "leader", "follower")})
 
 
 class ReplaceOptions(LeaveOptions):
@@ -181,6 +184,7 @@ class Replace(MembershipFault):
     leaves = True
     Options = ReplaceOptions
     options: ReplaceOptions
+    traits = FaultTraits(category="membership", option_values={**Leave.traits.option_values, "by": ("itself", "spare")})
 
     def unsupported_reason(self, run: RunContext) -> str | None:
         if self.options.by == "spare" and run.changes_members and len(run.members) == len(run.replicas):

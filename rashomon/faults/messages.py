@@ -17,9 +17,10 @@ from pydantic import Field
 from rashomon.faults.cluster import DeliveryStats, PacketFaults
 from rashomon.faults.context import FaultContext
 from rashomon.faults.fault import Evidence, Fault, Injection, RunContext
-from rashomon.faults.links import LinkFaultOptions, describe_links, links_of, links_problem
+from rashomon.faults.links import EXPLORED_LINKS, LinkFaultOptions, describe_links, links_of, links_problem
 from rashomon.faults.probing import Measurements
 from rashomon.faults.targets import TARGET_DESCRIPTION, choose_targets, target_problem
+from rashomon.faults.traits import EXPLORED_TARGETS, FaultTraits
 
 MOST_MEASURED_LINKS = 4
 """Of more links a sample is measured."""
@@ -132,6 +133,15 @@ class MessageLoss(MessageFault):
     summary = "messages get lost, each by a draw of its own (simulated clusters only)"
     kind = "lost"
     effect = "lost"
+    traits = FaultTraits(
+        category="message",
+        option_values={
+            "target": ("all", "all", *EXPLORED_TARGETS),
+            "links": EXPLORED_LINKS,
+            "share": (0.05, 0.2, 0.5, 0.9),
+        },
+        trigger_seconds=(0.005, 1.0),
+    )
 
     def _packet_faults(self) -> PacketFaults:
         return PacketFaults(lost=self.options.share)
@@ -148,6 +158,15 @@ class Duplicate(MessageFault):
     options: DuplicateOptions
     kind = "duplicated"
     effect = "delivered twice"
+    traits = FaultTraits(
+        category="message",
+        option_values={
+            "target": ("all", "all", *EXPLORED_TARGETS),
+            "share": (0.1, 0.5, 1.0),
+            "within_ms": (5, 50, 1000, 5000),
+        },
+        trigger_seconds=(0.005, 1.0),
+    )
 
     def _packet_faults(self) -> PacketFaults:
         return PacketFaults(duplicated=self.options.share, late_ms=self.options.within_ms)
@@ -167,6 +186,15 @@ class Reorder(MessageFault):
     options: ReorderOptions
     kind = "late"
     effect = "late"
+    traits = FaultTraits(
+        category="message",
+        option_values={
+            "target": ("all", "all", *EXPLORED_TARGETS),
+            "links": EXPLORED_LINKS,
+            "share": (0.05, 0.2, 0.5, 1.0),
+            "late_ms": (20, 200, 1000, 5000),
+        },
+    )
 
     def _packet_faults(self) -> PacketFaults:
         return PacketFaults(late=self.options.share, late_ms=self.options.late_ms)

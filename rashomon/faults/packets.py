@@ -10,6 +10,7 @@ from rashomon.faults.fault import RunContext
 from rashomon.faults.links import links_problem
 from rashomon.faults.messages import Duplicate, MessageFault, MessageLoss, Reorder
 from rashomon.faults.targets import target_problem
+from rashomon.faults.traits import FaultTraits
 
 
 class PacketFault(MessageFault):
@@ -29,13 +30,16 @@ class PacketFault(MessageFault):
 class PacketLoss(PacketFault, MessageLoss):
     name = "packet-loss"
     summary = "packets get lost, so that connections stall (not behind proxies)"
+    traits = FaultTraits(category="packet")
 
 
 class PacketDuplicate(PacketFault, Duplicate):
     name = "packet-duplicate"
     summary = "packets arrive twice (not behind proxies)"
+    traits = FaultTraits(category="packet")
 
 
 class PacketReorder(PacketFault, Reorder):
     name = "packet-reorder"
     summary = "packets are late, so that later packets overtake them (not behind proxies)"
+    traits = FaultTraits(category="packet")

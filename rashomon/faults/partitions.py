@@ -52,8 +52,8 @@ connections, which the sender notices at once.
 from __future__ import annotations
 
 import random
-from collections.abc import Iterable, Sequence
-from typing import Literal, NamedTuple
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from typing import Any, Literal, NamedTuple
 
 from pydantic import Field
 
@@ -63,12 +63,14 @@ from rashomon.faults.fault import Evidence, Fault, FaultOptions, Injection, RunC
 from rashomon.faults.links import ONLY_CLIENT_LINKS
 from rashomon.faults.probing import expect_failure, expect_ok, measure_links
 from rashomon.faults.targets import TARGET_DESCRIPTION, choose_targets, target_problem, with_roles
+from rashomon.faults.traits import FaultTraits, MinorityState, TargetIsolation
 
 Shape = Literal["halves", "random-halves", "isolate", "bridge", "ring", "one-way", "clients"]
 Groups = Sequence[Sequence[str]]
 
 _FEWEST_REPLICAS = {"bridge": 3, "ring": 3, "clients": 1}
 SHAPES_WITH_TARGET = ("isolate", "one-way", "clients")
+_DIRECTIONS = ("outgoing", "incoming")
 _SHAPES_WITH_SIDES = ("halves", "random-halves", "isolate")
 
 
@@ -151,11 +153,65 @@ class Cut(NamedTuple):
     """What a reader should know about the choice of the targets."""
 
 
+class PartitionIsolation(TargetIsolation):
+    """Cuts off a replica with the shapes `isolate` and `one-way`. A one-way partition has no side for the clients."""
+
+    placement_options = ("target", "shape")
+
+    def isolate(self, target: str) -> dict[str, Any]:
+        return {"shape": "isolate", "target": target}
+
+    def one_way(self, target: str) -> list[dict[str, Any]]:
+        return [{"shape": "one-way", "target": target, "direction": direction} for direction in _DIRECTIONS]
+
+    def uses_target(self, options: Mapping[str, Any]) -> bool:
+        return options.get("shape", PartitionOptions().shape) in SHAPES_WITH_TARGET
+
+    def for_long_isolation(
+        self, target: str, options: Mapping[str, Any], stated: Collection[str], rng: random.Random
+    ) -> dict[str, Any]:
+        shape = "isolate" if options.get("clients") else rng.choice(("isolate", "isolate", "one-way"))
+        chosen = {"shape": shape, "target": target}
+        if shape == "one-way" and "direction" not in stated:
+            chosen["direction"] = rng.choice(_DIRECTIONS)
+        return chosen
+
+    def for_trigger(self, options: Mapping[str, Any], rng: random.Random) -> dict[str, Any]:
+        shape = rng.choice(("isolate", "isolate", "isolate", "one-way"))
+        # `clients` is not randomized: a replica that only its clients reach misleads them.
+        return {"clients": options["clients"], "shape": "isolate" if options["clients"] else shape}
+
+    def for_real_network(self, is_long: bool, rng: random.Random) -> dict[str, Any]:
+        # After a long time of dropped packets TCP waits about as long again: the replica wouldn't be back in this run.
+        return {"block": "refuse" if is_long else rng.choice(["drop", "refuse"])}
+
+    def minority_states(self, fixed_options: Mapping[str, Any]) -> Sequence[MinorityState]:
+        if "shape" not in fixed_options:
+            return "isolated", "deaf", "mute"
+        if fixed_options["shape"] == "one-way":
+            return ("deaf",) if fixed_options.get("direction") == "incoming" else ("mute",)
+        return ("isolated",) if fixed_options["shape"] in _SHAPES_WITH_SIDES else ()
+
+
 class Partition(Fault):
     name = "partition"
     summary = "replicas cannot reach one another: halves, a single one, a bridge, a ring, or in one direction"
     Options = PartitionOptions
     options: PartitionOptions
+    traits = FaultTraits(
+        category="link",
+        outage_phrase="was cut off",
+        isolation=PartitionIsolation(),
+        option_values={
+            "shape": ("halves", "random-halves", "isolate", "isolate", "bridge", "ring", "one-way", "one-way"),
+            "target": ("one", "leader", "leader", "primary", "primary", "minority"),
+            "direction": _DIRECTIONS,
+            "block": ("drop", "refuse"),
+            "clients": (False, False, True),
+        },
+        trigger_seconds=(0.15, 1.0),
+        shrink_rank=3,
+    )
 
     def unsupported_reason(self, run: RunContext) -> str | None:
         shape, count = self.options.shape, len(run.members)

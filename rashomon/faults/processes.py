@@ -17,6 +17,7 @@ from rashomon.faults.membership import rejoin
 from rashomon.faults.parallel import in_parallel
 from rashomon.faults.probing import Measurements, measure_replicas, other_fault
 from rashomon.faults.targets import TargetOptions, choose_targets, target_problem
+from rashomon.faults.traits import EXPLORED_TARGETS, FaultTraits
 
 
 class ProcessFault(Fault):
@@ -90,6 +91,14 @@ class Kill(ProcessFault):
     claim = ReplicaClaim.DOWN
     Options = KillOptions
     options: KillOptions
+    traits = FaultTraits(
+        category="crash",
+        target_state="down",
+        outage_phrase="was killed",
+        option_values={"target": EXPLORED_TARGETS},
+        trigger_seconds=(0.001, 0.5),
+        shrink_rank=1,
+    )
 
     def unsupported_reason(self, run: RunContext) -> str | None:
         if self.options.power and (run.cluster == "docker" or not run.records_syncs):
@@ -125,6 +134,14 @@ class Pause(ProcessFault):
     name = "pause"
     summary = "a replica stops with its connections open, and continues later as if no time had passed"
     claim = ReplicaClaim.PAUSED
+    traits = FaultTraits(
+        category="pause",
+        target_state="paused",
+        outage_phrase="was paused",
+        option_values={"target": EXPLORED_TARGETS},
+        trigger_seconds=(0.05, 3.0),
+        shrink_rank=2,
+    )
 
     def verify(self, context: FaultContext, injection: Injection) -> Evidence:
         return self._measure(context, injection, "paused", silent=True).evidence("{} replicas are paused and silent")
@@ -150,6 +167,12 @@ class Wipe(ProcessFault):
     claim = ReplicaClaim.DOWN
     Options = WipeOptions
     options: WipeOptions
+    traits = FaultTraits(
+        category="crash",
+        target_state="down",
+        loses_data=True,
+        option_values={"target": ("one", "one", "leader", "primary", "follower", "minority")},
+    )
 
     def unsupported_reason(self, run: RunContext) -> str | None:
         if self.options.unnoticed and run.cluster != "simulated":

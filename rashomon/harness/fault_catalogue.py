@@ -1,14 +1,15 @@
-"""All faults by name, and how to create a fault from its name and options."""
+"""All faults by name: their traits, and how to create a fault from its name and options."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import Any
 
 from pydantic import ValidationError
 
 from rashomon.faults.fault import Fault, RunContext
-from rashomon.node.registry import Registry, UnknownName, unknown_name
+from rashomon.faults.traits import Category, FaultTraits
+from rashomon.node.registry import Registry, UnknownName, declared_traits, unknown_name
 
 FAULTS = Registry(
     "fault",
@@ -44,20 +45,37 @@ MEMBERSHIP_FAULTS = ("join", "leave", "replace")
 PACKET_FAULTS = ("packet-loss", "packet-duplicate", "packet-reorder")
 """Those that only the networks of described systems can have."""
 
-TRIGGERABLE_FAULTS: Mapping[str, tuple[float, float]] = {
-    "kill": (0.001, 0.5),
-    "pause": (0.05, 3.0),
-    "clock": (0.5, 4.0),
-    "partition": (0.15, 1.0),
-    "sync-fails": (0.001, 1.0),
-    "message-loss": (0.005, 1.0),
-    "duplicate": (0.005, 1.0),
-    "disk-slow": (0.05, 1.0),
-}
-"""Faults that an event in a replica may trigger, with their shortest and longest duration in seconds.
+ISOLATE_LEADER = "isolate-leader"
+"""Stands in `ExploreSpec.triggers` where other faults have events: `partition: [isolate-leader]`."""
 
-Both ends find different bugs: a replica may be back before the next message arrives, or miss many messages.
-"""
+
+def fault_traits(name: str) -> FaultTraits:
+    """Return the traits of a fault, and import its class if necessary. Raises `UnknownName`."""
+    return declared_traits(FAULTS[name], FaultTraits)
+
+
+def recorded_fault_traits(name: str) -> FaultTraits:
+    """Return the traits of a fault that a history or another stored file names.
+
+    This imports no code of a user: a fault that is unknown or not imported yet has the default traits.
+    """
+    return declared_traits(FAULTS.trusted(name), FaultTraits)
+
+
+def built_in_faults(category: Category) -> list[str]:
+    """Return the names of the built-in faults in a category."""
+    return [name for name in FAULTS.paths if fault_traits(name).category == category]
+
+
+def trigger_problem(name: str, events: Collection[str]) -> str | None:
+    """Return why an exploration cannot trigger the fault by these events, or None. Imports no code of a user."""
+    traits = recorded_fault_traits(name)
+    if traits.trigger_seconds is None:
+        triggerable = [other for other in FAULTS.paths if fault_traits(other).trigger_seconds is not None]
+        return f"{name!r} can't be triggered by events, only {', '.join(triggerable)} can"
+    if ISOLATE_LEADER in events and traits.isolation is None:
+        return "`isolate-leader` is a kind of partition: write `partition: [isolate-leader]`"
+    return None
 
 
 def make_fault(name: str, options: Mapping[str, Any]) -> Fault:

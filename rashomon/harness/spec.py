@@ -23,7 +23,7 @@ from pydantic import (
 )
 from pydantic_core import PydanticCustomError
 
-from rashomon.harness.fault_catalogue import TRIGGERABLE_FAULTS
+from rashomon.harness.fault_catalogue import FAULTS, trigger_problem
 from rashomon.harness.files import write_atomically
 from rashomon.node.protocol import SERVER, SPARE
 from rashomon.node.registry import find_code, unknown_name
@@ -424,10 +424,10 @@ class ExploreSpec(GrownSpec):
     @classmethod
     def _check_faults(cls, triggers: dict[str, list[str]] | None) -> dict[str, list[str]] | None:
         for fault, events in (triggers or {}).items():
-            if fault not in TRIGGERABLE_FAULTS:
-                raise ValueError(f"{fault!r} can't be triggered by events, only {', '.join(TRIGGERABLE_FAULTS)} can")
-            if "isolate-leader" in events and fault != "partition":
-                raise ValueError("`isolate-leader` is a kind of partition: write `partition: [isolate-leader]`")
+            # A spec may come from a stored run, so a user's fault is not imported here. Loading a campaign checks it.
+            is_from_user = fault not in FAULTS.paths and (":" in fault or fault in FAULTS)
+            if not is_from_user and (problem := trigger_problem(fault, events)):
+                raise ValueError(problem)
         return triggers
 
 

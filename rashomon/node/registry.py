@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 Base = TypeVar("Base")
+Traits = TypeVar("Traits")
 
 
 class UnknownName(ValueError):
@@ -104,6 +105,15 @@ def imported_class(name: str, base: type[Base]) -> type[Base] | None:
     return found if isinstance(found, type) and issubclass(found, base) else None
 
 
+def declared_traits(owner: object, kind: type[Traits]) -> Traits:
+    """Return the attribute `traits` of the class `owner`, or the defaults of `kind` if the class declares none.
+
+    Inherited traits do not count, because a subclass may behave differently. Neither does an unrelated attribute of that name.
+    """
+    traits = vars(owner).get("traits") if isinstance(owner, type) else None
+    return traits if isinstance(traits, kind) else kind()
+
+
 class Registry(Mapping[str, Any]):
     """Maps names to classes, which are imported when they are first used.
 
@@ -133,6 +143,13 @@ class Registry(Mapping[str, Any]):
             raise UnknownName(f"cannot import {self.kind} {path!r}: {error}") from error
         except Exception as error:  # importing runs the user's code
             raise UnknownName(f"cannot import {self.kind} {path!r} ({type(error).__name__}: {error})") from error
+
+    def trusted(self, name: str) -> Any:
+        """Return the class of a built-in name, or a user's class that is imported already; otherwise None.
+
+        This never imports a user's code, so `name` may come from a stored file.
+        """
+        return self[name] if name in self.paths else imported_class(self._installed.get(name, name), object)
 
     def __contains__(self, name: object) -> bool:
         return name in self.paths or name in self._installed

@@ -14,8 +14,8 @@ from rashomon.faults.schedule import max_concurrent, plan_injections
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.engine.nemesis import MAX_ACTIVE_FAULTS
 from rashomon.harness.explore.draw_run import draw_run
-from rashomon.harness.explore.option_values import FAULT_OPTIONS, MORE_WORKLOAD_OPTIONS, WORKLOAD_OPTIONS
-from rashomon.harness.fault_catalogue import FAULTS, MEMBERSHIP_FAULTS, PACKET_FAULTS, fault_problem
+from rashomon.harness.explore.option_values import MORE_WORKLOAD_OPTIONS, WORKLOAD_OPTIONS
+from rashomon.harness.fault_catalogue import FAULTS, MEMBERSHIP_FAULTS, PACKET_FAULTS, fault_problem, fault_traits
 from rashomon.harness.spec import ExploreSpec, RunSpec, SimulationSpec
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.node.protocols import PROTOCOLS
@@ -59,7 +59,7 @@ def test_a_drawn_run_is_an_ordinary_run() -> None:
 
 def test_every_drawn_fault_is_supported_by_the_cluster() -> None:
     for protocol in ("multi-paxos", "primary-backup"):
-        case = case_with(*FAULT_OPTIONS, system={"name": protocol})
+        case = case_with(*FAULTS, system={"name": protocol})
         for seed in SEEDS:
             spec = draw_run(case, seed)
             kind = PROTOCOLS[protocol]
@@ -277,8 +277,8 @@ def test_options_of_every_workload_are_drawn_and_valid(name: str) -> None:
 
 
 def test_the_option_space_has_every_fault_and_only_options_that_exist() -> None:
-    for fault, options in FAULT_OPTIONS.items():
-        assert set(options) <= set(FAULTS[fault].Options.model_fields), fault
-    assert set(FAULT_OPTIONS) == set(FAULTS), "a new fault needs an entry, if only an empty mapping"
+    for fault in FAULTS:
+        assert set(fault_traits(fault).option_values) <= set(FAULTS[fault].Options.model_fields), fault
+        assert "traits" in vars(FAULTS[fault]), f"{fault} needs traits, which it does not inherit"
     for workload, options in (*WORKLOAD_OPTIONS.items(), *MORE_WORKLOAD_OPTIONS.items()):
         assert set(options) <= set(WORKLOADS[workload].Options.model_fields), workload

@@ -9,10 +9,9 @@ from pydantic import ValidationError
 
 from rashomon.faults.schedule import PlannedInjection, plan_injections
 from rashomon.harness.explore.draw_run import MIN_SECONDS, draw_run
-from rashomon.harness.explore.option_values import MESSAGE_TYPES, ONLY_EXPLICIT_TRIGGERS, RECORD_TYPES
+from rashomon.harness.explore.option_values import MESSAGE_TYPES, RECORD_TYPES
 from rashomon.harness.explore.selftest.cases import promised_cases
 from rashomon.harness.explore.targeted_faults import possible_triggers
-from rashomon.harness.fault_catalogue import TRIGGERABLE_FAULTS
 from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec import ExploreSpec, FaultStream, RunSpec
 from tests.explore.test_draw_run import DEFAULT_FAULTS, case_with
@@ -30,9 +29,15 @@ def test_some_runs_have_triggered_faults_of_the_campaign() -> None:
     drawn = [draw_run(case, seed) for seed in SEEDS]
     with_triggers = sum(any(stream.trigger for stream in spec.nemesis.streams) for spec in drawn)
     assert 0.25 * len(SEEDS) < with_triggers < 0.55 * len(SEEDS)
-    assert {stream.choices[0].fault for stream in triggered_streams(case)} == set(
-        TRIGGERABLE_FAULTS
-    ) - ONLY_EXPLICIT_TRIGGERS
+    assert {stream.choices[0].fault for stream in triggered_streams(case)} == {
+        "kill",
+        "pause",
+        "partition",
+        "sync-fails",
+        "message-loss",
+        "duplicate",
+        "disk-slow",
+    }
     assert {stream.choices[0].fault for stream in triggered_streams(case_with("pause", "reset"))} == {"pause"}
     triggers = [stream.trigger for stream in triggered_streams(case) if stream.trigger is not None]
     assert {f"{trigger.event} {trigger.kind}" for trigger in triggers} <= set(possible_triggers("raft"))

@@ -7,15 +7,12 @@ from typing import Any
 
 from inline_snapshot import snapshot
 
-from rashomon.harness.fault_catalogue import FAULTS
+from rashomon.harness.fault_catalogue import FAULTS, fault_traits
 from rashomon.harness.history.events import Event
 from rashomon.harness.runs.rests_on import (
     CRASH,
-    CRASHING_FAULTS,
     LEADER,
     NETWORK,
-    NETWORK_FAULTS,
-    OTHER_FAULTS,
     caveats,
     rests_on,
 )
@@ -113,4 +110,4 @@ def test_a_healing_that_failed_is_named() -> None:
 
 
 def test_every_shipped_fault_is_sorted() -> None:
-    assert set(FAULTS) == NETWORK_FAULTS | CRASHING_FAULTS | OTHER_FAULTS
+    assert all(fault_traits(name).category is not None for name in FAULTS)

@@ -31,12 +31,10 @@ from typing import Any
 from pydantic import BaseModel, ValidationError
 
 from rashomon.faults.fault import RunContext
-from rashomon.faults.partitions import Partition
 from rashomon.faults.schedule import max_concurrent, plan_injections
 from rashomon.harness.campaign.checks import checker_names
 from rashomon.harness.engine.nemesis import MAX_ACTIVE_FAULTS
 from rashomon.harness.explore.option_values import (
-    FAULT_OPTIONS,
     MORE_WORKLOAD_OPTIONS,
     PROTOCOL_SIZES,
     WORKLOAD_OPTIONS,
@@ -47,7 +45,7 @@ from rashomon.harness.explore.option_values import (
     run_rng,
 )
 from rashomon.harness.explore.targeted_faults import add_targeted_faults, is_long_isolation
-from rashomon.harness.fault_catalogue import FAULTS, fault_problem
+from rashomon.harness.fault_catalogue import FAULTS, fault_problem, fault_traits
 from rashomon.harness.spec import (
     ClientsSpec,
     ExploreSpec,
@@ -183,7 +181,7 @@ def _draw_fault(fault: FaultChoice, context: RunContext, rng: random.Random) -> 
     named = Named(name=fault.fault, options=fault.options, stated=fault.stated)
     for_seconds = round(log_uniform(rng, *_FAULT_SECONDS), 2)
     for _ in range(10):
-        options = draw_options(named, FAULTS[fault.fault].Options, FAULT_OPTIONS, rng).options
+        options = draw_options(named, FAULTS[fault.fault].Options, fault_traits(fault.fault).option_values, rng).options
         if fault_problem(fault.fault, options, context) is None:
             weight = rng.choice((1.0, 1.0, 4.0))
             changes = {"options": options, "for_seconds": for_seconds, "weight": weight}
@@ -266,8 +264,8 @@ def _draw_protocol(
 def _draw_workload(case: RunSpec, has_bursts: bool, seed: int) -> Named:
     workload = case.workload
     model: type[BaseModel] = WORKLOADS[workload.name].Options
-    drawn = draw_options(workload, model, WORKLOAD_OPTIONS, run_rng(seed, "workload"))
-    drawn = draw_options(drawn, model, MORE_WORKLOAD_OPTIONS, run_rng(seed, "near values"))
+    drawn = draw_options(workload, model, WORKLOAD_OPTIONS.get(workload.name, {}), run_rng(seed, "workload"))
+    drawn = draw_options(drawn, model, MORE_WORKLOAD_OPTIONS.get(workload.name, {}), run_rng(seed, "near values"))
     # Bursts leave many unknown outcomes: with equal values their check could take too long. Some checkers skip such keys.
     needs_distinct_values = has_bursts or not _NEED_DISTINCT_VALUES.isdisjoint(checker_names(case))
     if needs_distinct_values and "near_values" not in workload.options:
@@ -381,19 +379,18 @@ def _draw_network(case: RunSpec, system: Named, has_two_leaders: bool, seed: int
 
 def _possible_minorities(case: RunSpec) -> Sequence[str]:
     """What may happen to a minority while the others have to answer: a kill, or what partitions of the campaign do."""
-    choices = [choice for stream in case.nemesis.streams for choice in stream.choices if choice.fault == Partition.name]
+    choices = [choice for stream in case.nemesis.streams for choice in stream.choices]
     return ("killed", *sorted({kind for choice in choices for kind in _minorities(choice)}))
 
 
-def _minorities(partition: FaultChoice) -> Sequence[str]:
-    """The kinds of `SimulationSpec.minority` that a partition may bring about."""
-    named = Named(name=partition.fault, options=partition.options, stated=partition.stated)
-    if is_free(named, "shape", Partition.Options):
-        return "isolated", "deaf", "mute"
-    shape = partition.options["shape"]
-    if shape == "one-way":
-        return ("deaf",) if partition.options.get("direction") == "incoming" else ("mute",)
-    return ("isolated",) if shape in ("halves", "random-halves", "isolate") else ()
+def _minorities(fault: FaultChoice) -> Sequence[str]:
+    """The kinds of `SimulationSpec.minority` that a fault may bring about."""
+    isolation, model = fault_traits(fault.fault).isolation, FAULTS[fault.fault].Options
+    if isolation is None:
+        return ()
+    named = Named(name=fault.fault, options=fault.options, stated=fault.stated)
+    fixed = {option: value for option, value in fault.options.items() if not is_free(named, option, model)}
+    return isolation.minority_states(fixed)
 
 
 def _possible_drifts(protocol: Named) -> Sequence[float]:

@@ -1,11 +1,8 @@
-"""The values that an exploration draws options from: `FAULT_OPTIONS["kill"]["target"]` has the possible targets of a kill.
+"""The values that an exploration draws options from: faults list theirs in `FaultTraits.option_values`.
 
 Only options that the campaign doesn't state are drawn. A value that is listed twice is drawn twice as often. Some
 combinations aren't supported, such as a bridge of two replicas, or the leader of a protocol without one: then `draw_run` draws
 again.
-
-Offsets and rates of clocks are small since overlapping faults add up, and since a clock that is set back stands still until
-the time has caught up: a majority with such clocks could not answer in time.
 """
 
 from __future__ import annotations
@@ -20,59 +17,11 @@ from pydantic import BaseModel, TypeAdapter, ValidationError
 from pydantic.fields import FieldInfo
 
 from rashomon.faults.schedule import subseed
-from rashomon.harness.fault_catalogue import PACKET_FAULTS
 from rashomon.harness.spec import Named
 from rashomon.node.protocol import ProtocolOptions
 from rashomon.node.protocols import PROTOCOLS
 
 OptionValues = Mapping[str, Sequence[Any]]
-
-_TARGETS = ("one", "one", "leader", "leader", "primary", "primary", "follower", "minority", "majority", "all")
-_LINKS = ("replicas", "replicas", "both", "clients")
-
-FAULT_OPTIONS: Mapping[str, OptionValues] = {
-    "partition": {
-        "shape": ("halves", "random-halves", "isolate", "isolate", "bridge", "ring", "one-way", "one-way"),
-        "target": ("one", "leader", "leader", "primary", "primary", "minority"),
-        "direction": ("outgoing", "incoming"),
-        "block": ("drop", "refuse"),
-        "clients": (False, False, True),
-    },
-    "latency": {
-        "target": ("all", *_TARGETS),
-        "links": _LINKS,
-        "latency_ms": (10, 50, 200, 600, 1500),
-        "jitter_ms": (0, 5, 9),
-    },
-    "slow": {"target": _TARGETS, "links": _LINKS, "rate_bytes_per_second": (1_000, 5_000, 50_000)},
-    "reset": {"target": _TARGETS, "links": _LINKS},
-    "kill": {"target": _TARGETS},
-    "pause": {"target": _TARGETS},
-    "wipe": {"target": ("one", "one", "leader", "primary", "follower", "minority")},
-    "clock": {
-        "target": ("all", *_TARGETS),
-        "offset_seconds": (-5.0, -0.5, 0.5, 2.0),
-        "rate": (0.5, 0.8, 1.0, 1.0, 1.25),
-    },
-    "message-loss": {"target": ("all", "all", *_TARGETS), "links": _LINKS, "share": (0.05, 0.2, 0.5, 0.9)},
-    "duplicate": {"target": ("all", "all", *_TARGETS), "share": (0.1, 0.5, 1.0), "within_ms": (5, 50, 1000, 5000)},
-    "reorder": {
-        "target": ("all", "all", *_TARGETS),
-        "links": _LINKS,
-        "share": (0.05, 0.2, 0.5, 1.0),
-        "late_ms": (20, 200, 1000, 5000),
-    },
-    "disk-slow": {"target": _TARGETS, "slow_ms": (10, 100, 500)},
-    "disk-full": {"target": _TARGETS},
-    "sync-fails": {"target": _TARGETS},
-    "join": {},
-    "leave": {"target": ("one", "one", "leader", "follower")},
-    "replace": {"target": ("one", "one", "leader", "follower"), "by": ("itself", "spare")},
-    **{fault: {} for fault in PACKET_FAULTS},  # simulated clusters have none of them
-}
-
-ONLY_EXPLICIT_TRIGGERS = frozenset({"clock"})
-"""Faults that are triggered only if the campaign says by what: a clock that is set back again and again stands still."""
 
 MESSAGE_TYPES: Mapping[str, Sequence[str]] = {
     "cached": ("poll", "holds", "grant", "callback", "released", "commit", "committed", "accept", "lease"),
@@ -229,10 +178,10 @@ def is_free(named: Named, option: str, model: type[BaseModel]) -> bool:
     return option not in named.stated and named.options.get(option, default) == default
 
 
-def draw_options(named: Named, model: type[BaseModel], values: Mapping[str, OptionValues], rng: random.Random) -> Named:
-    """Draw the options that nobody has set, from `values[named.name]`. `model` has the defaults."""
+def draw_options(named: Named, model: type[BaseModel], values: OptionValues, rng: random.Random) -> Named:
+    """Draw the options that nobody has set, from `values`. `model` has the defaults."""
     options = dict(named.options)
-    for option, choices in values.get(named.name, {}).items():
+    for option, choices in values.items():
         if option not in model.model_fields:
             continue
         value = rng.choice(choices)  # drawn in any case, so that later draws don't depend on the campaign

@@ -8,7 +8,8 @@ At a random time most replicas are idle, and a fault changes little. There are t
                         Only without partitions: with them, an isolated leader falls behind in the same way
     triggered fault     a replica is hit just after it sent or received a message, or wrote a record to its journal
 
-Only faults of the campaign are used, and only if it doesn't state their target (nor the shape of a partition).
+Only faults of the campaign are used, and only if it doesn't state their target (nor the shape of a partition). Their
+`FaultTraits` say which of them can isolate a replica, kill it, or be triggered.
 `rashomon.harness.simulator.triggers` injects the triggered faults during the run.
 """
 
@@ -20,20 +21,15 @@ from typing import Any, cast
 
 from rashomon.faults.fault import RunContext
 from rashomon.harness.explore.option_values import (
-    FAULT_OPTIONS,
     MESSAGE_TYPES,
-    ONLY_EXPLICIT_TRIGGERS,
     RECORD_TYPES,
     draw_options,
     is_free,
     log_uniform,
     run_rng,
 )
-from rashomon.harness.fault_catalogue import FAULTS, TRIGGERABLE_FAULTS
+from rashomon.harness.fault_catalogue import FAULTS, ISOLATE_LEADER, fault_traits
 from rashomon.harness.spec import FaultChoice, FaultStream, Named, Trigger, TriggerEvent
-
-ISOLATE_LEADER = "isolate-leader"
-"""Stands in `ExploreSpec.triggers` where other faults have events: `partition: [isolate-leader]`."""
 
 # Shares of the runs.
 SHARE_WITH_ISOLATED_LEADER = 0.3  # if the campaign has partitions
@@ -79,7 +75,7 @@ def add_targeted_faults(
     without_random_faults = rng.random() < SHARE_WITHOUT_RANDOM_FAULTS
     isolation_draw, triggers_draw = rng.random(), rng.random()
     isolation, triggered = [], []
-    is_isolation_requested = triggers is not None and ISOLATE_LEADER in triggers.get("partition", ())
+    is_isolation_requested = any(ISOLATE_LEADER in events for events in (triggers or {}).values())
     if isolation_draw < (SHARE_IF_REQUESTED if is_isolation_requested else SHARE_WITH_ISOLATED_LEADER):
         isolation = _draw_leader_isolation(faults, context, is_isolation_requested, run_rng(seed, "siege"))
     if triggers_draw < (SHARE_IF_REQUESTED if triggers else SHARE_WITH_TRIGGERED_FAULTS):
@@ -87,7 +83,8 @@ def add_targeted_faults(
     crashes = _draw_staggered_crash(faults, context, run_rng(seed, "staggered crash"))
     kept = [] if without_random_faults and (triggered or crashes or len(isolation) > 1) else list(random_faults)
     if isolation:  # another partition at the same time would hide the isolated leader
-        kept = [rest for stream in kept if (rest := without_fault(stream, "partition")) is not None]
+        isolating = [fault.fault for fault in faults if _can_isolate(fault)]
+        kept = [rest for stream in kept if (rest := without_fault(stream, *isolating)) is not None]
     return [*kept, *isolation, *crashes, *triggered]
 
 
@@ -98,19 +95,18 @@ def _draw_leader_isolation(
 
     Unless the campaign requests just this, the leader may also be cut off in one direction, or another replica.
     """
-    partition = next((fault for fault in faults if fault.fault == "partition" and _has_free_target(fault)), None)
-    if partition is None:
+    partition = next((fault for fault in faults if _can_isolate(fault) and _has_free_target(fault)), None)
+    if partition is None or (cut := fault_traits(partition.fault).isolation) is None:
         return []
-    target, shape = context.leader_role or "one", "isolate"
-    if not is_requested:
-        target = rng.choice((target, target, "one"))
-        shape = shape if partition.options.get("clients") else rng.choice((shape, shape, "one-way"))
-    options = {**partition.options, "shape": shape, "target": target}
-    if shape == "one-way" and "direction" not in partition.stated:
-        options["direction"] = rng.choice(("outgoing", "incoming"))
+    target = context.leader_role or "one"
+    if is_requested:
+        chosen = cut.isolate(target)
+    else:
+        chosen = cut.for_long_isolation(rng.choice((target, target, "one")), partition.options, partition.stated, rng)
+    options = {**partition.options, **chosen}
     for_seconds = round(rng.uniform(*_ISOLATION_SECONDS), 2)
     isolation = FaultStream(
-        choices=[FaultChoice(fault="partition", options=options, for_seconds=for_seconds)],
+        choices=[FaultChoice(fault=partition.fault, options=options, for_seconds=for_seconds)],
         # Longer than the fault even with the smallest jitter, so that two never overlap.
         every_seconds=round(for_seconds * 1.25 + rng.uniform(0.3, 2.0), 2),
         first_seconds=round(rng.uniform(0.1, 1.0), 2),
@@ -121,19 +117,19 @@ def _draw_leader_isolation(
 
 def is_long_isolation(stream: FaultStream) -> bool:
     """Whether the stream cuts off a replica for so long that another one can lead meanwhile."""
-    return any(choice.fault == "partition" and choice.for_seconds >= _ISOLATION_SECONDS[0] for choice in stream.choices)
+    return any(_can_isolate(choice) and choice.for_seconds >= _ISOLATION_SECONDS[0] for choice in stream.choices)
 
 
 def _draw_crashes_of_others(
     faults: Sequence[FaultChoice], context: RunContext, rng: random.Random
 ) -> list[FaultStream]:
     """A stream that kills and restarts one of the other replicas now and then."""
-    kill = next((fault for fault in faults if fault.fault == "kill" and _has_free_target(fault)), None)
+    kill = _find_kill(faults)
     if kill is None:
         return []
     options = {**kill.options, "target": "one" if context.leader_role is None else "follower"}
     for_seconds = round(log_uniform(rng, *_CRASH_SECONDS), 3)
-    choice = FaultChoice(fault="kill", options=options, for_seconds=for_seconds)
+    choice = FaultChoice(fault=kill.fault, options=options, for_seconds=for_seconds)
     interval = round(log_uniform(rng, *_CRASH_INTERVAL_SECONDS), 2)
     return [FaultStream(choices=[choice], every_seconds=interval, first_seconds=1.0)]
 
@@ -146,8 +142,8 @@ def _draw_staggered_crash(faults: Sequence[FaultChoice], context: RunContext, rn
         leader  |==============|
         all               |====|
     """
-    kill = next((fault for fault in faults if fault.fault == "kill" and _has_free_target(fault)), None)
-    has_partitions = any(fault.fault == "partition" for fault in faults)
+    kill = _find_kill(faults)
+    has_partitions = any(_can_isolate(fault) for fault in faults)
     if kill is None or has_partitions or rng.random() >= SHARE_WITH_STAGGERED_CRASH:
         return []
     first = rng.uniform(0.3, 1.0)
@@ -156,7 +152,9 @@ def _draw_staggered_crash(faults: Sequence[FaultChoice], context: RunContext, rn
     return [
         FaultStream(
             choices=[
-                FaultChoice(fault="kill", options={**kill.options, "target": target}, for_seconds=round(end - at, 3))
+                FaultChoice(
+                    fault=kill.fault, options={**kill.options, "target": target}, for_seconds=round(end - at, 3)
+                )
             ],
             every_seconds=None,
             at_seconds=[round(at, 3)],
@@ -169,14 +167,16 @@ def _draw_triggered_faults(
     faults: Sequence[FaultChoice], triggers: Triggers | None, context: RunContext, rng: random.Random
 ) -> Iterator[FaultStream]:
     """A stream for each trigger of the campaign; if it has no `triggers`, up to three streams with drawn ones."""
-    usable = {fault.fault: fault for fault in faults if fault.fault in TRIGGERABLE_FAULTS and _has_free_target(fault)}
+    usable = {
+        fault.fault: fault for fault in faults if fault_traits(fault.fault).trigger_seconds and _has_free_target(fault)
+    }
     if triggers is not None:
         for name, events in triggers.items():
             for event in events if name in usable else ():
                 if event != ISOLATE_LEADER:
                     yield _draw_triggered_fault(usable[name], event, "replica", _REQUESTED_EVENT_SHARES, rng)
         return
-    names = sorted(set(usable) - ONLY_EXPLICIT_TRIGGERS)
+    names = sorted(name for name in usable if not fault_traits(name).needs_explicit_trigger)
     for _ in range(rng.choice(_TRIGGER_COUNTS) if names else 0):
         fault, event = usable[rng.choice(names)], rng.choice(possible_triggers(context.system))
         yield _draw_triggered_fault(fault, event, rng.choice(("replica", "replica", "peer")), _EVENT_SHARES, rng)
@@ -195,11 +195,11 @@ def _draw_triggered_fault(
     fault: FaultChoice, event: str, hits: Any, shares: tuple[float, float], rng: random.Random
 ) -> FaultStream:
     named = Named(name=fault.fault, options=fault.options, stated=fault.stated)
-    options = {**draw_options(named, FAULTS[fault.fault].Options, FAULT_OPTIONS, rng).options, "target": "one"}
-    if fault.fault == "partition":
-        shape = rng.choice(("isolate", "isolate", "isolate", "one-way"))
-        options["clients"] = fault.options["clients"]  # a replica that only its clients reach misleads them
-        options["shape"] = "isolate" if options["clients"] else shape  # a one-way partition has no side for clients
+    traits = fault_traits(fault.fault)
+    assert traits.trigger_seconds is not None
+    options = {**draw_options(named, FAULTS[fault.fault].Options, traits.option_values, rng).options, "target": "one"}
+    if traits.isolation is not None:
+        options |= traits.isolation.for_trigger(fault.options, rng)
     event_name, _, kind = event.partition(" ")
     share = round(log_uniform(rng, *shares), 3)
     delay_ms = round(log_uniform(rng, _MIN_TRIGGER_DELAY_MS, _MAX_TRIGGER_DELAY_MS), 3)
@@ -213,19 +213,28 @@ def _draw_triggered_fault(
         cooldown_seconds=cooldown if rng.random() < share_with_cooldown else 0.0,
         hits=hits,
     )
-    for_seconds = round(log_uniform(rng, *TRIGGERABLE_FAULTS[fault.fault]), 4)
+    for_seconds = round(log_uniform(rng, *traits.trigger_seconds), 4)
     choice = FaultChoice(fault=fault.fault, options=options, for_seconds=for_seconds)
     return FaultStream(choices=[choice], every_seconds=None, trigger=trigger)
+
+
+def _can_isolate(fault: FaultChoice) -> bool:
+    return fault_traits(fault.fault).isolation is not None
+
+
+def _find_kill(faults: Sequence[FaultChoice]) -> FaultChoice | None:
+    """The first fault that kills replicas and whose target the campaign leaves open."""
+    return next((fault for fault in faults if fault_traits(fault.fault).kills_target and _has_free_target(fault)), None)
 
 
 def _has_free_target(fault: FaultChoice) -> bool:
     """Whether the campaign states neither the target of the fault nor the shape of a partition."""
     named, model = Named(name=fault.fault, options=fault.options, stated=fault.stated), FAULTS[fault.fault].Options
-    options = ("target", "shape") if fault.fault == "partition" else ("target",)
+    options = fault_traits(fault.fault).placement_options
     return all(option in model.model_fields and is_free(named, option, model) for option in options)
 
 
-def without_fault(stream: FaultStream, fault: str) -> FaultStream | None:
-    """The stream without one kind of fault; None if it has no other."""
-    choices = [choice for choice in stream.choices if choice.fault != fault]
+def without_fault(stream: FaultStream, *faults: str) -> FaultStream | None:
+    """The stream without these kinds of faults; None if it has no other."""
+    choices = [choice for choice in stream.choices if choice.fault not in faults]
     return stream.model_copy(update={"choices": choices}) if choices else None

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from itertools import pairwise
 from typing import Any
 
+from rashomon.harness.fault_catalogue import recorded_fault_traits
 from rashomon.harness.history.events import FINAL_READS, HARNESS, Event
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.report.text import as_integer, plain_text
@@ -16,8 +17,6 @@ _LONGEST_VALID_NS = 2_500_000_000
 
 NO_MEMBER = "no member"
 _LAST_VALID_NS = 500_000_000  # of the last status of a replica
-_STATES = {"kill": "down", "wipe": "down", "pause": "paused"}
-"""The state in which a fault keeps its targets."""
 
 
 @dataclass(frozen=True)
@@ -66,7 +65,7 @@ def _timed(samples: Sequence[dict[str, Any]], faults: Sequence[RecordedInjection
             fault.began
             for fault in faults
             if state != earlier.get("state")
-            and state == _STATES.get(fault.fault)
+            and state == recorded_fault_traits(fault.fault).target_state
             and sample["replica"] in fault.targets
             and earlier["time"] < fault.began < sample["time"]
         ]

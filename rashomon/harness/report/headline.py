@@ -15,6 +15,8 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from rashomon.faults.cluster import CLIENT
+from rashomon.faults.traits import FaultTraits
+from rashomon.harness.fault_catalogue import recorded_fault_traits
 from rashomon.harness.history.faults import RecordedInjection, find_injections
 from rashomon.harness.report.fault_timeline import RoleInterval, read_roles
 from rashomon.harness.report.finding_picture import FindingView, read_findings
@@ -34,7 +36,6 @@ _LOST = {
 }
 _WRITES = ("write", "cas", "put", "delete")
 """The functions of registers and keys. What is gone of these is always the last that was written."""
-_CUT_OFF = {"partition": "was cut off", "pause": "was paused"}
 
 
 @dataclass(frozen=True)
@@ -71,7 +72,8 @@ class Causes:
                 return f"{write.replica} acknowledged a write while it {how}"
             is_lost = finding.anomaly in _LOST and finding.key in self.gone_keys
             if not is_lost and (how := self._cut_off(last.replica, last.call)):
-                if self._hit_by(["clock"], last.replica, last.call):  # a lease may survive each of them alone
+                # A lease may survive each of the two faults alone.
+                if any(traits.category == "clock" for _, traits in self._active_faults(last.replica, last.call)):
                     return f"Old value read: {last.replica} {how}, its clock wrong"
                 return f"An old value was read: {last.replica} {how}"
             if finding.anomaly in _LOST and write and (leader := self._stayed_leader(write, last)):
@@ -104,17 +106,22 @@ class Causes:
 
     def _cut_off(self, replica: str | None, time: int | None) -> str:
         """Return how a fault kept the replica from the others at this time: `was cut off`; empty if none did."""
-        return _CUT_OFF.get(self._hit_by(_CUT_OFF, replica, time), "")
-
-    def _hit_by(self, faults: Collection[str], replica: str | None, time: int | None) -> str:
-        """Return the first of these faults that hit the replica at this time; empty if none did."""
-        for fault in self.faults:
-            if fault.fault not in faults or replica is None or replica not in fault.targets or time is None:
+        for fault, traits in self._active_faults(replica, time):
+            if traits.outage_phrase is None or traits.target_state == "down":  # a dead replica sends no responses
                 continue
-            is_active = fault.began <= time <= (time if fault.ended is None else fault.ended)
-            if is_active and (fault.fault != "partition" or self._has_no_majority(replica, fault)):
-                return fault.fault
+            if traits.category != "link" or (replica is not None and self._has_no_majority(replica, fault)):
+                return traits.outage_phrase
         return ""
+
+    def _active_faults(self, replica: str | None, time: int | None) -> list[tuple[RecordedInjection, FaultTraits]]:
+        """Return the faults that hit the replica at this time, with their traits."""
+        if replica is None or time is None:
+            return []
+        return [
+            (fault, recorded_fault_traits(fault.fault))
+            for fault in self.faults
+            if replica in fault.targets and fault.began <= time <= (time if fault.ended is None else fault.ended)
+        ]
 
     def _has_no_majority(self, replica: str, partition: RecordedInjection) -> bool:
         """Whether the replica reaches no majority. In a ring, all replicas are targets, and each reaches one."""

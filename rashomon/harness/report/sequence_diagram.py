@@ -18,6 +18,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from rashomon.harness.fault_catalogue import recorded_fault_traits
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.report.text import plain_text
 from rashomon.node.describe import describe_message, describe_operation
@@ -37,8 +38,6 @@ _NAMES_AT = 20.0
 _LONG = 900  # more than a screen
 _LONG_PAUSE_NS = 100_000_000
 _LETTER_PX = 7.1
-_FAULTS_ON_LANES = ("kill", "pause", "wipe")
-"""Faults that are drawn on the lane of the replica that they hit. Other faults are lines across all lanes."""
 _MARKS = {
     "kill": "killed",
     "die": "crashed",
@@ -159,7 +158,7 @@ def _is_step(step: Any) -> bool:
 def _fault_steps(faults: Iterable[RecordedInjection]) -> Iterator[Step]:
     """The beginning and the end of each fault, in the form of steps of the trace."""
     for fault in faults:
-        if fault.fault in _FAULTS_ON_LANES:
+        if recorded_fault_traits(fault.fault).target_state is not None:  # shown on the lane of its target instead
             continue
         for time_ns, what in ((fault.began, "begins"), (fault.ended, "ends")):
             if time_ns is not None:

@@ -17,6 +17,7 @@ from collections.abc import Collection, Iterable, Sequence
 from typing import Any, NamedTuple
 
 from rashomon.harness.errors import RunFailed
+from rashomon.harness.fault_catalogue import recorded_fault_traits
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.faults import RecordedInjection, find_injections
 from rashomon.harness.history.operations import HistoryOperation, pair_events
@@ -27,7 +28,6 @@ from rashomon.harness.simulator.run import simulate
 from rashomon.harness.simulator.trace import Step
 from rashomon.harness.spec import RunSpec, ScenarioFault
 
-_ACCIDENTS = {"kill": "was killed", "pause": "was paused", "partition": "was cut off"}
 _MOST_REPLICAS = 7
 """In a larger cluster nothing is claimed: each replica costs one more simulated run."""
 _WIPED_SECONDS = 0.05
@@ -51,7 +51,7 @@ class KeptWrite(NamedTuple):
     def sentence(self) -> str:
         """`n2 and n3 had the write on disk before n1 answered: one of them would have been enough`."""
         answered = f"before {self.acknowledged_by} answered"
-        happened = f"when {self.acknowledged_by} {_ACCIDENTS[self.accident.fault]}"
+        happened = f"when {self.acknowledged_by} {recorded_fault_traits(self.accident.fault).outage_phrase}"
         early = [replica for replica in self.kept_by if replica in self.stored_before_answer]
         late = [replica for replica in self.kept_by if replica not in early]
         if not late:
@@ -115,7 +115,7 @@ def _endangered_write(events: Sequence[Event]) -> tuple[HistoryOperation, Record
     """Return the first write after which the replica that acknowledged it had an accident, and which was read during that."""
     operations = [operation for operation in pair_events(events).operations if operation.type == "ok"]
     for accident in find_injections(events):
-        if accident.fault not in _ACCIDENTS or accident.applied_at is None:
+        if recorded_fault_traits(accident.fault).outage_phrase is None or accident.applied_at is None:
             continue
         writes = [
             write

@@ -15,17 +15,13 @@ from bisect import bisect_left, bisect_right
 from collections import Counter
 from collections.abc import Collection, Iterator, Sequence
 
+from rashomon.faults.traits import NETWORK_CATEGORIES
 from rashomon.harness.checkers.availability import measure
 from rashomon.harness.checkers.fault_evidence import describe_failed_healings
-from rashomon.harness.fault_catalogue import PACKET_FAULTS
+from rashomon.harness.fault_catalogue import recorded_fault_traits
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.faults import RecordedInjection, find_injections
 
-NETWORK_FAULTS = frozenset(
-    {"partition", "latency", "slow", "reset", "message-loss", "duplicate", "reorder", *PACKET_FAULTS}
-)
-CRASHING_FAULTS = frozenset({"kill", "wipe", "disk-full", "sync-fails"})
-OTHER_FAULTS = frozenset({"pause", "clock", "disk-slow", "join", "leave", "replace"})
 _SHORT_FAULT_SECONDS = 1.0
 """In a shorter fault no operation may have had the time to succeed."""
 _LONG_OUTAGE_SECONDS = 5.0
@@ -94,11 +90,11 @@ def _windows(injections: Sequence[RecordedInjection]) -> list[tuple[int, int]]:
 
 
 def _never_tried(injections: Sequence[RecordedInjection], leader_role: str | None) -> Iterator[str]:
-    faults = {injection.fault for injection in injections}
-    if faults <= NETWORK_FAULTS | CRASHING_FAULTS | OTHER_FAULTS:  # of other faults nobody knows what they do
-        if not faults & NETWORK_FAULTS:
+    categories = {recorded_fault_traits(injection.fault).category for injection in injections}
+    if None not in categories:  # a fault without a category may have done anything
+        if categories.isdisjoint(NETWORK_CATEGORIES):
             yield NETWORK
-        if not faults & CRASHING_FAULTS:
+        if "crash" not in categories:
             yield CRASH
     if leader_role is not None and all(_spared_leader(injection, leader_role) for injection in injections):
         yield LEADER

@@ -24,6 +24,7 @@ from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.clusters.watches import FolderWatch, LogWatch
 from rashomon.harness.engine.nemesis import Cause, Nemesis
 from rashomon.harness.engine.runtime import History
+from rashomon.harness.fault_catalogue import fault_traits
 from rashomon.harness.report.log_lines import kind_of, readable
 from rashomon.harness.spec import FaultStream, RunSpec
 from rashomon.harness.systems.death import COLOUR
@@ -167,8 +168,8 @@ class _TriggeredStream:
             self._unused += 1
             return
         options = dict(choice.options)
-        has_free_target = "target" in options and "target" not in choice.stated and choice.fault != "join"
-        if has_free_target and self._trigger.hits == "replica":
+        has_free_target = "target" in options and "target" not in choice.stated
+        if has_free_target and self._trigger.hits == "replica" and fault_traits(choice.fault).hits_triggering_replica:
             options["target"] = replica
         self._injected += 1
         seed = subseed(spec.seed, self._name, "injection", self._injected)

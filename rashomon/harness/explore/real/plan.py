@@ -1,6 +1,6 @@
 """Draws runs of real replicas: a shape of faults, or a fault that waits for a moment. Each is a campaign of one case.
 
-Each shape comes at two paces, which find different bugs:
+Each shape of `shapes.yaml` comes at two paces, which find different bugs:
 
     light    10 clients     ..====....====....       short faults, twice
     heavy    100 clients    ....================.... one long fault: the others write snapshots and drop old logs meanwhile
@@ -10,10 +10,14 @@ from __future__ import annotations
 
 import random
 from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
 from typing import Any, NamedTuple
+
+import yaml
 
 from rashomon.faults.randomness import rng_for
 from rashomon.harness.explore.real.subject import Entry, FaultItem, Subject, why_impossible
+from rashomon.harness.fault_catalogue import fault_traits
 from rashomon.harness.workloads import WORKLOADS
 
 _LIGHT_CLIENTS = {"concurrency": 10, "rate_per_second": 200}
@@ -23,30 +27,12 @@ _LONG_SECONDS = (20, 26)
 _QUIET_SECONDS = 4  # before, between and after faults
 _FIRST_SHAPE_EVERY = 4  # of the runs: a leader that returns has shown more bugs than any other shape
 
-_ISOLATE = {"shape": "isolate", "target": "leader"}
-_ONE_WAY = {"shape": "one-way", "target": "leader"}
 _RESTART = {"for_seconds": 0.5}
 
-Faults = Sequence[tuple[str, Mapping[str, Any]]]
+Faults = Mapping[str, Mapping[str, Any]]
+"""Maps the names of faults to their options."""
 
-SHAPES: dict[str, Faults] = {
-    "the leader is isolated": [("partition", _ISOLATE)],
-    "the leader is paused": [("pause", {"target": "leader"})],
-    "the leader is killed": [("kill", {"target": "leader"})],
-    "the leader is not heard": [("partition", {**_ONE_WAY, "direction": "outgoing"})],
-    "the leader hears nobody": [("partition", {**_ONE_WAY, "direction": "incoming"})],
-    "one replica connects two sides": [("partition", {"shape": "bridge"})],
-    "all are restarted": [("kill", {"target": "all", **_RESTART})],
-    "all lose power": [("kill", {"target": "all", "power": True, **_RESTART})],
-    "the leader is isolated while all are restarted": [
-        ("partition", _ISOLATE),
-        ("kill", {"target": "all", **_RESTART}),
-    ],
-    "the leader is killed while packets are lost": [("packet-loss", {}), ("kill", {"target": "leader", **_RESTART})],
-    "the leader is replaced": [("replace", {"target": "leader"})],
-    "connections of clients are reset": [("reset", {"links": "clients", "target": "leader"})],
-}
-"""A fault with `for_seconds` comes in the middle of the others. Of a system without a leader any replica is hit."""
+SHAPES: dict[str, Faults] = yaml.safe_load(Path(__file__).with_name("shapes.yaml").read_text("utf-8"))
 
 
 class Draw(NamedTuple):
@@ -143,7 +129,7 @@ class Plan:
 
     def _with_shape(self, workload: str, shape: str, is_heavy: bool, rng: random.Random) -> Entry | None:
         """Returns None if the campaign doesn't allow the shape."""
-        if shape not in SHAPES or not self.subject.can_overlap([fault for fault, _ in SHAPES[shape]]):
+        if shape not in SHAPES or not self.subject.can_overlap(list(SHAPES[shape])):
             return None
         tried = self._items(SHAPES[shape], [], 1, random.Random(0))
         loses_power = any(one.get("power") for item in tried for one in item.values())
@@ -162,7 +148,7 @@ class Plan:
     def _items(
         self, faults: Faults, starts: Sequence[float], seconds: float, rng: random.Random
     ) -> Iterator[FaultItem]:
-        for fault, given in faults:
+        for fault, given in faults.items():
             options = {**given, "for_seconds": given.get("for_seconds", round(seconds, 2))}
             if options.get("target") == "leader" and self.subject.system.leader_role is None:
                 options["target"] = "one"
@@ -170,11 +156,9 @@ class Plan:
                 continue
             delay = seconds / 2 if "for_seconds" in given else 0
             item[fault]["at_seconds"] = [round(start + delay, 2) for start in starts]
-            if fault == "partition":
-                # After a long time of dropped packets TCP waits about as long again: the replica wouldn't be back in this run.
-                item[fault].setdefault(
-                    "block", "refuse" if seconds > _SHORT_SECONDS[1] else rng.choice(["drop", "refuse"])
-                )
+            if (isolation := fault_traits(fault).isolation) is not None:
+                for option, value in isolation.for_real_network(seconds > _SHORT_SECONDS[1], rng).items():
+                    item[fault].setdefault(option, value)
             yield item
 
     def _entry(

@@ -14,7 +14,7 @@ import yaml
 from rashomon.harness.campaign.load import Overrides, load_campaign
 from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.draw_run import without_seed
-from rashomon.harness.fault_catalogue import MEMBERSHIP_FAULTS
+from rashomon.harness.fault_catalogue import built_in_faults
 from rashomon.harness.spec import ExploreSpec, FaultChoice, NemesisSpec, RunSpec
 from rashomon.node.bugs import Bug, bugs_of
 from rashomon.node.protocols import PROTOCOLS
@@ -118,7 +118,8 @@ def promised_keys(protocol: str) -> dict[str, Any]:
 def tolerated_faults(protocol: str) -> tuple[str, ...]:
     """The faults that a protocol promises to survive; empty for a protocol of other packages."""
     promised = promised_cases(protocol)
-    changes = [fault.fault for spec in promised for fault in _faults(spec) if fault.fault in MEMBERSHIP_FAULTS]
+    membership = built_in_faults("membership")
+    changes = [fault.fault for spec in promised for fault in _faults(spec) if fault.fault in membership]
     return tuple(dict.fromkeys([*(fault.fault for spec in promised[:1] for fault in _faults(spec)), *changes]))
 
 

@@ -42,6 +42,7 @@ from rashomon.harness.explore.shrink.variations import (
     with_option,
 )
 from rashomon.harness.explore.simulate_and_check import RunFinding, findings_of
+from rashomon.harness.fault_catalogue import fault_traits
 from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec import ClientsSpec, RunSpec, ScenarioFault, ScenarioSpec, SimulationSpec
 from rashomon.node.protocols import PROTOCOLS
@@ -59,8 +60,7 @@ _SECONDS_AFTER_LAST_OPERATION = (0.1, 0.5, 2.0)
 _SECONDS_BEFORE_FIRST_EVENT = 0.2
 _MAX_BEGINNINGS = 24  # with more events, they aren't tried one by one as the beginning of the run
 _FAULT_SHARES = (0.1, 0.25, 0.5)  # of a fault's duration
-_INSTANT_FAULTS = ("kill", "wipe", "disk-full", "sync-fails")
-_MIN_FAULT_SECONDS = 0.2  # for other faults: shorter ones have no effect on real replicas
+_MIN_FAULT_SECONDS = 0.2  # except for crashes: shorter faults have no effect on real replicas
 _PARTITION_MARGIN_SECONDS = 0.02  # around the lost messages that a partition replaces
 
 
@@ -371,14 +371,12 @@ class Shrinker:
     def _partition_for_messages(self) -> None:
         """Replace all lost messages by one partition, which takes one line to tell and works on real replicas."""
         times = [time for name in self._scenario.messages if (time := sent_seconds(name)) is not None]
-        if not times or "partition" not in self.smallest.allowed_faults:
+        if not times:
             return
         faults, begin = self._scenario.faults, max(0.0, round(min(times) - _PARTITION_MARGIN_SECONDS, 3))
         for end in (round(max(times) + _PARTITION_MARGIN_SECONDS, 3), self.smallest.duration_seconds):
-            for options in single_replica_partitions(self.smallest.replica_names):
-                partition = ScenarioFault(
-                    fault="partition", options=options, at_seconds=begin, until_seconds=max(begin, end)
-                )
+            for name, options in single_replica_partitions(self.smallest.allowed_faults, self.smallest.replica_names):
+                partition = ScenarioFault(fault=name, options=options, at_seconds=begin, until_seconds=max(begin, end))
                 if self._try_scenario(messages={}, faults=[*faults, partition]):
                     return
 
@@ -416,7 +414,7 @@ class Shrinker:
             seconds = fault.until_seconds - fault.at_seconds
             for share in _FAULT_SHARES:
                 shorter = seconds * share
-                if fault.fault not in _INSTANT_FAULTS:
+                if fault_traits(fault.fault).category != "crash":
                     shorter = max(shorter, _MIN_FAULT_SECONDS)
                 if shorter >= seconds:
                     continue
@@ -429,9 +427,8 @@ class Shrinker:
         for index, fault in enumerate(self._scenario.faults):
             target = fault.options.get("target")
             targets = (target,) if target in self.smallest.replica_names else self.smallest.replica_names
-            for changes in simpler_faults(fault, targets):
-                is_allowed = changes["fault"] in self.smallest.allowed_faults
-                if is_allowed and self._try_fault(index, **changes):
+            for changes in simpler_faults(fault, self.smallest.allowed_faults, targets):
+                if self._try_fault(index, **changes):
                     break
 
     def _calmer_network(self) -> None:

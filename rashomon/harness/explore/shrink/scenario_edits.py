@@ -9,26 +9,27 @@ A scenario lists the messages that are lost, late or repeated. Their names have 
 
 from __future__ import annotations
 
+import math
 import re
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import pairwise
 from typing import Any
 
 from rashomon.harness.explore.shrink.ddmin import Item, minimize
+from rashomon.harness.fault_catalogue import recorded_fault_traits
 from rashomon.harness.spec import RunSpec, ScenarioFault, ScenarioOperation, ScenarioSpec
-
-SIMPLE_FAULTS = ("kill", "pause", "isolate")  # the simplest first
 
 # Faults
 
 
-def single_replica_partitions(replicas: Sequence[str]) -> Iterator[dict[str, Any]]:
-    """Options of partitions that cut off one replica: in both directions first, then in one."""
-    for replica in replicas:
-        yield {"shape": "isolate", "target": replica}
-    for replica in replicas:
-        for direction in ("outgoing", "incoming"):
-            yield {"shape": "one-way", "target": replica, "direction": direction}
+def single_replica_partitions(allowed: Iterable[str], replicas: Sequence[str]) -> list[tuple[str, dict[str, Any]]]:
+    """The allowed faults that cut off one replica, with their options: in both directions first, then in one."""
+    partitions = []
+    for name in sorted(allowed):
+        if (isolation := recorded_fault_traits(name).isolation) is not None:
+            partitions += [(name, isolation.isolate(replica)) for replica in replicas]
+            partitions += [(name, options) for replica in replicas for options in isolation.one_way(replica)]
+    return partitions
 
 
 def join_faults(faults: Sequence[ScenarioFault], first: ScenarioFault, second: ScenarioFault) -> list[ScenarioFault]:
@@ -38,17 +39,20 @@ def join_faults(faults: Sequence[ScenarioFault], first: ScenarioFault, second: S
     return [joined if fault is first else fault for fault in faults if fault is not second]
 
 
-def simpler_faults(fault: ScenarioFault, targets: Sequence[str]) -> Iterator[dict[str, Any]]:
-    """Changes that turn the fault into a simpler one, the simplest first."""
-    is_isolation = fault.fault == "partition" and fault.options.get("shape") == "isolate"
-    name = "isolate" if is_isolation else fault.fault
-    simpler = SIMPLE_FAULTS[: SIMPLE_FAULTS.index(name)] if name in SIMPLE_FAULTS else SIMPLE_FAULTS
-    for name in simpler:
-        for target in targets:
-            if name == "isolate":
-                yield {"fault": "partition", "options": {"shape": "isolate", "target": target}}
-            else:
-                yield {"fault": name, "options": {"target": target}}
+def simpler_faults(fault: ScenarioFault, allowed: Iterable[str], targets: Sequence[str]) -> Iterator[dict[str, Any]]:
+    """Changes that turn the fault into a simpler one among the allowed faults, the simplest first."""
+    ranks = {name: rank for name in allowed if (rank := recorded_fault_traits(name).shrink_rank) is not None}
+    own_rank = ranks.get(fault.fault, math.inf) if _has_simplest_options(fault) else math.inf
+    for rank, name in sorted((rank, name) for name, rank in ranks.items()):
+        if rank < own_rank:
+            for target in targets:
+                yield {"fault": name, "options": recorded_fault_traits(name).options_for_replica(target)}
+
+
+def _has_simplest_options(fault: ScenarioFault) -> bool:
+    """Whether the fault has the options with which it would replace another fault, apart from the target."""
+    simplest = recorded_fault_traits(fault.fault).options_for_replica("one")
+    return all(fault.options.get(option) == value for option, value in simplest.items() if option != "target")
 
 
 def clip_faults(spec: RunSpec) -> RunSpec:

@@ -11,10 +11,9 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
-from rashomon.faults.partitions import SHAPES_WITH_TARGET
 from rashomon.harness.checkers.final_reads import LAST_ROUND, final_reads_begin, harness_events
 from rashomon.harness.explore.simulate_and_check import FindingKind
-from rashomon.harness.fault_catalogue import FAULTS
+from rashomon.harness.fault_catalogue import FAULTS, fault_traits
 from rashomon.harness.history.events import FINAL_READS, Event
 from rashomon.harness.history.faults import RecordedInjection, find_injections
 from rashomon.harness.simulator.run import SimulationResult
@@ -29,9 +28,6 @@ from rashomon.harness.spec import (
 )
 
 _RELIABLE_NETWORK = {"lost": 0.0, "duplicated": 0.0, "late": 0.0, "old_copies": 0.0, "old_answers": False}
-_MESSAGE_FAULTS = ("message-loss", "duplicate", "reorder")
-"""Faults that are left out: the scenario lists the messages that they affected."""
-_LINK_FAULTS = ("partition", "latency", "slow", "reset")
 _SHOWN_BY_FINAL_READS = (FindingKind("isolation", "lost write"), FindingKind("convergent", "lost write"))
 """These checkers allow stale reads, so only repeated final reads tell a lost write from a late one."""
 _EXTRA_SECONDS = 0.25  # a client that pauses after a failure may do its final reads later than in the run
@@ -112,7 +108,9 @@ def _faults(simulated: SimulationResult) -> list[ScenarioFault]:
     faults = []
     for planned in simulated.injections:
         injection = recorded.get(planned.number)
-        if injection is None or injection.applied_at is None or planned.fault in _MESSAGE_FAULTS:
+        if injection is None or injection.applied_at is None:
+            continue
+        if fault_traits(planned.fault).category == "message":  # the scenario lists the messages that it affected
             continue
         until = planned.until_seconds if injection.healing_at is None else injection.healing_at / 1e9
         for options in _options_by_target(planned.fault, planned.options, injection):
@@ -133,12 +131,12 @@ def _options_by_target(fault: str, options: dict[str, Any], injection: RecordedI
 
     Unchanged if the fault has no target, or affects links of several replicas: it would affect links between them twice.
     """
-    defaults = FAULTS[fault].Options().model_dump()
-    if "target" not in defaults or not injection.targets:
+    traits = fault_traits(fault)
+    if "target" not in FAULTS[fault].Options.model_fields or not injection.targets:
         return [options]
-    if fault == "partition" and options.get("shape", defaults["shape"]) not in SHAPES_WITH_TARGET:
+    if traits.isolation is not None and not traits.isolation.uses_target(options):
         return [options]
-    if fault in _LINK_FAULTS and len(injection.targets) > 1:
+    if traits.category == "link" and len(injection.targets) > 1:
         return [options]
     return [{**options, "target": replica} for replica in injection.targets]
 
