@@ -328,3 +328,8 @@ class Cluster(Protocol):
 
 class ClusterError(Exception):
     """The cluster could not do what was asked. The message is one sentence: what is wrong, where, and what to do."""
+
+    def __init__(self, *args: object, replica: str | None = None) -> None:
+        super().__init__(*args)
+        self.replica = replica
+        """The replica that caused the error, if a single one did."""

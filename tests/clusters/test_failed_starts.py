@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters import failed_starts
 from rashomon.harness.clusters.failed_starts import explain, forget, keep
 from rashomon.harness.systems.death import first_error_of
@@ -55,9 +56,12 @@ def test_an_error_is_explained_by_the_log_of_the_replica_that_it_blames() -> Non
     start = keep("store.yaml", save)
     assert start
     rest = "; `rashomon logs n2` shows the rest"
-    assert explain(start, "n2 crashed") == f"; the first error in the log of n2: {first_error_of(MARIADB)}{rest}"
-    assert explain(start, f"n2 crashed: {MARIADB}") == rest
-    assert snapshot("in the log of n1: error: n2 is silent") in wording(explain(start, "`assemble` did not succeed"))
+    crashed = ClusterError("n2 crashed", replica="n2")
+    assert explain(start, crashed) == f"; the first error in the log of n2: {first_error_of(MARIADB)}{rest}"
+    assert explain(start, ClusterError(f"n2 crashed: {MARIADB}", replica="n2")) == rest
+    assert snapshot("in the log of n1: error: n2 is silent") in wording(
+        explain(start, ClusterError("`assemble` did not succeed"))
+    )
 
 
 def test_the_middle_of_a_long_log_is_left_out(monkeypatch: pytest.MonkeyPatch) -> None:

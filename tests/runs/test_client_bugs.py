@@ -21,7 +21,7 @@ from tests.support.specs import spec_of
 BUG = "IndexError (mistake in client.py:9): list index out of range"
 TIMEOUT = "TimeoutError: timed out"
 SECOND = 1_000_000_000
-SPEC = spec_of(system={"name": "mine.yaml"}, checks={"checkers": ["linearizable"]})
+SPEC = spec_of(system={"name": "mine.yaml"}, checks={"checkers": ["linearizable"]}, recovery_seconds=5)
 
 
 def stalled_history(errors: Sequence[str], first_read: int | None = None) -> list[Event]:

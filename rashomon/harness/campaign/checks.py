@@ -67,6 +67,7 @@ def check_options(spec: RunSpec, limits: Limits | None = None) -> CheckOptions:
         staleness_limit_ms=spec.checks.staleness_limit_ms,
         faults_expected=bool(spec.nemesis.streams),
         scenario=None if spec.scenario is None else _expected_operations(spec.scenario),
+        recovery_seconds=spec.recovery_seconds,
     )
 
 

@@ -488,12 +488,17 @@ def _without_detours(path: Sequence[Node]) -> list[Node]:
 
 def _describe(node: Node) -> str:
     """`p3 wrote 5 to x (n1)`"""
+    return f"{who(node.operation)} {_describe_action(node)}"
+
+
+def _describe_action(node: Node) -> str:
+    """`wrote 5 to x (n1)`"""
     operation = node.operation
     if node.read is NO_VALUE or operation.f not in READS:
         deed = f"wrote {show(written_value(operation))} to"
     else:
         deed = "found nothing in" if operation.result is None else f"read {show(operation.result)} in"
-    return f"{who(operation)} {deed} {operation.key}{via(operation)}"
+    return f"{deed} {operation.key}{via(operation)}"
 
 
 def _describe_path(nodes: Sequence[Node]) -> str:
@@ -501,10 +506,9 @@ def _describe_path(nodes: Sequence[Node]) -> str:
     parts: list[str] = []
     previous: Node | None = None
     for node in nodes:
-        text = _describe(node)
         if previous is not None and previous.session == node.session:
-            parts[-1] += f" and then {text.partition(' ')[2]}"
+            parts[-1] += f" and then {_describe_action(node)}"
         else:
-            parts.append(text)
+            parts.append(_describe(node))
         previous = node
     return "; ".join(parts)

@@ -118,6 +118,8 @@ class CheckOptions:
     """For `faults`: whether a run without any fault proves nothing."""
     scenario: Sequence[ExpectedOperation] | None = None
     """For `scenario`: the operations of the scenario that was run, in order of time."""
+    recovery_seconds: float | None = None
+    """For `client`: how long the run waited for a success after healing. None: the wait began with the last healing."""
 
 
 class Checker(ABC):

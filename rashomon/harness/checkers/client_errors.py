@@ -30,7 +30,6 @@ Some facts are no doubts, but notes (`statistics["note"]`), perhaps with what to
 
 from __future__ import annotations
 
-import re
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
@@ -53,7 +52,6 @@ from rashomon.harness.history.events import HARNESS, NEMESIS, WORK_OVER, Event
 from rashomon.harness.history.faults import find_injections
 from rashomon.harness.history.operation_errors import OperationError, is_connect_failure
 
-_RECOVERY_LIMIT = re.compile(r"within (\d[\d.e+-]*) s ")
 _MOST_OVERRUNS = 4
 """So many may be due to a busy machine."""
 _MOST_PER_REQUEST = 2
@@ -69,7 +67,8 @@ class ClientErrors(Checker):
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
         errors, found_nothing = scan_errors(history)
         result = self._check_answers(history, options, errors, found_nothing)
-        doubt = _doubt_about_stall(history) if any(error.typical.may_be_client_bug for error in errors) else None
+        has_bugs = any(error.typical.may_be_client_bug for error in errors)
+        doubt = _doubt_about_stall(history, options.recovery_seconds) if has_bugs else None
         if doubt is None:
             return result
         sentence = doubt if result.verdict == "valid" else result.sentence
@@ -152,12 +151,12 @@ class ClientErrors(Checker):
         return valid
 
 
-def _doubt_about_stall(history: Sequence[Event]) -> str | None:
+def _doubt_about_stall(history: Sequence[Event], recovery_seconds: float | None) -> str | None:
     """Return why a stall may be the client's fault; None if there was no stall, or no client bug while recovery was awaited."""
     stall = next((event for event in history if event.get("process") == HARNESS and event.get("f") == STALLED), None)
     if stall is None or stall.get("doubt"):
         return None
-    errors = count_errors(_operations_while_recovering(history, stall))
+    errors = count_errors(_operations_while_recovering(history, recovery_seconds))
     bugs = [error for error in errors if error.typical.may_be_client_bug]
     if not bugs:
         return None
@@ -168,7 +167,7 @@ def _doubt_about_stall(history: Sequence[Event]) -> str | None:
     )
 
 
-def _operations_while_recovering(history: Sequence[Event], stall: Event) -> list[Event]:
+def _operations_while_recovering(history: Sequence[Event], recovery_seconds: float | None) -> list[Event]:
     """Return the completions of the operations that were sent while the run waited in vain for a success.
 
     That wait began after the last healing, and `recovery_seconds` before clients sent their last operation.
@@ -187,8 +186,7 @@ def _operations_while_recovering(history: Sequence[Event], stall: Event) -> list
             called_at[process] = time
         elif event.get("type") != "ok":
             operations.append((called_at.get(process, time), event))
-    limit = _RECOVERY_LIMIT.search(str(stall.get("value")))
-    began = max(called_at.values(), default=0) - float(limit[1]) * 1e9 if limit else 0
+    began = 0 if recovery_seconds is None else max(called_at.values(), default=0) - recovery_seconds * 1e9
     return [event for called, event in operations if called >= max(began, healed_at)]
 
 

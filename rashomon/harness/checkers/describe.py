@@ -13,7 +13,7 @@ How many digits tell the times apart is known only when the sentence is whole: `
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from decimal import Decimal
 from typing import Any
 
@@ -144,6 +144,15 @@ def round_times(sentence: str, are_compared: bool = True) -> str:
         return show(time, digits)
 
     return _TIME.sub(replace, sentence)
+
+
+_WHOLE_SECONDS = re.compile(r'"[^"]{0,40}?\d\.0+ s[^" ]*"|(?<![\w.])(?P<seconds>\d+)\.0(?:00)? s\b')
+"""A whole number of seconds as `round_times` writes it. The first alternative skips a short string value that ends like one."""
+
+
+def replace_whole_seconds(sentence: str, replacement: Callable[[int], str]) -> str:
+    """Replace each time in a finished sentence that is a whole number of seconds. The words around the times do not matter."""
+    return _WHOLE_SECONDS.sub(lambda time: replacement(int(time["seconds"])) if time["seconds"] else time[0], sentence)
 
 
 def called(operation: HistoryOperation) -> str:

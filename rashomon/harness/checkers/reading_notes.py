@@ -2,16 +2,13 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any
 
+from rashomon.harness.checkers.describe import replace_whole_seconds
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.history.formats.text import SECOND
-
-_TIME = re.compile(r'"[^"]{0,40}?\d\.0+ s[^" ]*"|(?<![\w.])(?P<seconds>\d+)\.0(?:00)? s\b')
-"""A time in a sentence. The first alternative skips a short string value that ends like a time."""
 
 
 def add_reading_notes(result: CheckResult, name: str, has_responses: bool, warning: str, notes: str) -> None:
@@ -31,16 +28,19 @@ def name_positions(result: CheckResult, lines: Sequence[int] = ()) -> CheckResul
     has the line of each event. Without it, events are named by their index.
     """
 
+    def number(position: int) -> int:
+        return lines[position] if position < len(lines) else position
+
     def place(position: int) -> str:
-        return f"line {lines[position]}" if position < len(lines) else f"event {position}"
+        return f"{'line' if position < len(lines) else 'event'} {number(position)}"
 
     def rewrite(sentence: str) -> str:
-        return _TIME.sub(lambda time: place(int(time["seconds"])) if time["seconds"] else time[0], sentence)
+        return replace_whole_seconds(sentence, place)
 
     def span(operation: dict[str, Any]) -> str:
         if "place" in operation:
             return str(operation["place"])
-        end = "never" if operation["return"] is None else place(operation["return"] // SECOND).partition(" ")[2]
+        end = "never" if operation["return"] is None else number(operation["return"] // SECOND)
         return f"{place(operation['call'] // SECOND)} - {end}"
 
     def rewrite_finding(finding: Finding) -> Finding:

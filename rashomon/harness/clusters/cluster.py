@@ -366,7 +366,7 @@ class RealCluster:
                 raise
             up = find_detached("local")  # whose logs `rashomon logs` prints
             option = "--last " if up and up.folder == present_folder() else ""
-            raise ClusterError(f"{error}{failed_starts.explain(start, str(error), option)}") from error
+            raise ClusterError(f"{error}{failed_starts.explain(start, error, option)}") from error
 
 
 def names(replicas: int) -> tuple[str, ...]:

@@ -102,18 +102,18 @@ def _remove(starts: Sequence[FailedStart], own: bool) -> list[FailedStart]:
     return gone
 
 
-def explain(start: FailedStart, error: str, option: str = "") -> str:
+def explain(start: FailedStart, error: ClusterError, option: str = "") -> str:
     """Return what to add to the error of a start: the line of a log that names the error, and the command for the rest."""
     logs = start.logs()
     written = [name for name, log in logs.items() if log.strip()]
-    named = [name for name in _REPLICA.findall(error) if name in written]
+    named = [name for name in _REPLICA.findall(str(error)) if name in written]
     if not written:
         return ""
     # If one replica is to blame, the errors of others are mostly that they can't reach it.
-    candidates = named[:1] if named and error.startswith(named[0]) else [*named, *written]
+    candidates = [error.replica] if error.replica in written else [*named, *written]
     lines = {name: first_error_of(logs[name]) for name in candidates}
     name = next((name for name, line in lines.items() if line), candidates[0])
-    quoted = f"; the first error in the log of {name}: {lines[name]}" if lines[name] not in error else ""
+    quoted = f"; the first error in the log of {name}: {lines[name]}" if lines[name] not in str(error) else ""
     return f"{quoted}; `rashomon logs {option}{name}` shows the rest"
 
 

@@ -22,7 +22,7 @@ def assemble(replicas: ReplicaSet, deadline: float) -> None:
         reason := replicas.host.execute(place, command, variables, max(0.0, deadline - time.monotonic()))
     ):
         if deaths := replicas.deaths():
-            raise ClusterError(deaths[0].sentence)
+            raise ClusterError(deaths[0].sentence, replica=deaths[0].replica)
         if time.monotonic() > deadline:
             raise ClusterError(f"`assemble` did not succeed within {replicas.ready_seconds:g} s: {reason}")
         time.sleep(0.2)
@@ -51,7 +51,7 @@ def wait_until_healthy(replicas: ReplicaSet, deadline: float) -> None:
             return
         deaths = replicas.deaths()
         if deaths:
-            raise ClusterError(deaths[0].sentence)
+            raise ClusterError(deaths[0].sentence, replica=deaths[0].replica)
         if not unreadable:
             mistaken_since = None
         elif time.monotonic() - (mistaken_since := mistaken_since or time.monotonic()) > patience:

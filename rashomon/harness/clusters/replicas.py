@@ -167,12 +167,12 @@ class ReplicaSet:
 
         def is_ready() -> bool:
             if death := self._death_of(replica):
-                raise ClusterError(death.sentence)
+                raise ClusterError(death.sentence, replica=replica)
             return self.system.is_ready(self.places[replica])
 
         seconds = _RESTART_SECONDS if self.system.needs_others else self.ready_seconds
         if not wait_until(is_ready, seconds) and not self.system.needs_others:
-            raise ClusterError(f"{replica} did not answer within {seconds:.0f} s: see its log")
+            raise ClusterError(f"{replica} did not answer within {seconds:.0f} s: see its log", replica=replica)
 
     # Deaths
 

@@ -51,7 +51,7 @@ Event = dict[str, Any]
 NEMESIS = "nemesis"
 HARNESS = "harness"
 WORK_OVER = "the clients' work is over"
-"""The text of a note."""
+"""The text of a note. Stored runs are searched for this note and the next, so neither may be reworded."""
 FINAL_READS = "the final reads begin"
 """The text of a note. The operations after it are not planned by the workload."""
 

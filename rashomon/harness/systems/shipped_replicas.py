@@ -169,7 +169,10 @@ class ShippedReplicas(System):
         self._provision(place, _CALL_SECONDS)
         after = self._journal_bytes(place)
         if after is None:
-            raise ClusterError(f"{place.replica} did not tell what its journal holds after it was wiped: see its log")
+            raise ClusterError(
+                f"{place.replica} did not tell what its journal holds after it was wiped: see its log",
+                replica=place.replica,
+            )
         return WipeResult(before, after)
 
     def ping_peer(self, place: Place, peer: str, timeout_seconds: float) -> Ping:
@@ -215,9 +218,11 @@ class ShippedReplicas(System):
         try:
             answer = _send(place, "POST", f"/control/{path}", timeout_seconds, body)
         except requests.RequestException as error:
-            raise ClusterError(f"{place.replica} did not answer /control/{path}: {plain_reason(error)}") from error
+            raise ClusterError(
+                f"{place.replica} did not answer /control/{path}: {plain_reason(error)}", replica=place.replica
+            ) from error
         if not answer.ok:
-            raise ClusterError(f"{place.replica} refused /control/{path}: {_refusal(answer)}")
+            raise ClusterError(f"{place.replica} refused /control/{path}: {_refusal(answer)}", replica=place.replica)
         return answer
 
 

@@ -143,7 +143,7 @@ class Services(Host):
         for replica, service in self.services.items():
             if not all(found[replica].values()):
                 log = self._the_engine.end_of_log(holders[service + NETWORK_SUFFIX])
-                raise ClusterError(f"{replica} can't have a network of its own: {last_line(log)}")
+                raise ClusterError(f"{replica} can't have a network of its own: {last_line(log)}", replica=replica)
         self.networks = {
             replica: {
                 address: [others[network] for peer, others in found.items() if peer != replica and network in others]

@@ -1,0 +1,16 @@
+"""Phrases by which stored runs are read. Rewording one would change what Rashomon says about the runs that users have kept."""
+
+from __future__ import annotations
+
+from rashomon.harness.checkers.client_advice import points_at_system
+from rashomon.harness.history.events import FINAL_READS, WORK_OVER
+
+
+def test_the_notes_that_divide_a_history_keep_their_text() -> None:
+    assert (WORK_OVER, FINAL_READS) == ("the clients' work is over", "the final reads begin")
+
+
+def test_a_stored_finding_about_an_ignored_expected_value_is_recognized() -> None:
+    phrase = "the system ignored the expected value of a cas on a key that had no acknowledged write yet"
+    assert points_at_system({"sentence": f"p1 replaced 1 -> 2 by cas: {phrase} (see the manual)"})
+    assert not points_at_system({"sentence": "p1 replaced 1 -> 2 by cas"})
