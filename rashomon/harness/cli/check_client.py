@@ -265,7 +265,7 @@ def check_new_clients(
     failed: list[str] = []
     for name, case in {case.system.name: case for case in reversed(cases)}.items():
         workload = case.workload
-        if is_described(name) and _can_be_alone(name) and not mark_of(name).exists():
+        if make_system(name).client_interface is not None and _can_be_alone(name) and not mark_of(name).exists():
             if sentence := known_failure(name, workload):
                 mine = escape(short_name(name))
                 print_indented(out, f"[bold red]the client of {mine} has failed its check[/]: {escape(sentence)}", "  ")

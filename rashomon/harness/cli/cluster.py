@@ -13,7 +13,6 @@ from rashomon.harness.campaign.load import locate_system
 from rashomon.harness.clusters import detached
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.values import visible
-from rashomon.harness.spec import is_described
 from rashomon.harness.systems.by_name import make_system
 from rashomon.node.registry import UnknownName
 
@@ -42,9 +41,8 @@ def up_command(cluster: str | None, replicas: int | None, system: str) -> None:
             known = make_system(name)
         except UnknownName as error:
             raise BadInput(str(error)) from error
-        if is_described(name):
-            cluster, replicas = "local", replicas or known.replicas or 3
-        _print(detached.up(cluster or "docker", replicas or 5, name, say))
+        kind, size = known.detached_cluster(cluster, replicas)
+        _print(detached.up(kind, size, name, say))
 
 
 @click.command("exec", context_settings={"ignore_unknown_options": True, "allow_interspersed_args": False})

@@ -13,6 +13,7 @@ import click
 from rich.markup import escape
 
 from rashomon.faults.cluster import ClusterError
+from rashomon.faults.cluster_kinds import CLUSTER_KINDS
 from rashomon.harness.cli.options import results_option, usable_cores
 from rashomon.harness.cli.terminal import console, plain_table
 from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_RUN_FAILED
@@ -65,11 +66,12 @@ def doctor_command(cluster: str, results: Path) -> None:
 
 def examine(cluster: str, results: Path) -> Iterator[Ability]:
     """Look at everything that clusters of any kind need. `results` is the folder for results; it need not exist."""
+    kind = CLUSTER_KINDS[cluster]
     yield _processors_and_memory()
     yield _disk(results)
-    yield _files(needed=cluster != "simulated")
-    yield _attempt("ports", _ports, needed=cluster == "local")
-    yield _attempt("docker", _docker, needed=cluster == "docker")
+    yield _files(needed=not kind.has_virtual_time)
+    yield _attempt("ports", _ports, needed=kind.runs_on_this_machine)
+    yield _attempt("docker", _docker, needed=kind.needs_docker)
     yield _networks()
     yield _tracing()
 

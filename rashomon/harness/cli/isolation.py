@@ -19,8 +19,7 @@ from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_UNKNOWN, BadInput, Ru
 from rashomon.harness.runs.real import create_cluster
 from rashomon.harness.spec import is_described
 from rashomon.harness.studies.interleavings import ANOMALIES, Interleavings, LevelResult
-from rashomon.harness.systems.by_name import make_system
-from rashomon.harness.systems.described import DescribedSystem
+from rashomon.harness.systems.described import DescribedSystem, described_system
 from rashomon.node.registry import UnknownName
 
 _MEANINGS = {
@@ -83,10 +82,9 @@ def _find_system(name: str) -> DescribedSystem:
             f"{name} is no database: name a YAML file such as my.yaml, or a shipped system: postgresql-plain"
         )
     try:
-        system = make_system(path)
+        system = described_system(path)()
     except UnknownName as error:
         raise BadInput(str(error)) from error
-    assert isinstance(system, DescribedSystem)
     if system.methods is not None and "transaction" not in system.methods:
         raise BadInput(
             f"{system.client_name} has no method `transaction(self, steps)`: it executes the steps one by one, such as "

@@ -11,6 +11,7 @@ from typing import Any
 from rich.console import Console
 from rich.markup import escape
 
+from rashomon.faults.cluster_kinds import CLUSTER_KINDS
 from rashomon.harness.checkers.fault_evidence import FaultsChecker
 from rashomon.harness.cli.terminal import VERDICT_STYLE, counted, print_indented
 from rashomon.harness.engine.nemesis import TOOK_EFFECT
@@ -77,7 +78,7 @@ def print_verdict(out: Console, result: Mapping[str, Any], folder: Path) -> None
     if findings:
         place = shlex.quote(str(folder))
         out.print(f"    repeat: rashomon replay {place}", markup=False, soft_wrap=True)
-        if result["cluster"] == "simulated" and not result["case"].endswith(" shrunk"):
+        if CLUSTER_KINDS[result["cluster"]].is_deterministic and not result["case"].endswith(" shrunk"):
             out.print(f"    shrink: rashomon shrink {place}", markup=False, soft_wrap=True)
 
 

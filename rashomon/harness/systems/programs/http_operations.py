@@ -1,6 +1,6 @@
 """The client of a system whose operations are described as HTTP requests, so that it needs no class of its own.
 
-`options` is what the description says under `http`, a `HttpDescription` of `rashomon.harness.systems.described`, with
+`options` is what the description says under `http`, a `HttpDescription` of `rashomon.harness.systems.description`, with
 the options of the system as `options`. The process that runs this file imports only the standard library.
 """
 
