@@ -23,6 +23,7 @@ from pydantic import (
 )
 from pydantic_core import PydanticCustomError
 
+from rashomon.faults.cluster_kinds import CLUSTER_KINDS, ClusterKind
 from rashomon.harness.fault_catalogue import FAULTS, trigger_problem
 from rashomon.harness.files import write_atomically
 from rashomon.node.protocol import SERVER, SPARE
@@ -559,6 +560,10 @@ class RunSpec(GrownSpec):
         options = [choice.options for stream in self.nemesis.streams for choice in stream.choices]
         options += [fault.options for fault in (self.scenario.faults if self.scenario else ())]
         return any(one.get("power") for one in options)
+
+    @property
+    def cluster_kind(self) -> ClusterKind:
+        return CLUSTER_KINDS[self.cluster]
 
     @property
     def replica_names(self) -> tuple[str, ...]:

@@ -21,7 +21,7 @@ from rashomon.node.protocols import PROTOCOLS
 
 def usual_checkers(spec: RunSpec) -> tuple[str, ...]:
     """Return the names of the checkers of the workload, and of every run on such a cluster."""
-    of_cluster = SIMULATION_CHECKERS if spec.cluster == "simulated" else (Liveness.name,)
+    of_cluster = SIMULATION_CHECKERS if spec.cluster_kind.has_virtual_time else (Liveness.name,)
     return (*WORKLOADS[spec.workload.name].checkers, *of_cluster)
 
 
@@ -34,7 +34,7 @@ def checker_names(spec: RunSpec) -> tuple[str, ...]:
     a client that misreads answers makes every other verdict doubtful.
     """
     names = tuple(spec.checks.checkers) or usual_checkers(spec)
-    has_own_client = spec.cluster != "simulated" and spec.system.name not in PROTOCOLS.paths
+    has_own_client = not spec.cluster_kind.has_virtual_time and spec.system.name not in PROTOCOLS.paths
     always = (Liveness.name, ClientErrors.name) if has_own_client else (Liveness.name,)
     return (*names, *(name for name in always if name not in names))
 

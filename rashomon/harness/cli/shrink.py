@@ -103,7 +103,7 @@ def shrink_run(
     With an `executor` several searches are carried out there.
     """
     spec = read_spec(folder)
-    if spec.cluster != "simulated":
+    if not spec.cluster_kind.is_deterministic:
         raise BadInput(
             f"{folder}: it ran on the cluster {spec.cluster!r}, and only simulated runs can be shrunk, since they repeat "
             "exactly: use `rashomon explore`, or run the campaign with --cluster simulated"

@@ -21,7 +21,7 @@ class SimulateAhead:
     def __init__(self, executor: RemoteExecutor, cases: Sequence[RunSpec]) -> None:
         executor.timeout_seconds = LIMIT_SECONDS
         self._executor = executor
-        self._left = deque(case for case in cases if case.cluster == "simulated")
+        self._left = deque(case for case in cases if case.cluster_kind.has_virtual_time)
         self._running: deque[tuple[RunSpec, Future[SimulationResult]]] = deque()
 
     def __call__(self, spec: RunSpec, progress: ProgressDisplay, interrupt: threading.Event) -> SimulationResult:

@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
+from rashomon.faults.cluster_kinds import CLUSTER_KINDS
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.faults import find_injections
 from rashomon.harness.simulator.run import simulate
@@ -23,7 +24,7 @@ _MAX_STEP_SECONDS = 10.0
 
 def adapt_to_cluster(spec: RunSpec, cluster: Any) -> RunSpec:
     """Return the same run for this kind of cluster. A simulated scenario gets an order of events for real replicas."""
-    if spec.scenario is not None and spec.cluster == "simulated" != cluster:
+    if spec.scenario is not None and spec.cluster_kind.has_virtual_time and not CLUSTER_KINDS[cluster].has_virtual_time:
         spec = _with_order(spec)
     return spec.model_copy(update={"cluster": cluster})
 

@@ -215,7 +215,7 @@ class RunRecord:
         network, tried = spec.simulation, set()
         if network.lost or network.duplicated or network.late or network.overtaking or spec.scenario:
             tried.add(NETWORK)
-        if spec.cluster == "simulated" and network.liveness_seconds:  # the test of liveness kills replicas
+        if spec.cluster_kind.has_virtual_time and network.liveness_seconds:  # the test of liveness kills replicas
             tried |= {CRASH, LEADER}
         return rests_on(successes, others, leader_role, tried)
 
