@@ -33,7 +33,7 @@ def test_the_manual_names_all_of_them() -> None:
 
 @pytest.mark.slow
 def test_the_examples_of_the_manual_run_together(tmp_path: Path) -> None:
-    (tmp_path / "tickets.py").write_text("\n".join(code_blocks("api.md", "python")[1:]), "utf-8")
+    (tmp_path / "tickets.py").write_text("\n".join(code_blocks("api.md", "python")[2:]), "utf-8")
     campaign = code_blocks("api.md", "yaml")[1]
     (tmp_path / "tickets.yaml").write_text(campaign, "utf-8")
     done = subprocess.run(

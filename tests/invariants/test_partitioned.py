@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from rashomon.harness.invariants.invariants import InvariantsContext
 from rashomon.harness.invariants.partitioned import (
     ALL_YES,
     DECIDED_FIRST,
@@ -34,14 +35,17 @@ class Entries:
 
     def __init__(self) -> None:
         self.violated: list[str] = []
-        self.invariants = PartitionedInvariants(
-            ("n1", "n2", "n3"),
+        replicas = ("n1", "n2", "n3")
+        context = InvariantsContext(
+            Partitioned,
             Transactions,
             PartitionedOptions(),
+            replicas,
+            replicas,
             lambda invariant, sentence, *replicas: self.violated.append(invariant),
             lambda replica, state: None,
         )
-        self.invariants.protocol = Partitioned
+        self.invariants = PartitionedInvariants(context)
         self.invariants.on_start("n1", [{"type": "started", "number": 1, "groups": GROUPS}])
 
     def add(self, group: str, f: str, result: Any, **value: Any) -> Entries:

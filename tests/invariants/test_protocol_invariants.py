@@ -352,7 +352,7 @@ def test_a_lease_is_held_by_one_whatever_two_clocks_say() -> None:
         """n2 has answered n1, the primary, when both clocks showed 5; now the clock of `replica` shows more."""
         cluster = raft("leased-primary")
         clocks = dict.fromkeys(("n1", "n2", "n3"), 5.0)
-        cluster.judge.invariants.clock = clocks.__getitem__
+        cluster.judge.clocks.read = clocks.__getitem__
         alive = {"type": "alive", "term": 1, "round": 1}
         cluster.judge.judge(0, "n2", [("send", "n1", json.dumps(alive), "alive")], 5.0)
         cluster.judge.receive("n1", "n2", alive, 5.0)

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from rashomon.harness.invariants.recorded_actions import judge_acts
+from rashomon.harness.invariants.recorded_actions import check_recorded_actions
 from rashomon.node.acts import ActLog
 from rashomon.node.protocol import Outcome, Request
+from rashomon.node.protocols.quorum import Quorum
 from tests.support.specs import spec_of
 
 
@@ -35,4 +36,4 @@ def test_requests_of_two_replicas_may_have_the_same_token(tmp_path: Path) -> Non
     for log in logs:
         log.close()
     spec = spec_of(system={"name": "quorum"})
-    assert judge_acts(spec, files, 2**63).violations == []
+    assert check_recorded_actions(spec, Quorum, files, 2**63).violations == []

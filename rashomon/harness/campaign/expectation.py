@@ -18,7 +18,7 @@ from typing import Any, NamedTuple, get_args
 from rashomon.harness.campaign.checks import checker_names, is_built_in
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.anomalies import ANOMALIES, OTHER_ANOMALIES
-from rashomon.harness.checkers.invariants import Invariants
+from rashomon.harness.checkers.invariants import ReportedViolations
 from rashomon.harness.checkers.isolation.models import Contradiction
 from rashomon.harness.checkers.result import CheckResult, Finding, Verdict
 from rashomon.harness.spec import RunSpec
@@ -80,7 +80,7 @@ class Expectation(NamedTuple):
 
 def anomaly_name(checker: str, anomaly: str) -> str:
     """Return the name by which a campaign refers to a finding."""
-    return BROKEN_INVARIANT if checker == Invariants.name else anomaly
+    return BROKEN_INVARIANT if checker == ReportedViolations.name else anomaly
 
 
 def anomalies_of(checks: Iterable[CheckResult]) -> list[str]:

@@ -26,7 +26,7 @@ SIMULATION_CHECKERS = ("invariants", "liveness")
 """The checkers of every simulated run, besides those of its workload."""
 
 
-class Invariants(Checker):
+class ReportedViolations(Checker):
     name = "invariants"
     question = (
         "Did every replica keep the invariants of its protocol at every step (simulated runs and local processes)?"
@@ -44,6 +44,10 @@ class Invariants(Checker):
             return CheckResult(self.name, "valid", str(kept[-1]["value"]))
         sentence = "only a simulated run or one on local processes decides this, at its end: let it finish"
         return CheckResult(self.name, "unknown", sentence)
+
+
+Invariants = ReportedViolations
+"""The name under which campaigns and stored runs may refer to this checker by path."""
 
 
 def _time(event: Event) -> str:

@@ -14,7 +14,7 @@ import click
 from rich.console import Console
 from rich.markup import escape
 
-from rashomon.harness.checkers.invariants import Invariants
+from rashomon.harness.checkers.invariants import ReportedViolations
 from rashomon.harness.cli.case import exit_code, print_network, run_case
 from rashomon.harness.cli.options import cluster_option, interruptible, results_option, run_argument, trust_option
 from rashomon.harness.cli.terminal import console
@@ -130,4 +130,4 @@ def _only_invariants_were_broken(folder: Path) -> bool:
         finders = {check["checker"] for check in checks if check["findings"]}
     except (OSError, ValueError, KeyError, TypeError):
         return False
-    return finders == {Invariants.name}
+    return finders == {ReportedViolations.name}

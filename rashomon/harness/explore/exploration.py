@@ -28,6 +28,7 @@ from rashomon.harness.explore.executor import (
     is_time_over,
 )
 from rashomon.harness.explore.simulate_and_check import FindingKind, RunFinding, RunResult, explore_run
+from rashomon.harness.invariants.declaration import InvariantsBug
 from rashomon.harness.spec import RunSpec
 
 RUN_TIMEOUT_SECONDS = 120.0  # real time; an ordinary run takes a tenth of a second
@@ -277,6 +278,8 @@ class Exploration:
                     error = future.exception()
                     if isinstance(error, WorkersLost):
                         raise RunFailed(str(error))
+                    if isinstance(error, InvariantsBug):
+                        raise RunFailed(f"seed {seed}: {error}")
                     deaths = deaths + 1 if isinstance(error, ProcessExpired) else 0
                     if deaths >= MAX_DEATHS_IN_A_ROW or isinstance(error, BrokenExecutor):
                         raise RunFailed("worker processes keep dying: is there enough memory? Try fewer with --jobs")

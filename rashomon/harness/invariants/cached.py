@@ -18,12 +18,11 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from rashomon.harness.invariants.groups import following, records_of
-from rashomon.harness.invariants.invariants import AddState, Invariants, Violated
+from rashomon.harness.invariants.groups import following, group_context, records_of
+from rashomon.harness.invariants.invariants import Invariants
 from rashomon.harness.invariants.multi_paxos import MultiPaxosInvariants
 from rashomon.harness.invariants.replicated_log import LogInvariants, words
 from rashomon.node.codec import encode
-from rashomon.node.machine import Machine
 from rashomon.node.protocol import Message, Outcome, Record, Request
 
 ONE_WRITER = "a cache that may write an item is the only one that holds it"
@@ -50,10 +49,7 @@ class CachedInvariants(Invariants):
     messages = MultiPaxosInvariants.messages | {"holds", "grant", "committed", "released", "deadlock", "renew", "lease"}
     broadcasts = MultiPaxosInvariants.broadcasts
 
-    def __init__(
-        self, replicas: Sequence[str], machine: type[Machine], options: Any, violated: Violated, agreed: AddState
-    ) -> None:
-        super().__init__(replicas, machine, options, violated, agreed)
+    def setup(self) -> None:
         self.groups: Mapping[str, Sequence[str]] = {}
         self.paxos: LogInvariants | None = None
         self.has_started: set[str] = set()
@@ -83,9 +79,9 @@ class CachedInvariants(Invariants):
     def _start(self, replica: str, groups: Mapping[str, Sequence[str]], records: Sequence[Record]) -> None:
         if self.paxos is None:
             self.groups = groups
-            store = self.protocol.store_class  # type: ignore[union-attr]
+            store = self.context.protocol.store_class  # type: ignore[attr-defined]
             invariants = following(MultiPaxosInvariants, self.on_entry)
-            self.paxos = invariants(groups[SERVERS], store, self.options.for_paxos(), self.violated, self.agreed)
+            self.paxos = invariants(group_context(self.context, groups[SERVERS], store, self.options.for_paxos()))
         self.has_started.add(replica)
         if replica in groups[SERVERS]:
             self.paxos.on_start(replica, records_of(SERVERS, records))
@@ -123,8 +119,8 @@ class CachedInvariants(Invariants):
                 self.committed.add((key, _last(written)))
 
     def _check_lease(self, cache: str) -> None:
-        left = self.lease_ends.get(cache, 0.0) - self.clock(cache) if self.clock else 0.0
-        if left > 1e-6 and not self.clocks_wrong:
+        left = self.lease_ends.get(cache, 0.0) - self.clocks.read(cache) if self.clocks.read else 0.0
+        if left > 1e-6 and not self.clocks.are_faulty:
             self.violated(
                 LEASES, f"the server takes all items from {cache}, whose lease lasts for another {left:.3f} s", cache
             )
@@ -135,7 +131,7 @@ class CachedInvariants(Invariants):
         if message.get("group") == SERVERS and self.paxos:
             self.paxos.on_message(replica, peer, kind, message)
         elif kind == "renew":
-            self.clock_offsets[replica, message["session"][2]] = self.acted_at - message["at"]
+            self.clock_offsets[replica, message["session"][2]] = self.clocks.acted_at - message["at"]
         elif kind == "lease":
             ends = message["since"] + message["seconds"] + self.clock_offsets[peer, message["session"][2]]
             self.lease_ends[peer] = max(ends, self.lease_ends.get(peer, 0.0))
@@ -170,7 +166,7 @@ class CachedInvariants(Invariants):
 
     # ---- clients
 
-    def on_answer(self, replica: str, request: Request, outcome: Outcome, position: int | None) -> None:
+    def on_reply(self, replica: str, request: Request, outcome: Outcome, position: int | None) -> None:
         written = {key: value for f, key, value in request.operation["value"] if f != "r"}
         for key, value in written.items() if outcome.type == "ok" else ():
             if (key, _last(value)) not in self.committed and not self._is_logged(replica, key, value):

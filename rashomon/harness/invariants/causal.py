@@ -11,9 +11,8 @@ from collections.abc import Sequence
 from typing import Any
 
 from rashomon.harness.invariants.ballots import NO_BALLOT, Ballot, as_ballot
-from rashomon.harness.invariants.invariants import AddState, Invariants, Violated
+from rashomon.harness.invariants.invariants import Invariants
 from rashomon.harness.invariants.replicated_log import words
-from rashomon.node.machine import Machine
 from rashomon.node.protocol import Outcome, Record, Request
 from rashomon.node.protocols.causal import ALL_CAUSES, CAUSES_FIRST, NEVER_LESS, ONE_UPDATE
 
@@ -22,13 +21,12 @@ NEWER = "a write has a higher version than all that its replica has"
 
 
 class CausalInvariants(Invariants):
-    def __init__(
-        self, replicas: Sequence[str], machine: type[Machine], options: Any, violated: Violated, agreed: AddState
-    ) -> None:
-        super().__init__(replicas, machine, options, violated, agreed)
-        self.vectors: dict[str, dict[str, int]] = {replica: dict.fromkeys(replicas, 0) for replica in replicas}
+    def setup(self) -> None:
+        self.vectors: dict[str, dict[str, int]] = {
+            replica: dict.fromkeys(self.replicas, 0) for replica in self.replicas
+        }
         """By replica: how many updates of each other one are on its disk."""
-        self.held: dict[str, dict[str, tuple[Ballot, Any]]] = {replica: {} for replica in replicas}
+        self.held: dict[str, dict[str, tuple[Ballot, Any]]] = {replica: {} for replica in self.replicas}
         """By replica and key: the highest version on its disk, and its effect."""
         self.updates: dict[tuple[str, int], tuple[Any, str]] = {}
         """By writer and number: the update, and a replica that has it."""
@@ -83,7 +81,7 @@ class CausalInvariants(Invariants):
         if as_ballot(version) > held.get(key, (NO_BALLOT,))[0]:
             held[key] = (as_ballot(version), effect)
 
-    def on_answer(self, replica: str, request: Request, outcome: Outcome, position: int | None) -> None:
+    def on_reply(self, replica: str, request: Request, outcome: Outcome, position: int | None) -> None:
         if outcome.type != "ok" or not self.machine.is_query(request.operation):
             return
         version, effect = self.held[replica].get(request.operation["key"], (NO_BALLOT, None))

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
+from rashomon.harness.invariants.invariants import InvariantsContext
 from rashomon.harness.invariants.replicated_log import LogInvariants
+from rashomon.node.machine import Machine
 from rashomon.node.protocol import Record
 
 Entry = Callable[[str, dict[str, Any], Any, bool], None]
@@ -24,6 +26,16 @@ def following(invariants: type[LogInvariants], on_entry: Entry) -> type[LogInvar
             on_entry(operation["f"], operation["value"], self.results[client, sequence][1], is_new)
 
     return Following
+
+
+def group_context(
+    outer: InvariantsContext, members: Sequence[str], machine: type[Machine], options: Any
+) -> InvariantsContext:
+    """Return the context for the invariants of a group, to which the workload's model and the clocks don't apply."""
+    replicas = tuple(members)
+    return InvariantsContext(
+        outer.protocol, machine, options, replicas, replicas, outer.on_violation, outer.on_expected_state
+    )
 
 
 def records_of(group: str, records: Iterable[Record]) -> list[Record]:

@@ -12,12 +12,8 @@ from __future__ import annotations
 
 import math
 from collections import Counter
-from collections.abc import Sequence
-from typing import Any
 
-from rashomon.harness.invariants.invariants import AddState, Violated
 from rashomon.harness.invariants.raft import CONFIRMED, ROUNDING_SECONDS, RaftInvariants
-from rashomon.node.machine import Machine
 from rashomon.node.protocol import Message, Request
 
 BOUND = "a replica that granted a lease helps to elect no other primary before the lease has ended"
@@ -27,12 +23,10 @@ class LeasedPrimaryInvariants(RaftInvariants):
     messages = RaftInvariants.messages | {"prevote", "prevoted", "refused", "alive"}
     broadcasts = RaftInvariants.broadcasts | {"prevote"}
 
-    def __init__(
-        self, replicas: Sequence[str], machine: type[Machine], options: Any, violated: Violated, agreed: AddState
-    ) -> None:
-        super().__init__(replicas, machine, options, violated, agreed)
-        self.lease_seconds = options.lease_seconds
-        self.bound_seconds = options.lease_seconds * (1 + options.max_drift) / (1 - options.max_drift)
+    def setup(self) -> None:
+        super().setup()
+        self.lease_seconds = self.options.lease_seconds
+        self.bound_seconds = self.options.lease_seconds * (1 + self.options.max_drift) / (1 - self.options.max_drift)
         self.granted: dict[str, tuple[str, float]] = {}
         """By replica: the primary that it answered last, and when, by its own clock."""
         self._lease_reads: Counter[int] = Counter()
@@ -43,8 +37,8 @@ class LeasedPrimaryInvariants(RaftInvariants):
             self._check_binding(replica, replica)
         elif kind in ("prevoted", "voted") and message["granted"]:
             self._check_binding(replica, peer)
-        elif kind in self.answers and message["round"]:
-            self.granted[replica] = (peer, self.acted_at)
+        elif kind in self.received_messages and message["round"]:
+            self.granted[replica] = (peer, self.clocks.acted_at)
         super().on_message(replica, peer, kind, message)
 
     def check_confirmed(self, replica: str, request: Request, came_at: float) -> None:
@@ -57,7 +51,7 @@ class LeasedPrimaryInvariants(RaftInvariants):
         self._lease_reads[term] += 1
         count = self._lease_reads[term]
         end = answered_at + self.lease_seconds + ROUNDING_SECONDS
-        if count & (count - 1) == 0 and self.answers_alone(replica, request.operation, end):
+        if count & (count - 1) == 0 and self.clocks.answers_alone(replica, request.operation, end):
             self.violated(
                 CONFIRMED,
                 f"cut off from now on, {replica} would still answer reads when its lease is over: {self.lease_seconds:g} s "
@@ -66,10 +60,10 @@ class LeasedPrimaryInvariants(RaftInvariants):
             )
 
     def _check_binding(self, replica: str, candidate: str) -> None:
-        if self.clock is None:
+        if self.clocks.read is None:
             return
         primary, granted_at = self.granted.get(replica, (candidate, 0.0))
-        seconds = self.acted_at - granted_at
+        seconds = self.clocks.acted_at - granted_at
         if candidate != primary and seconds < self.bound_seconds - ROUNDING_SECONDS:
             helps = "wants to be elected" if candidate == replica else f"would elect {candidate}"
             self.violated(

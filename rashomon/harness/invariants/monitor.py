@@ -1,4 +1,4 @@
-"""Tells the invariants of a protocol what its replicas do, and collects the violations with those of the other invariants."""
+"""Passes the actions of replicas to the invariants of their protocol, and checks what holds for every protocol."""
 
 from __future__ import annotations
 
@@ -9,7 +9,8 @@ from typing import Any
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.invariants.declaration import invariants_of
 from rashomon.harness.invariants.executions import Executions
-from rashomon.harness.invariants.invariants import Clock, Invariants
+from rashomon.harness.invariants.guard import GuardedInvariants, is_built_in
+from rashomon.harness.invariants.invariants import Invariants, InvariantsContext, ReplicaClocks
 from rashomon.harness.invariants.observations import InvariantChecker
 from rashomon.harness.invariants.replicated_log import LogInvariants
 from rashomon.harness.invariants.service import ModelJudge
@@ -33,7 +34,7 @@ REFUSED = "a request that was refused is never executed"
 RECOVERED = "after a restart the state is what it was"
 
 OF_ANOTHER_FORM = (KeyError, TypeError, ValueError, IndexError, AttributeError)
-"""Raised for a message or a record that a protocol has changed, so that its invariants can't read it."""
+"""Raised for a message or a record that a protocol has changed, so that built-in invariants can't read it."""
 
 
 class InvariantMonitor:
@@ -54,23 +55,34 @@ class InvariantMonitor:
         `first_members` are the replicas that count when the cluster begins; None: all of them.
         """
         self.checker = checker
-        self.invariants = invariants_of(protocol)(replicas, machine, options, self._add_violation, self._add_state)
-        self.invariants.protocol = protocol
-        self.invariants.model = None if model is None else ModelJudge(model)
-        if first_members is not None:
-            self.invariants.first_members = tuple(first_members)
+        self.clocks = ReplicaClocks()
+        self._max_drift: float | None = getattr(options, "max_drift", None)
+        self._time_ns = 0
+        declared = invariants_of(protocol)
+        context = InvariantsContext(
+            protocol,
+            machine,
+            options,
+            tuple(replicas),
+            tuple(replicas if first_members is None else first_members),
+            self._add_violation,
+            self._add_state,
+            None if model is None else ModelJudge(model),
+            self.clocks,
+        )
+        self._guard = None if is_built_in(declared) else GuardedInvariants(declared, context)
+        self.invariants = self._guard or declared(context)
         if model is None:
             checker.remark = f"{machine.name} has no model, so replicas were only compared with each other"
-        self.judges_records = type(self.invariants) is not Invariants
+        self.judges_records = declared is not Invariants
         """Whether the protocol has invariants of its own, so that records and messages must be judged."""
-        self.messages = self.invariants.messages
-        self.received_messages = self.invariants.answers
-        self.catches_up = self.invariants.catches_up
+        self.messages = frozenset(declared.messages)
+        self.received_messages = frozenset(declared.received_messages)
+        self._broadcasts = frozenset(declared.broadcasts)
+        self.catches_up = declared.catches_up
         self.executions: Executions | None = None
         """Watches what the copies of the state machine execute, unless the invariants know it from the log."""
-        if not isinstance(self.invariants, LogInvariants) and protocol.consistency.startswith(
-            ("linearizable", "causal")
-        ):
+        if not issubclass(declared, LogInvariants) and protocol.consistency.startswith(("linearizable", "causal")):
             self.executions = Executions(machine, self._add_violation)
         self.unreadable = 0
         """How many records and messages had another form than those of the protocol."""
@@ -85,16 +97,21 @@ class InvariantMonitor:
         """By request: the replica that refused it, and its reason."""
         self._stopped: dict[str, tuple[Status, Any]] = {}
         """By replica that is down: its last status and what it knew of its clients, if all was on its disk, and applied."""
-        self._time_ns = 0
 
-    def use_clocks(self, clock: Clock, answers_alone: Callable[[str, Any, float], bool]) -> None:
+    def use_clocks(self, read: Callable[[str], float], answers_alone: Callable[[str, Any, float], bool]) -> None:
         """Give the invariants access to the replicas' clocks, which only a simulation knows."""
-        self.invariants.clock = clock
-        self.invariants.answers_alone = answers_alone
+        self.clocks.read = read
+        self.clocks.answers_alone = answers_alone
 
     def clock_changed(self, replica: str, jumps: bool, rate: float) -> None:
         """The replica's clock jumps, or runs at this rate from now on."""
-        self.invariants.on_clock(replica, jumps, rate)
+        if self._max_drift is not None and (jumps or abs(rate - 1.0) > self._max_drift + 1e-9):
+            self.clocks.are_faulty = True
+
+    def raise_if_buggy(self) -> None:
+        """Raise `InvariantsBug` if a user's invariants have raised an exception. Call this before using any result."""
+        if self._guard is not None and self._guard.bug is not None:
+            raise self._guard.bug
 
     def start(self, time_ns: int, replica: str, records: Sequence[Record]) -> None:
         """A replica starts with these records."""
@@ -107,19 +124,19 @@ class InvariantMonitor:
     def judge(self, time_ns: int, replica: str, acts: Iterable[Act], acted_at: float = 0.0) -> None:
         """Judge what the replica did in a turn, in order. The turn must be durable, and its output not sent yet.
 
-        `acted_at` is what `Invariants.clock` returned when the turn began.
+        `acted_at` is what `ReplicaClocks.read` returned when the turn began.
         """
         if self.checker.void_reason is not None:
             return
         self._time_ns = time_ns
         invariants, last = self.invariants, None
-        invariants.acted_at = acted_at
+        self.clocks.acted_at = acted_at
         for what, peer, content, more in acts:
             try:
                 if what == "send":
                     if more not in self.messages:
                         continue
-                    if more in invariants.broadcasts:
+                    if more in self._broadcasts:
                         if content == last:
                             continue
                         last = content
@@ -130,7 +147,7 @@ class InvariantMonitor:
                     if content.client == ADMINISTRATOR:  # it asks for no operation
                         continue
                     self._compare_answers(replica, content, more[0])
-                    invariants.on_answer(replica, content, *more)
+                    invariants.on_reply(replica, content, *more)
                 else:
                     invariants.on_compact(replica, [_value(text) for text in content])
             except OF_ANOTHER_FORM:
@@ -139,7 +156,7 @@ class InvariantMonitor:
     def receive(self, replica: str, sender: str, message: Message, sent_at: float) -> None:
         """The replica handles a message that was sent when its own clock showed `sent_at`."""
         try:
-            self.invariants.on_received(replica, sender, message, sent_at)
+            self.invariants.on_receive(replica, sender, message, sent_at)
         except OF_ANOTHER_FORM:
             self.unreadable += 1
 
@@ -193,7 +210,7 @@ class InvariantMonitor:
         self.stopped(replica, None)
         self.checker.wiped(time_ns, replica, is_newcomer)
         if is_newcomer:
-            self.invariants.on_newcomer(replica)
+            self.invariants.on_wipe(replica)
 
     def stopped(self, replica: str, status: Status | None, clients: Callable[[], Any] = lambda: None) -> None:
         """The replica was killed.

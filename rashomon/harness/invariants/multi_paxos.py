@@ -17,9 +17,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from rashomon.harness.invariants.ballots import NO_BALLOT, Ballot, Vote, Votes, as_ballot, ballot_of_rival
-from rashomon.harness.invariants.invariants import AddState, Violated
 from rashomon.harness.invariants.replicated_log import LogInvariants, words
-from rashomon.node.machine import Machine
 from rashomon.node.observations import Agreed
 from rashomon.node.protocol import Message, Record
 from rashomon.node.protocols.multi_paxos import (
@@ -54,12 +52,10 @@ class MultiPaxosInvariants(LogInvariants):
     reads_in_log = True
     place = "slot"
 
-    def __init__(
-        self, replicas: Sequence[str], machine: type[Machine], options: Any, violated: Violated, agreed: AddState
-    ) -> None:
-        super().__init__(replicas, machine, options, violated, agreed)
-        self.acceptors = {replica: Acceptor() for replica in replicas}
-        self.lost_promises = dict.fromkeys(replicas, NO_BALLOT)
+    def setup(self) -> None:
+        super().setup()
+        self.acceptors = {replica: Acceptor() for replica in self.replicas}
+        self.lost_promises = dict.fromkeys(self.replicas, NO_BALLOT)
         """What each had promised when it lost its disk. That promise is kept: a new disk has no vote in the old one's slots."""
         self.votes: dict[int, Votes] = {}
         """By slot and ballot."""
@@ -68,7 +64,7 @@ class MultiPaxosInvariants(LogInvariants):
         """All slots up to this one are chosen."""
         self.owners: dict[Ballot, tuple[str, int]] = {}
         """By ballot: the replica that leads or wants to lead with it, and its incarnation."""
-        self.incarnations = dict.fromkeys(replicas, 0)
+        self.incarnations = dict.fromkeys(self.replicas, 0)
         self.proposed: dict[Ballot, set[int]] = {}
         """By ballot: the slots whose proposal was judged."""
         self.later_members: list[tuple[int, frozenset[str]]] = []
@@ -84,7 +80,7 @@ class MultiPaxosInvariants(LogInvariants):
         self.incarnations[replica] += 1
         self._read_journal(replica, records)
 
-    def on_newcomer(self, replica: str) -> None:
+    def on_wipe(self, replica: str) -> None:
         self.lost_promises[replica] = max(self.lost_promises[replica], self.acceptors[replica].promised)
 
     def on_compact(self, replica: str, records: Sequence[Record]) -> None:

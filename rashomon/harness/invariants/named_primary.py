@@ -9,9 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from rashomon.harness.invariants.invariants import AddState, Violated
 from rashomon.harness.invariants.replicated_log import LogInvariants
-from rashomon.node.machine import Machine
 from rashomon.node.protocol import Record
 
 NOTHING_LOST = "a new primary has everything that was decided before"
@@ -31,14 +29,12 @@ class JournaledLog:
 class NamedPrimaryInvariants(LogInvariants):
     messages = frozenset()
 
-    def __init__(
-        self, replicas: Sequence[str], machine: type[Machine], options: Any, violated: Violated, agreed: AddState
-    ) -> None:
-        super().__init__(replicas, machine, options, violated, agreed)
-        self.logs = {replica: JournaledLog() for replica in replicas}
+    def setup(self) -> None:
+        super().setup()
+        self.logs = {replica: JournaledLog() for replica in self.replicas}
         self.views: dict[int, Mapping[str, Any]] = {}
         """By number: primary and members, as the map has named them."""
-        self.add_view({"number": 1, "primary": replicas[0], "members": list(replicas)})
+        self.add_view({"number": 1, "primary": self.replicas[0], "members": list(self.replicas)})
 
     def add_view(self, view: Mapping[str, Any]) -> None:
         """The map has decided that this view begins."""

@@ -13,18 +13,18 @@ besides.
 from __future__ import annotations
 
 import zlib
-from collections.abc import Container, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import replace
 from typing import Any
 
 from rashomon.harness.invariants.declaration import invariants_of
-from rashomon.harness.invariants.groups import following, records_of
-from rashomon.harness.invariants.invariants import AddState, Invariants, Violated
+from rashomon.harness.invariants.groups import following, group_context, records_of
+from rashomon.harness.invariants.invariants import Invariants
 from rashomon.harness.invariants.multi_paxos import MultiPaxosInvariants
 from rashomon.harness.invariants.named_primary import NamedPrimaryInvariants
 from rashomon.harness.invariants.raft import RaftInvariants
 from rashomon.harness.invariants.replicated_log import ANSWERS, LogInvariants, words
 from rashomon.node.codec import copy
-from rashomon.node.machine import Machine
 from rashomon.node.observations import Agreed
 from rashomon.node.protocol import Message, Outcome, Record, Request
 
@@ -45,10 +45,7 @@ class PartitionedInvariants(Invariants):
     messages = RaftInvariants.messages | MultiPaxosInvariants.messages | {"finish"}
     broadcasts = RaftInvariants.broadcasts | MultiPaxosInvariants.broadcasts
 
-    def __init__(
-        self, replicas: Sequence[str], machine: type[Machine], options: Any, violated: Violated, agreed: AddState
-    ) -> None:
-        super().__init__(replicas, machine, options, violated, agreed)
+    def setup(self) -> None:
         self.groups: dict[str, LogInvariants] = {}
         """By group: the invariants of its protocol."""
         self.has_started: set[str] = set()
@@ -85,7 +82,7 @@ class PartitionedInvariants(Invariants):
             self.violated(invariant, f"{group}: {sentence}", *replicas)
 
         def agreed(replica: str, state: Agreed) -> None:
-            self.agreed(replica, state._replace(place=f"{group}, {state.place}"))
+            self.context.on_expected_state(replica, state._replace(place=f"{group}, {state.place}"))
 
         def on_entry(f: str, value: dict[str, Any], result: Any, is_new: bool) -> None:
             if group != MAP:
@@ -99,9 +96,9 @@ class PartitionedInvariants(Invariants):
         assert issubclass(declared, LogInvariants)
         invariants = following(declared, on_entry)
         # What the replicas execute, also if it is wrong: it is judged by what it lets transactions do.
-        assert self.protocol is not None
-        machine = self.protocol.state_class(group, self.machine, self.owners, groups)  # type: ignore[attr-defined]
-        return invariants(members, machine, self.options.for_group(group), violated, agreed)
+        machine = self.context.protocol.state_class(group, self.machine, self.owners, groups)  # type: ignore[attr-defined]
+        context = group_context(self.context, members, machine, self.options.for_group(group))
+        return invariants(replace(context, on_violation=violated, on_expected_state=agreed))
 
     def on_start(self, replica: str, records: Sequence[Record]) -> None:
         self.has_started.discard(replica)
@@ -223,10 +220,10 @@ class PartitionedInvariants(Invariants):
             self.violated(ONCE, f"request {sequence} of {client} is executed again")
         self.results.setdefault((client, sequence), result)
 
-    def executed(self) -> Container[tuple[str, int]]:
+    def executed(self) -> Collection[tuple[str, int]]:
         return self.results
 
-    def on_answer(self, replica: str, request: Request, outcome: Outcome, position: int | None) -> None:
+    def on_reply(self, replica: str, request: Request, outcome: Outcome, position: int | None) -> None:
         if outcome.type != "ok" or self.machine.is_query(request.operation):
             return
         known = self.results.get((request.client, request.sequence))

@@ -6,9 +6,8 @@ from collections.abc import Sequence
 from typing import Any
 
 from rashomon.harness.invariants.ballots import NO_BALLOT, Ballot, Vote, Votes, as_ballot, ballot_of_rival
-from rashomon.harness.invariants.invariants import AddState, Invariants, Violated
+from rashomon.harness.invariants.invariants import Invariants
 from rashomon.harness.invariants.replicated_log import words
-from rashomon.node.machine import Machine
 from rashomon.node.protocol import Message, Record
 from rashomon.node.protocols.paxos import NEVER_BACK, ONE_VALUE
 
@@ -20,10 +19,7 @@ class PaxosInvariants(Invariants):
     messages = frozenset({"prepare-ok", "accept", "accept-ok", "decide"})
     broadcasts = frozenset({"accept", "decide"})
 
-    def __init__(
-        self, replicas: Sequence[str], machine: type[Machine], options: Any, violated: Violated, agreed: AddState
-    ) -> None:
-        super().__init__(replicas, machine, options, violated, agreed)
+    def setup(self) -> None:
         self.promised: dict[str, dict[str, Ballot]] = {}
         """By key and replica: the highest number in its journal."""
         self.accepted: dict[str, dict[str, Ballot]] = {}

@@ -6,29 +6,24 @@ every member's disk    a primary acknowledges a request when it is on the disks 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any
 
-from rashomon.harness.invariants.invariants import AddState, Invariants, Violated
+from rashomon.harness.invariants.invariants import Invariants
 from rashomon.harness.invariants.replicated_log import SNAPSHOT
-from rashomon.node.machine import Machine
 from rashomon.node.protocol import Outcome, Record, Request
 from rashomon.node.protocols.primary_backup import ON_ALL_DISKS
 
 
 class PrimaryBackupInvariants(Invariants):
-    def __init__(
-        self, replicas: Sequence[str], machine: type[Machine], options: Any, violated: Violated, agreed: AddState
-    ) -> None:
-        super().__init__(replicas, machine, options, violated, agreed)
-        self.members: dict[str, tuple[str, ...]] = dict.fromkeys(replicas, ())
+    def setup(self) -> None:
+        self.members: dict[str, tuple[str, ...]] = dict.fromkeys(self.replicas, ())
         """By replica: the members of the view on its disk."""
-        self.places = dict.fromkeys(replicas, ("", 0, 0))
+        self.places = dict.fromkeys(self.replicas, ("", 0, 0))
         """By replica: the epoch on its disk, and its last update."""
-        self._last_updates: dict[str, dict[tuple[str, int], int]] = {replica: {} for replica in replicas}
+        self._last_updates: dict[str, dict[tuple[str, int], int]] = {replica: {} for replica in self.replicas}
         """By replica: the last update on its disk in each epoch. A member that has gone on to another epoch had that one."""
         self._shown: dict[int, tuple[str, int, int]] = {}
         """By token of a read: what its replica had on disk when it came."""
-        self.clients: dict[str, dict[str, int]] = {replica: {} for replica in replicas}
+        self.clients: dict[str, dict[str, int]] = {replica: {} for replica in self.replicas}
         """By replica and client: the last request on its disk."""
 
     def on_start(self, replica: str, records: Sequence[Record]) -> None:
@@ -63,7 +58,7 @@ class PrimaryBackupInvariants(Invariants):
         self.places[replica] = (primary, since, applied)
         self._last_updates[replica][primary, since] = applied
 
-    def on_answer(self, replica: str, request: Request, outcome: Outcome, position: int | None) -> None:
+    def on_reply(self, replica: str, request: Request, outcome: Outcome, position: int | None) -> None:
         f = request.operation["f"]
         if self.machine.is_query(request.operation):
             self._check_read(replica, request, outcome)

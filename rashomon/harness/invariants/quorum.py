@@ -14,9 +14,8 @@ from collections.abc import Sequence
 from typing import Any
 
 from rashomon.harness.invariants.ballots import NO_BALLOT, Ballot, as_ballot
-from rashomon.harness.invariants.invariants import AddState, Invariants, Violated
+from rashomon.harness.invariants.invariants import Invariants
 from rashomon.harness.invariants.replicated_log import words
-from rashomon.node.machine import Machine
 from rashomon.node.protocol import Outcome, Record, Request
 from rashomon.node.protocols.quorum import NEVER_OLDER, ONE_VALUE
 
@@ -25,12 +24,10 @@ NEWEST = "an operation meets everything that was finished before it came"
 
 
 class QuorumInvariants(Invariants):
-    def __init__(
-        self, replicas: Sequence[str], machine: type[Machine], options: Any, violated: Violated, agreed: AddState
-    ) -> None:
-        super().__init__(replicas, machine, options, violated, agreed)
-        self.write_quorum = min(options.write_quorum or self.majority, len(replicas))
-        self.overlap = min(options.read_quorum or self.majority, len(replicas)) + self.write_quorum > len(replicas)
+    def setup(self) -> None:
+        self.write_quorum = min(self.options.write_quorum or self.majority, len(self.replicas))
+        read_quorum = min(self.options.read_quorum or self.majority, len(self.replicas))
+        self.overlap = read_quorum + self.write_quorum > len(self.replicas)
         self.copies: dict[str, dict[str, Ballot]] = {}
         """By key and replica: the version on its disk."""
         self.values: dict[str, dict[Ballot, Any]] = {}
@@ -80,7 +77,7 @@ class QuorumInvariants(Invariants):
         if key in self.finished:
             self._floors[request.token] = self.finished[key]
 
-    def on_answer(self, replica: str, request: Request, outcome: Outcome, position: int | None) -> None:
+    def on_reply(self, replica: str, request: Request, outcome: Outcome, position: int | None) -> None:
         floor, key = self._floors.pop(request.token, NO_BALLOT), request.operation["key"]
         if outcome.type != "ok" or not self.overlap:
             return

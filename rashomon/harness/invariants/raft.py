@@ -21,12 +21,9 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable, Sequence
-from typing import Any
 
-from rashomon.harness.invariants.invariants import AddState, Violated
 from rashomon.harness.invariants.journal_log import Disks, Entry, JournalLog
 from rashomon.harness.invariants.replicated_log import SNAPSHOT, LogInvariants, words
-from rashomon.node.machine import Machine
 from rashomon.node.observations import Agreed
 from rashomon.node.protocol import Message, Outcome, Record, Request
 from rashomon.node.protocols.raft import MATCHING, NOTHING_LOST, ONE_ENTRY, ONE_LEADER, SAME_STATE, TERM
@@ -71,17 +68,15 @@ class JournalState:
 
 class RaftInvariants(LogInvariants):
     messages = frozenset({"prevoted", "vote", "voted", "append", "appended", "snapshot"})
-    answers = frozenset({"alive", "appended", "refused"})
+    received_messages = frozenset({"alive", "appended", "refused"})
     catches_up = True
     broadcasts = frozenset({"vote", "append"})
 
-    def __init__(
-        self, replicas: Sequence[str], machine: type[Machine], options: Any, violated: Violated, agreed: AddState
-    ) -> None:
-        super().__init__(replicas, machine, options, violated, agreed)
-        self.journals = {replica: JournalState(replica) for replica in replicas}
-        self.incarnations = dict.fromkeys(replicas, 0)
-        self.last_lives = dict.fromkeys(replicas, 0)
+    def setup(self) -> None:
+        super().setup()
+        self.journals = {replica: JournalState(replica) for replica in self.replicas}
+        self.incarnations = dict.fromkeys(self.replicas, 0)
+        self.last_lives = dict.fromkeys(self.replicas, 0)
         """By replica: its last incarnation with a disk that it has lost."""
         self.lost_disks: set[str] = set()
         self.votes: dict[tuple[int, str], str] = {}
@@ -94,7 +89,7 @@ class RaftInvariants(LogInvariants):
         """By term: the leader, and its incarnation."""
         self.newest_term = 0
         """The highest term that had a leader."""
-        self.leads_in = dict.fromkeys(replicas, 0)
+        self.leads_in = dict.fromkeys(self.replicas, 0)
         """By replica: the last term in which it led."""
         self._terms: dict[int, int] = {}
         """By token of a read: the highest term that had a leader when it came."""
@@ -118,7 +113,7 @@ class RaftInvariants(LogInvariants):
 
     # ---- the journal
 
-    def on_newcomer(self, replica: str) -> None:
+    def on_wipe(self, replica: str) -> None:
         self.lost_disks.add(self.journals[replica].owner)
         self.journals[replica] = JournalState(replica, UNKNOWN_DISK)
         self.last_lives[replica] = self.incarnations[replica]
@@ -408,18 +403,18 @@ class RaftInvariants(LogInvariants):
         super().on_request(replica, request)
         if self.machine.is_query(request.operation):
             self._terms[request.token] = self.newest_term
-            if self.clock is not None:
-                self._came_at[request.token] = self.clock(replica)
+            if self.clocks.read is not None:
+                self._came_at[request.token] = self.clocks.read(replica)
 
-    def on_received(self, replica: str, sender: str, message: Message, sent_at: float) -> None:
+    def on_receive(self, replica: str, sender: str, message: Message, sent_at: float) -> None:
         if message["round"]:  # else it tells an old leader of a later term
             answers = self._answered_at.setdefault((replica, message["term"]), {})
             if "disk" in message:
                 sender = name_with_disk(sender, message["disk"])
             answers[sender] = max(sent_at, answers.get(sender, sent_at))
 
-    def on_answer(self, replica: str, request: Request, outcome: Outcome, position: int | None) -> None:
-        super().on_answer(replica, request, outcome, position)
+    def on_reply(self, replica: str, request: Request, outcome: Outcome, position: int | None) -> None:
+        super().on_reply(replica, request, outcome, position)
         newest, came_at = self._terms.pop(request.token, 0), self._came_at.pop(request.token, None)
         if came_at is not None and outcome.type == "ok":
             self.check_confirmed(replica, request, came_at)
@@ -435,8 +430,8 @@ class RaftInvariants(LogInvariants):
     def check_confirmed(self, replica: str, request: Request, came_at: float) -> None:
         """Check that a majority has answered the leader since the read came, or lately enough for its lease."""
         answered_at = self.majority_answered_at(replica)
-        if answered_at < min(came_at, self.acted_at - self.lease_seconds) - ROUNDING_SECONDS:
-            ago = f"{self.acted_at - answered_at:.3f} s before" if answered_at > -math.inf else "never"
+        if answered_at < min(came_at, self.clocks.acted_at - self.lease_seconds) - ROUNDING_SECONDS:
+            ago = f"{self.clocks.acted_at - answered_at:.3f} s before" if answered_at > -math.inf else "never"
             sentence = f"{replica} answers a read of {request.client} by itself; a majority has answered it {ago}"
             self.violated(CONFIRMED, f"{sentence}, by its own clock, and not since the read came", replica)
 
@@ -450,7 +445,7 @@ class RaftInvariants(LogInvariants):
         return sorted(times, reverse=True)[len(members) // 2]
 
     def trusts_reads(self) -> bool:
-        return not self.clocks_wrong
+        return not self.clocks.are_faulty
 
     def _report_log(self, replica: str, told: str, journal: JournalState) -> None:
         log = journal.log

@@ -7,23 +7,19 @@ executed once   a request is executed once, and acknowledged only then, with its
 
 from __future__ import annotations
 
-from collections.abc import Container, Sequence
+from collections.abc import Collection, Sequence
 from typing import Any
 
-from rashomon.harness.invariants.invariants import AddState, Invariants, Violated
+from rashomon.harness.invariants.invariants import Invariants
 from rashomon.harness.invariants.replicated_log import ANSWERS, words
-from rashomon.node.machine import Machine
 from rashomon.node.observations import Agreed
 from rashomon.node.protocol import Outcome, Record, Request
 from rashomon.node.protocols.read_only_replicas import NEVER_BACK, ONCE, ONE_UPDATE
 
 
 class ReadOnlyReplicasInvariants(Invariants):
-    def __init__(
-        self, replicas: Sequence[str], machine: type[Machine], options: Any, violated: Violated, agreed: AddState
-    ) -> None:
-        super().__init__(replicas, machine, options, violated, agreed)
-        self.numbers = dict.fromkeys(replicas, 0)
+    def setup(self) -> None:
+        self.numbers = dict.fromkeys(self.replicas, 0)
         """By replica: the last update on its disk."""
         self.results: dict[tuple[str, int], tuple[int, Any]] = {}
         """By request: the number of its update, and its result."""
@@ -46,7 +42,7 @@ class ReadOnlyReplicasInvariants(Invariants):
             return
         self.numbers[replica] += 1
         number = self.numbers[replica]
-        self.agreed(replica, Agreed(ONE_UPDATE, f"update {number}", record["effect"], "effect"))
+        self.context.on_expected_state(replica, Agreed(ONE_UPDATE, f"update {number}", record["effect"], "effect"))
         if record["request"] is not None:
             client, sequence, result = record["request"]
             first, _ = self.results.setdefault((client, sequence), (number, result))
@@ -56,10 +52,10 @@ class ReadOnlyReplicasInvariants(Invariants):
                 )
                 self.violated(ONCE, sentence, replica)
 
-    def executed(self) -> Container[tuple[str, int]]:
+    def executed(self) -> Collection[tuple[str, int]]:
         return self.results
 
-    def on_answer(self, replica: str, request: Request, outcome: Outcome, position: int | None) -> None:
+    def on_reply(self, replica: str, request: Request, outcome: Outcome, position: int | None) -> None:
         if outcome.type != "ok" or self.machine.is_query(request.operation):
             return
         known = self.results.get((request.client, request.sequence))

@@ -1,4 +1,4 @@
-"""Judges the invariants of a protocol after a run on real replicas, from the files in which they wrote what they did."""
+"""Checks the invariants of a protocol after a run on real replicas, from the logs of their actions."""
 
 from __future__ import annotations
 
@@ -13,38 +13,41 @@ from rashomon.harness.invariants.monitor import InvariantMonitor
 from rashomon.harness.invariants.observations import InvariantChecker
 from rashomon.harness.invariants.service import model_of
 from rashomon.harness.spec import RunSpec
-from rashomon.node.bugs import with_bugs
 from rashomon.node.machine import Operation
 from rashomon.node.machines import MACHINES
-from rashomon.node.protocol import Outcome, Request
+from rashomon.node.protocol import Outcome, Protocol, Request
 
 
-def judge_acts(spec: RunSpec, files: Mapping[str, Path], until_ns: int) -> InvariantChecker:
-    """Judge what all replicas did up to a time of the machine's monotonic clock; `rashomon.node.acts` describes the files.
+def check_recorded_actions(
+    spec: RunSpec, protocol: type[Protocol], files: Mapping[str, Path], until_ns: int
+) -> InvariantChecker:
+    """Replay the replicas' action logs (`rashomon.node.acts`) up to `until_ns` (monotonic clock) and check the invariants.
 
-    `until_ns` must be before the first file was copied: else a later one may tell what follows from the missing end of another.
+    `until_ns` must precede the copying of the first log. Otherwise a log that was copied later could contain the effect of an
+    action that is missing from one copied earlier. Raises `InvariantsBug`.
     """
-    machine, protocol = MACHINES[spec.machine], with_bugs(spec.system.name, spec.system.bugs)
+    machine = MACHINES[spec.machine]
     invariants = InvariantChecker(machine.is_query, machine.weakly_durable)
     options = protocol.Options.model_validate(spec.system.options)
     model = model_of(spec.workload.name)
-    judge = InvariantMonitor(protocol, machine, options, spec.replica_names, invariants, model, spec.first_members)
+    monitor = InvariantMonitor(protocol, machine, options, spec.replica_names, invariants, model, spec.first_members)
     starts = itertools.count(1)
     offsets: dict[str, int] = {}  # every start of a replica counts its tokens from 1; the invariants need unique ones
     for time_ns, replica, line in heapq.merge(*(_lines(replica, path) for replica, path in files.items())):
         if time_ns > until_ns or "end" in line:
             break
         if "acts" in line:
-            judge.judge(time_ns, replica, [_act(offsets.get(replica, 0), *act) for act in line["acts"]])
+            monitor.judge(time_ns, replica, [_act(offsets.get(replica, 0), *act) for act in line["acts"]])
         elif "request" in line:
-            judge.request(replica, _request(offsets.get(replica, 0), *line["request"]))
+            monitor.request(replica, _request(offsets.get(replica, 0), *line["request"]))
         elif "start" in line:
             offsets[replica] = next(starts) << 40
-            judge.start(time_ns, replica, line["start"])
+            monitor.start(time_ns, replica, line["start"])
         elif "clock" in line:
-            judge.clock_changed(replica, *line["clock"])
+            monitor.clock_changed(replica, *line["clock"])
         elif "wiped" in line or "newcomer" in line:
-            judge.wiped(time_ns, replica, "newcomer" in line)
+            monitor.wiped(time_ns, replica, "newcomer" in line)
+    monitor.raise_if_buggy()
     return invariants
 
 

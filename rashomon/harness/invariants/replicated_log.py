@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Container, Iterable, Sequence
+from collections.abc import Collection, Iterable
 from typing import Any
 
-from rashomon.harness.invariants.invariants import AddState, Invariants, Violated
+from rashomon.harness.invariants.invariants import Invariants
 from rashomon.harness.invariants.service import LastRequests, first_difference
 from rashomon.node.codec import copy
 from rashomon.node.describe import describe_value
-from rashomon.node.machine import Machine, Operation
+from rashomon.node.machine import Operation
 from rashomon.node.observations import Agreed, is_state_compared
 from rashomon.node.protocol import Outcome, Request
 
@@ -34,17 +34,14 @@ class LogInvariants(Invariants):
     """Whether reads go through the log like all other requests."""
     place = "entry"
 
-    def __init__(
-        self, replicas: Sequence[str], machine: type[Machine], options: Any, violated: Violated, agreed: AddState
-    ) -> None:
-        super().__init__(replicas, machine, options, violated, agreed)
-        self.state = machine()
+    def setup(self) -> None:
+        self.state = self.machine()
         self.clients = LastRequests()
         self.results: dict[tuple[str, int], tuple[int, Any]] = {}
         """By request: its place in the log, and its result."""
         self.last_place = 0
         """The last decided place: `state` is the state after it."""
-        self._snapshot_state = machine()
+        self._snapshot_state = self.machine()
         self._snapshot_clients = LastRequests()
         self._snapshots = 0
         """How many snapshots were compared."""
@@ -70,7 +67,7 @@ class LogInvariants(Invariants):
         self._last_operations.append(operation)
 
     def _compare_with_model(self, place: int, operation: Operation, result: Any, changes_state: bool = True) -> None:
-        why = self.model and self.model.problem(operation, result, changes_state=changes_state)
+        why = self.context.model and self.context.model.problem(operation, result, changes_state=changes_state)
         if why:
             self.violated(
                 SERVICE,
@@ -81,7 +78,7 @@ class LogInvariants(Invariants):
         self.last_place = place
         if is_state_compared(place):
             for state in self.states_at(place):
-                self.agreed(LOG, state)
+                self.context.on_expected_state(LOG, state)
 
     def check_snapshot(self, replica: str, place: int, machine: Any, clients: Any) -> None:
         """Check a snapshot of everything up to a decided place, unless a later one was checked before."""
@@ -122,7 +119,7 @@ class LogInvariants(Invariants):
                 replica,
             )
 
-    def executed(self) -> Container[tuple[str, int]]:
+    def executed(self) -> Collection[tuple[str, int]]:
         return self.results
 
     def states_at(self, place: int) -> Iterable[Agreed]:
@@ -133,7 +130,7 @@ class LogInvariants(Invariants):
         if not self.reads_in_log and self.machine.is_query(request.operation):
             self._floors[request.token] = (self.acknowledged, self._acknowledged_by)
 
-    def on_answer(self, replica: str, request: Request, outcome: Outcome, position: int | None) -> None:
+    def on_reply(self, replica: str, request: Request, outcome: Outcome, position: int | None) -> None:
         if outcome.type != "ok":
             return
         client, sequence = request.client, request.sequence

@@ -10,9 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Any
 
-from rashomon.harness.invariants.invariants import AddState, Violated
 from rashomon.harness.invariants.replicated_log import LogInvariants, words
-from rashomon.node.machine import Machine
 from rashomon.node.observations import Agreed
 from rashomon.node.protocol import Message, Record
 from rashomon.node.protocols.two_phase_commit import ALL_PREPARED, ONE_OPERATION, ONE_OUTCOME, SAME_STATE
@@ -25,15 +23,13 @@ class TwoPhaseCommitInvariants(LogInvariants):
     messages = frozenset({"vote", "decide"})
     place = "transaction"
 
-    def __init__(
-        self, replicas: Sequence[str], machine: type[Machine], options: Any, violated: Violated, agreed: AddState
-    ) -> None:
-        super().__init__(replicas, machine, options, violated, agreed)
+    def setup(self) -> None:
+        super().setup()
         self.requests: dict[int, Any] = {}
         self.decisions: dict[int, tuple[bool, str]] = {}
-        self.stored = dict.fromkeys(replicas, 0)
+        self.stored = dict.fromkeys(self.replicas, 0)
         """By replica: the last transaction on its disk."""
-        self.open: dict[str, int | None] = dict.fromkeys(replicas)
+        self.open: dict[str, int | None] = dict.fromkeys(self.replicas)
         """By replica: the transaction that it has prepared, and whose decision isn't on its disk."""
 
     def on_start(self, replica: str, records: Sequence[Record]) -> None:

@@ -30,7 +30,7 @@ from rashomon.harness.engine.ordering import step_order
 from rashomon.harness.engine.phases import Phases, ProgressDisplay, show_phase
 from rashomon.harness.engine.runtime import ThreadRuntime
 from rashomon.harness.history.events import HARNESS, HistoryWriter
-from rashomon.harness.invariants.recorded_actions import judge_acts
+from rashomon.harness.invariants.recorded_actions import check_recorded_actions
 from rashomon.harness.report.log_summary import line_of_stall
 from rashomon.harness.runs.results import RunRecord
 from rashomon.harness.runs.triggers import triggered_streams
@@ -43,6 +43,7 @@ from rashomon.harness.systems.shipped_replicas import ShippedReplicas
 from rashomon.harness.systems.system import System
 from rashomon.harness.workloads.client_process import Task
 from rashomon.harness.workloads.workload import Workload
+from rashomon.node.bugs import with_bugs
 from rashomon.node.protocols import PROTOCOLS
 
 _STOP_SECONDS = 5.0
@@ -214,7 +215,8 @@ class RealRun:
         if wipes and not PROTOCOLS[self.spec.system.name].changes_members:
             self._record.note("the replicas' invariants were not judged: no protocol keeps them when a disk is lost")
             return
-        invariants = judge_acts(self.spec, files, until_ns)
+        protocol = with_bugs(self.spec.system.name, self.spec.system.bugs)
+        invariants = check_recorded_actions(self.spec, protocol, files, until_ns)
         for broken in invariants.violations:
             event = {"type": "info", "process": HARNESS, "f": BROKEN_INVARIANT, "value": broken.sentence}
             at = max(0, history.now() - time.monotonic_ns() + broken.time_ns)

@@ -210,6 +210,7 @@ class _Simulation:
             pass
         except TooManyEvents as error:
             raise RunFailed(str(error)) from error
+        world.judge.raise_if_buggy()
         return SimulationResult(
             events=self.history.events,
             statuses=self.samples,

@@ -1,0 +1,97 @@
+"""Keeps a bug in a user's invariants from being taken for a bug in the protocol or in the harness."""
+
+from __future__ import annotations
+
+import traceback
+from collections.abc import Collection, Iterator, Sequence
+from contextlib import contextmanager
+from copy import deepcopy
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from rashomon.harness.invariants.declaration import InvariantsBug
+from rashomon.harness.invariants.invariants import Invariants, InvariantsContext
+from rashomon.node.protocol import Message, Outcome, Record, Request
+
+
+class GuardedInvariants(Invariants):
+    """Forwards every call to a user's invariants. After their first exception it keeps that in `bug` and forwards nothing.
+
+    The exception is not raised on the spot, because the simulator would attribute it to the handler or the fault that is
+    running. Objects that the replicas also use are copied, so that the invariants can't change the run.
+    """
+
+    def __init__(self, declared: type[Invariants], context: InvariantsContext) -> None:
+        super().__init__(context)
+        self.bug: InvariantsBug | None = None
+        self._declared = declared
+        with self._catch_bug("setup"):
+            self._guarded = declared(replace(context, on_violation=self._on_violation))
+
+    def on_start(self, replica: str, records: Sequence[Record]) -> None:
+        self._forward("on_start", replica, records)
+
+    def on_record(self, replica: str, record: Record) -> None:
+        self._forward("on_record", replica, record)
+
+    def on_compact(self, replica: str, records: Sequence[Record]) -> None:
+        self._forward("on_compact", replica, records)
+
+    def on_message(self, replica: str, peer: str, kind: str, message: Message) -> None:
+        self._forward("on_message", replica, peer, kind, message)
+
+    def on_receive(self, replica: str, sender: str, message: Message, sent_at: float) -> None:
+        self._forward("on_receive", replica, sender, deepcopy(message), sent_at)
+
+    def on_request(self, replica: str, request: Request) -> None:
+        self._forward("on_request", replica, deepcopy(request))
+
+    def on_reply(self, replica: str, request: Request, outcome: Outcome, position: int | None) -> None:
+        self._forward("on_reply", replica, deepcopy(request), deepcopy(outcome), position)
+
+    def on_wipe(self, replica: str) -> None:
+        self._forward("on_wipe", replica)
+
+    def executed(self) -> Collection[tuple[str, int]]:
+        if self.bug is None:
+            with self._catch_bug("executed"):
+                return frozenset(self._guarded.executed())
+        return ()
+
+    def _forward(self, method: str, *arguments: Any) -> None:
+        if self.bug is None:
+            with self._catch_bug(method):
+                getattr(self._guarded, method)(*arguments)
+
+    def _on_violation(self, *arguments: object) -> None:
+        for argument in arguments:
+            if not isinstance(argument, str):
+                raise TypeError(
+                    f"the arguments of violated(invariant, sentence, *replicas) are strings, not {argument!r}"
+                )
+        self.context.on_violation(*arguments)
+
+    @contextmanager
+    def _catch_bug(self, method: str) -> Iterator[None]:
+        try:
+            yield
+        except (Exception, SystemExit) as error:
+            raised = " ".join(f"{type(error).__name__}: {error}".split()).removesuffix(":")
+            self.bug = InvariantsBug(
+                f"a bug in the invariants of {self.context.protocol.__name__}: {self._declared.__name__}.{method} raised "
+                f"{raised}{self._location(error)}; fix the invariants, and report violations only with `self.violated`"
+            )
+
+    def _location(self, error: BaseException) -> str:
+        """Return the innermost line of the user's class in the traceback, as ` (copies.py, line 12)`, if there is one."""
+        modules = {base.__module__ for base in self._declared.__mro__ if not is_built_in(base)}
+        for frame, line in reversed(list(traceback.walk_tb(error.__traceback__))):
+            if frame.f_globals.get("__name__") in modules:
+                return f" ({Path(frame.f_code.co_filename).name}, line {line})"
+        return ""
+
+
+def is_built_in(invariants: type) -> bool:
+    """Return whether the class is defined in this package. A user's subclass of a built-in class is not."""
+    return invariants.__module__.startswith(f"{__package__}.")
