@@ -19,6 +19,9 @@ from typing import Any
 
 from inline_snapshot import get_snapshot_value, is_snapshot
 
+_MAX_WORDS = 60
+"""The longest passage that an update proposes."""
+
 
 def wording(messages: str | Collection[str]) -> Any:
     """Wrap a message, or a collection of messages, so that it can be searched for a snapshot."""
@@ -57,9 +60,6 @@ class _Messages(list[str]):
         return _compare(message, super().__contains__, self)
 
 
-_MAX_WORDS = 60
-
-
 def _compare(expected: Any, is_present: Callable[[Any], bool], replacements: Iterable[str]) -> bool:
     """Whether the expected text is present. During an update, tell `inline-snapshot` which text to keep or to use instead."""
     if not is_snapshot(expected):
@@ -72,6 +72,9 @@ def _compare(expected: Any, is_present: Callable[[Any], bool], replacements: Ite
 
 
 def _most_similar(old: str, candidates: Iterable[str]) -> str | None:
+    """The candidate that is most like the old text. A much shorter one would pin less, so it is the last resort."""
+    candidates = list(candidates)
+    candidates = [candidate for candidate in candidates if len(candidate.split()) >= len(old.split()) - 1] or candidates
     best, best_ratio = None, 0.0
     matcher = SequenceMatcher(b=old, autojunk=False)
     for candidate in candidates:
