@@ -9,6 +9,8 @@ from random import Random
 from socketserver import BaseRequestHandler, ThreadingTCPServer
 from threading import Thread
 
+import pytest
+
 from rashomon.faults.cluster import CLEAR, Mode, all_links
 from rashomon.faults.context import FaultContext
 from rashomon.harness.clusters.cluster import RealCluster, names
@@ -90,6 +92,7 @@ class Relays(ClusterNetwork):
         return dict(self.wanted)
 
 
+@pytest.mark.slow
 def test_faults_are_injected_verified_and_healed():
     with RealCluster(Programs(), Relays(names(3)), Dictionary(), 3) as cluster:
         context = FaultContext.for_cluster(cluster)

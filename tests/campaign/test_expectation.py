@@ -180,11 +180,13 @@ def test_shrink_keeps_the_expected_anomaly() -> None:
     assert shrink._choose_kind(findings, Path(), None, [STALE]).anomaly == STALE
 
 
+@pytest.mark.slow
 def test_every_known_bug_names_its_anomaly() -> None:
     cases = load_campaign(SHIPPED / "known-bugs.yaml")
     assert [case.case for case in cases if case.expect == "violation" and not case.expected_anomalies] == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("later", "code"), [([LOST], 0), ([STALE], 1)])
 def test_explore_on_real_replicas_counts_the_anomalies_of_repetitions(
     tmp_path: Path, later: list[str], code: int

@@ -217,6 +217,7 @@ class Balance(BaseHTTPRequestHandler):
         pass
 
 
+@pytest.mark.slow
 def test_a_description_whose_result_is_not_in_the_answer_is_a_mistake_with_that_answer(tmp_path: Path) -> None:
     with HTTPServer(("127.0.0.1", 0), Balance) as server:
         threading.Thread(target=server.serve_forever, daemon=True).start()
@@ -623,6 +624,7 @@ DOUBT = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("result", "code", "names", "output"),
     [

@@ -19,7 +19,7 @@ from tests.support.snapshots import wording
 from tests.support.trial import Trial, ended, read_until
 from tests.support.wired import require_networks
 
-pytestmark = [pytest.mark.slow, pytest.mark.docker(images=False)]
+pytestmark = [pytest.mark.long, pytest.mark.docker(images=False)]
 
 IMAGE = "rashomon-test-etcd"
 CLUSTER = ",".join(f"etcd{number}=http://etcd{number}:2380" for number in (1, 2, 3))

@@ -94,6 +94,7 @@ def run_campaign(
     return done.returncode, done.stdout + done.stderr, json.loads(results.read_text("utf-8")), suite
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("system", "anomaly", "sentence"),
     [

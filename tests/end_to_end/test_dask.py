@@ -32,7 +32,7 @@ from tests.support.snapshots import message_matches, wording
 from tests.support.specs import spec_of
 from tests.support.waiting import wait_for
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long
 
 DASK = Path(sys.executable).with_name("dask")
 

@@ -39,7 +39,7 @@ from tests.support.ordinary_user import NOBODY, as_ordinary_user
 from tests.support.ports import free_port
 from tests.support.proxy import ProxyProcess
 from tests.support.snapshots import wording
-from tests.support.trial import Trial, ended, read_until
+from tests.support.trial import RECOVERY_SECONDS, Trial, ended, read_until, with_short_recovery
 from tests.support.waiting import wait_for
 from tests.support.wired import require_networks, require_strace
 
@@ -107,13 +107,14 @@ def results_of(trial: Trial, campaign: str, codes: Sequence[int] = (0, 1)) -> di
     return trial.outcome()
 
 
-def dictionary(replicas: int, faults: str, seconds: int = 3) -> str:
+def dictionary(replicas: int, faults: str, seconds: int = 3, recovery_seconds: int = RECOVERY_SECONDS) -> str:
     clients = "{concurrency: 4, rate_per_second: 200}"
     return f"""
         systems: dictionary.yaml
         replicas: {replicas}
         faults: {faults}
         duration_seconds: {seconds}
+        recovery_seconds: {recovery_seconds}
         minimum_operations: 1
         clients: {clients}
     """
@@ -129,6 +130,7 @@ def test_an_interrupted_check_of_the_client_ends_the_command(trial: Trial) -> No
     trial.assert_nothing_left({})
 
 
+@pytest.mark.long
 def test_replicas_do_not_meet_in_tmp(trial: Trial) -> None:
     """Their process ids are equal, too: `$$` is the same number for each."""
     with tempfile.TemporaryDirectory(dir="/tmp") as seen:
@@ -145,6 +147,7 @@ def test_one_replica_is_a_register_until_it_is_killed(trial: Trial) -> None:
     assert killed["faults"]["verified"] == 1
 
 
+@pytest.mark.long
 def test_faults_take_effect(trial: Trial) -> None:
     faults = [
         "partition: {shape: isolate, clients: true, ",
@@ -176,7 +179,7 @@ def test_the_store_of_the_manual_is_broken_by_its_campaign(trial: Trial) -> None
     program, (description, campaign) = code_blocks("systems.md", "python")[0], code_blocks("systems.md", "yaml")[:2]
     (trial.folder / "store.py").write_text(program, "utf-8")
     (trial.folder / "store.yaml").write_text(description, "utf-8")
-    results = results_of(trial, campaign)
+    results = results_of(trial, with_short_recovery(campaign))
     assert results["verdict"] == "violation"
     assert results["faults"]["verified"] == results["faults"]["injected"] == 2
     saved = trial.run_folder() / "system"
@@ -186,12 +189,13 @@ def test_the_store_of_the_manual_is_broken_by_its_campaign(trial: Trial) -> None
     assert {line.replica for line in lines} == {"n1", "n2", "n3"}, "Flask writes a line for each request"
 
 
+@pytest.mark.long
 def test_what_init_writes_for_that_store_runs_unchanged(trial: Trial, monkeypatch: pytest.MonkeyPatch) -> None:
     (trial.folder / "store.py").write_text(code_blocks("systems.md", "python")[0], "utf-8")
     monkeypatch.chdir(trial.folder)
     code, output = trial.run("init", "--name", "store", "--run", "python3 store.py $ME $REPLICAS")
     assert code == 0, output
-    results = results_of(trial, (trial.folder / "break-store.yaml").read_text("utf-8"))
+    results = results_of(trial, with_short_recovery((trial.folder / "break-store.yaml").read_text("utf-8")))
     assert results["verdict"] == "violation"
     assert results["faults"]["verified"] == 2
 
@@ -241,6 +245,7 @@ CONNECTING = """
 """
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("client", "code", "words"),
     [
@@ -303,6 +308,7 @@ def test_clients_that_remember_together_and_replicas_that_all_lead_are_noted(tri
     assert any(note.startswith("n1, n2 said at once that they lead") for note in results["notes"]), results["notes"]
 
 
+@pytest.mark.long
 def test_a_client_that_ignores_its_host_is_noted(trial: Trial) -> None:
     connecting = CONNECTING.format(host='"n1"', timeout="timeout")
     (trial.folder / "client.py").write_text(f"ATTEMPTS = 1\n{CLIENT}{connecting}")
@@ -325,6 +331,7 @@ ASKING_ALL = """
 """
 
 
+@pytest.mark.long
 def test_a_client_whose_reads_ask_all_replicas_is_noted(trial: Trial) -> None:
     (trial.folder / "client.py").write_text(f"import os\nATTEMPTS = 1\n{CLIENT}{ASKING_ALL}")
     (trial.folder / "dictionary.yaml").write_text(
@@ -337,6 +344,7 @@ def test_a_client_whose_reads_ask_all_replicas_is_noted(trial: Trial) -> None:
     )
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("methods", "verdict"),
     [
@@ -351,13 +359,14 @@ def test_no_client_hides_that_a_store_forgets_everything(trial: Trial, methods: 
     (trial.folder / "dictionary.yaml").write_text(
         f"client: client.py:Client\nrun: exec python3 {SERVER} 0.0.0.0 8000\n"
     )
-    campaign = dictionary(1, "{kill: {at_seconds: [1], for_seconds: 0.5}}") + "    recovery_seconds: 5\n"
+    campaign = dictionary(1, "{kill: {at_seconds: [1], for_seconds: 0.5}}", recovery_seconds=5)
     results = results_of(trial, campaign, codes=[1, 2])
     assert results["verdict"] == verdict, results["reason"]
     if methods:
         assert wording(results["reason"]).startswith(snapshot("client.py:29: IndexError: list index out of range"))
 
 
+@pytest.mark.long
 def test_clients_follow_the_leader_to_the_last_read(trial: Trial) -> None:
     """The replicas copy nothing from each other: a client that asks another one than the leader gets a wrong answer."""
     lead = "from http.client import HTTPConnection as C; C('127.0.0.1', 8000).request('PUT', '/role', '\"leader\"')"
@@ -375,6 +384,7 @@ leader_role: leader
     assert results_of(trial, campaign.replace("{concurrency", "{mode: leader, concurrency"))["verdict"] == "valid"
 
 
+@pytest.mark.long
 def test_a_replica_of_several_programs_lives_and_dies_as_one(trial: Trial) -> None:
     run = f"{{server: exec python3 {SERVER} 0.0.0.0 8000, helper: (sleep 1000 &) ; exec sleep 1001}}"
     (trial.folder / "dictionary.yaml").write_text(f"run: {run}\n{HTTP}")
@@ -415,6 +425,7 @@ def test_a_cluster_stays_up_to_try_things_out(trial: Trial) -> None:
     trial.assert_nothing_left({})
 
 
+@pytest.mark.long
 def test_clusters_of_two_folders_are_up_at_the_same_time(trial: Trial) -> None:
     folders = [trial.folder / name for name in ("one", "two")]
     for folder in folders:
@@ -442,6 +453,7 @@ def test_clusters_of_two_folders_are_up_at_the_same_time(trial: Trial) -> None:
 BANNER = "for one in 1 2 3 4 5 6 7 8 9; do echo advice $one; done; echo Please check all of the above"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("command", ["up", "run", "check-client"])
 def test_the_logs_of_a_start_can_be_read_while_it_goes_on_and_after_it_has_failed(
     trial: Trial, monkeypatch: pytest.MonkeyPatch, command: str
@@ -476,6 +488,7 @@ def test_the_logs_of_a_start_can_be_read_while_it_goes_on_and_after_it_has_faile
     trial.assert_nothing_left({})
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("description", "sentence"),
     [
@@ -605,6 +618,7 @@ def can_write(address: str) -> bool:
     return False
 
 
+@pytest.mark.long
 def test_a_cluster_that_runs_already_is_judged_and_left_as_it_was(trial: Trial) -> None:
     shutil.copy(SHIPPED_SYSTEMS / "etcd_client.py", trial.folder)
     with three_etcds(trial.folder) as addresses:
@@ -618,6 +632,7 @@ def test_a_cluster_that_runs_already_is_judged_and_left_as_it_was(trial: Trial) 
                 f"""
                 systems: {{mine.yaml: {{serializable: {json.dumps(serializable)}}}}}
                 duration_seconds: 10
+                recovery_seconds: {RECOVERY_SECONDS}
                 workloads: {{register: {{processes_per_key: 10}}}}
                 faults:
                   both:
@@ -651,6 +666,7 @@ def test_a_cluster_that_runs_already_is_judged_and_left_as_it_was(trial: Trial) 
     trial.assert_nothing_left({})
 
 
+@pytest.mark.long
 def test_a_cluster_that_runs_already_is_reached_by_proxies_where_clients_have_no_networks(tmp_path: Path) -> None:
     port = free_port()
     with subprocess.Popen([sys.executable, str(SERVER), "127.0.0.1", str(port)]) as server:
@@ -722,6 +738,7 @@ def run_shipped_system(trial: Trial, campaign: str, *options: str) -> str:
     return output
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("replicas", [3, 5] if ALL_SYSTEMS else [3])
 @pytest.mark.parametrize("system", TOLERATED if ALL_SYSTEMS else ["etcd", "pysyncobj", "redis"])
 def test_a_shipped_system_is_valid_under_faults_that_it_tolerates(trial: Trial, system: str, replicas: int) -> None:
@@ -744,6 +761,7 @@ SURVIVE_POWER_LOSS = {  # the number of replicas for each system
 }
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("system", SURVIVE_POWER_LOSS if ALL_SYSTEMS else ["postgresql-plain"])
 def test_a_shipped_system_that_syncs_is_set_up_to_survive_a_power_loss(trial: Trial, system: str) -> None:
     require_strace()
@@ -761,6 +779,7 @@ def test_a_shipped_system_that_syncs_is_set_up_to_survive_a_power_loss(trial: Tr
     assert trial.outcome()["faults"]["verified"] == 1
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("system", ["etcd", "redis"])
 def test_known_bugs_are_found(trial: Trial, system: str) -> None:
     skip_client_check(trial, str(SHIPPED_SYSTEMS / f"{system}.yaml"))
@@ -781,6 +800,7 @@ print(pickle.load(gzip.open("dump"))[0])
 """
 
 
+@pytest.mark.long
 def test_the_snapshots_of_pysyncobj_have_the_data(trial: Trial) -> None:
     """They once had none: so a replica that got one, or restarted from one, had forgotten everything."""
     python = "/opt/rashomon/pysyncobj-0.3.17/bin/python"
@@ -812,6 +832,7 @@ def test_a_missing_program_of_a_shipped_system_is_named_with_the_command_that_in
 PATRONI = "/opt/rashomon/patroni-4.1.5/bin/patroni"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("system", "program"), [("etcd", "etcd"), ("{postgresql: {synchronous: true}}", PATRONI)])
 def test_shipped_systems_need_no_root(tmp_path: Path, system: str, program: str) -> None:
     """PostgreSQL refuses root, and an ordinary user is root in a network of its own."""
@@ -858,12 +879,13 @@ ATTEMPTS, WRITES = 1, []
 """
 
 
+@pytest.mark.long
 def test_a_bug_in_the_client_is_no_lack_of_progress(trial: Trial) -> None:
     (trial.folder / "client.py").write_text(CLIENT + BREAKING)
     (trial.folder / "dictionary.yaml").write_text(
         f"client: client.py:Client\nrun: exec python3 {SERVER} 0.0.0.0 8000\n"
     )
-    campaign = f"{dictionary(1, 'none')}    recovery_seconds: 2\n        expect: violation\n"
+    campaign = f"{dictionary(1, 'none', recovery_seconds=2)}    expect: violation\n"
     results = results_of(trial, campaign, codes=[2])
     assert results["verdict"] == "unknown" and results["findings_total"] == 0
     assert "IndexError (client.py:" in results["reason"] and snapshot("Fix the client") in wording(results["reason"])

@@ -12,11 +12,11 @@ from tests.end_to_end.test_described_systems import HTTP, skip_client_check
 from tests.support.dictionary import SERVER
 from tests.support.file_store_runs import DESCRIPTION, STORE
 from tests.support.snapshots import wording
-from tests.support.trial import Trial, ended
+from tests.support.trial import RECOVERY_SECONDS, Trial, ended
 from tests.support.waiting import wait_for
 from tests.support.wired import require_networks
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long
 
 
 def prepare(folder, description, seconds):
@@ -29,6 +29,7 @@ def prepare(folder, description, seconds):
         "faults": {"kill": {"target": "n1", "at_seconds": [seconds - 2], "for_seconds": 0.5}},
         "clients": {"concurrency": 4, "rate_per_second": 200},
         "duration_seconds": seconds,
+        "recovery_seconds": RECOVERY_SECONDS,
         "minimum_operations": 1,
     }
     (folder / "plan.yaml").write_text(json.dumps(campaign))

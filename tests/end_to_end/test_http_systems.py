@@ -96,6 +96,7 @@ def test_a_service_that_closes_idle_connections_has_no_unknown_outcome(tmp_path:
     assert not [name for name, text in files.items() if "correct horse" in text]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("old", "new", "sentence"),
     [

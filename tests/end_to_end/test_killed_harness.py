@@ -81,8 +81,11 @@ def kill_a_run(trial: Trial, campaign: str, phase: str | None, moment: float) ->
         process.wait(LIMIT_SECONDS)
 
 
-def check_history(trial: Trial) -> int:
-    """Return the number of events of the run. All are whole, and `check` judges them; like any command it cleans up first."""
+def check_history(trial: Trial, is_replicated: bool = True) -> int:
+    """Return the number of events of the run. All are whole, and `check` judges them; like any command it cleans up first.
+
+    A history that was cut short may prove nothing, but it must not show a violation of a correct protocol.
+    """
     history = trial.results / "latest" / "history.jsonl"
     events = [json.loads(line) for line in history.read_text().splitlines()] if history.exists() else []
     was_asked = any(isinstance(event["process"], int) for event in events)
@@ -132,6 +135,7 @@ def containers_networks_and_volumes() -> list[str]:
     return [name for answer in listed for name in answer.stdout.split()]
 
 
+@pytest.mark.long
 @pytest.mark.docker
 @pytest.mark.parametrize("number", range(max(1, KILLS // 10)))
 def test_the_next_command_removes_the_containers_of_a_killed_harness(tmp_path: Path, number: int) -> None:

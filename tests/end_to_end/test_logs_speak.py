@@ -12,7 +12,7 @@ from inline_snapshot import snapshot
 from tests.support.file_store_runs import STORE, run_until
 from tests.support.snapshots import wording
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long
 
 
 def results_of(folder: Path) -> dict[str, Any]:

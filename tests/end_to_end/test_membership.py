@@ -46,11 +46,13 @@ def test_members_of_processes(tmp_path: Path) -> None:
     check(tmp_path, PRIMARY_BACKUP)
 
 
+@pytest.mark.long
 @pytest.mark.docker
 def test_members_of_containers(tmp_path: Path) -> None:
     check(tmp_path, PRIMARY_BACKUP, cluster="docker")
 
 
+@pytest.mark.long
 @pytest.mark.skipif(not shutil.which("etcd"), reason="etcd is not installed: `sudo scripts/install-systems etcd`")
 @pytest.mark.parametrize("replicas", ["{server: 3, spare: 1}"])
 def test_members_of_etcd(tmp_path: Path, replicas: str) -> None:

@@ -19,14 +19,33 @@ from rashomon.harness.runs.run import NoProgress, run
 from rashomon.harness.spec import ClientsSpec, FaultChoice, FaultStream, Named, NemesisSpec, RunSpec, SystemSpec
 from tests.support.manual import code_blocks
 from tests.support.snapshots import message_matches
+from tests.support.trial import RECOVERY_SECONDS, with_short_recovery
+from tests.support.waiting import wait_for
 
 pytestmark = pytest.mark.slow
 
 DICTIONARY = "tests.support.dictionary:Dictionary"
+ENOUGH_OPERATIONS = 50
+
+
+class WaitForEnoughOperations(NoProgress):
+    """Delays the healing phase, while the clients go on working, until more than `ENOUGH_OPERATIONS` have succeeded."""
+
+    def __init__(self, history: Path) -> None:
+        self._history = history
+
+    def phase(self, name: str) -> None:
+        if name == "healing":
+            wait_for(lambda: self._successful_operations() > ENOUGH_OPERATIONS, 60)
+
+    def _successful_operations(self) -> int:
+        *complete_lines, _ = self._history.read_text("utf-8").split("\n")
+        events = map(json.loads, complete_lines)
+        return sum(event["type"] == "ok" and isinstance(event["process"], int) for event in events)
 
 
 def results_of(folder: Path, replicas: int, fault: str | None = None, **options: object) -> dict[str, Any]:
-    """A run of three seconds on the dictionary server, with one fault in its middle."""
+    """A run of at least three seconds on the dictionary server, with one fault after 1.5 seconds."""
     choice = FaultChoice(fault=fault or "", options=options, for_seconds=0.7)
     streams = [FaultStream(choices=[choice], at_seconds=[1.5], every_seconds=None)] if fault else []
     spec = RunSpec(
@@ -40,12 +59,11 @@ def results_of(folder: Path, replicas: int, fault: str | None = None, **options:
         clients=ClientsSpec(concurrency=4, rate_per_second=200),
         nemesis=NemesisSpec(name=fault or "none", streams=streams),
         duration_seconds=3.0,
-        minimum_operations=1,
-        recovery_seconds=10.0,
+        recovery_seconds=RECOVERY_SECONDS,
     )
-    results = run(spec, folder, NoProgress(), threading.Event())
+    results = run(spec, folder, WaitForEnoughOperations(folder / "history.jsonl"), threading.Event())
     assert results["error"] is None
-    assert results["operations"]["ok"] > 0
+    assert results["operations"]["ok"] > ENOUGH_OPERATIONS
     assert (folder / "report.html").stat().st_size > 0
     return results
 
@@ -71,10 +89,11 @@ def test_faults_are_verified_without_the_help_of_the_replicas(
     assert results_of(tmp_path, 3, fault, **options)["faults"]["verified"] == 1
 
 
+@pytest.mark.long
 def test_the_example_of_the_manual_is_a_register_until_it_is_killed(tmp_path: Path) -> None:
     (program,), (campaign,) = code_blocks("systems.md", "python")[-1:], code_blocks("systems.md", "yaml")[-1:]
     (tmp_path / "dictionary.py").write_text(program, "utf-8")
-    (tmp_path / "dictionary.yaml").write_text(campaign, "utf-8")
+    (tmp_path / "dictionary.yaml").write_text(with_short_recovery(campaign), "utf-8")
     command = [sys.executable, "-m", "rashomon", "run", "dictionary.yaml"]
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=200, check=False)
     assert done.returncode == 1, done.stdout + done.stderr

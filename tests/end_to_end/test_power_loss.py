@@ -16,6 +16,7 @@ from rashomon.harness.runs.run import NoProgress, run
 from rashomon.node.journal import Journal
 from rashomon.node.synced import lose_unsynced
 from tests.support.snapshots import wording
+from tests.support.trial import with_short_recovery
 
 pytestmark = pytest.mark.slow
 
@@ -46,10 +47,11 @@ def test_only_a_loss_of_power_shows_that_a_sync_is_missing(
     assert ("bytes that were not synced" in history) == (power == "true")
 
 
+@pytest.mark.long
 def test_a_replica_that_damages_its_own_journal_has_no_excuse(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
     system = "tests.support.replica_protocols:DamagesItsJournal"
-    (tmp_path / "campaign.yaml").write_text(CAMPAIGN.format(system=system, power="false"))
+    (tmp_path / "campaign.yaml").write_text(with_short_recovery(CAMPAIGN.format(system=system, power="false")))
     (case,) = load_campaign(tmp_path / "campaign.yaml")
     results = run(case, tmp_path / "run", NoProgress(), threading.Event())
     assert results["verdict"] == "violation"

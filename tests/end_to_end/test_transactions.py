@@ -12,7 +12,7 @@ from inline_snapshot import snapshot
 from tests.end_to_end.test_described_systems import skip_client_check
 from tests.support import ROOT
 from tests.support.snapshots import wording
-from tests.support.trial import Trial
+from tests.support.trial import RECOVERY_SECONDS, Trial
 from tests.support.wired import require_networks
 
 pytestmark = pytest.mark.slow
@@ -37,6 +37,7 @@ def run(trial: Trial, isolation: str, workload: str, more: str = "") -> dict[str
         workloads: [{workload}]
         replicas: 1
         duration_seconds: 3
+        recovery_seconds: {RECOVERY_SECONDS}
         minimum_operations: 1
         {more}
         """
@@ -49,6 +50,7 @@ def run(trial: Trial, isolation: str, workload: str, more: str = "") -> dict[str
 DEMAND = "checks: {options: {isolation: {level: serializable}, bank: {level: serializable}}}"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("isolation", "workload", "more", "verdict"),
     [

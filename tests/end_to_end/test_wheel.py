@@ -14,7 +14,7 @@ import pytest
 
 from tests.support import ROOT
 
-pytestmark = [pytest.mark.slow, pytest.mark.one_setup]
+pytestmark = [pytest.mark.long, pytest.mark.one_setup]
 
 
 @pytest.fixture(scope="module")

@@ -59,6 +59,7 @@ def verdict_of_stored_run(folder: Path) -> str:
     return liveness.verdict
 
 
+@pytest.mark.slow
 def test_a_service_that_hangs_on_a_quick_machine_is_a_violation(tmp_path: Path) -> None:
     results = run_that_hangs(tmp_path, lambda cluster: None)
     assert results["verdict"] == "violation"
@@ -68,6 +69,7 @@ def test_a_service_that_hangs_on_a_quick_machine_is_a_violation(tmp_path: Path) 
     assert verdict_of_stored_run(tmp_path) == "violation"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("silent", "verdict"), [(["n1"], "unknown"), (["n1", "n2", "n3"], "violation")])
 def test_clients_may_have_missed_a_leader_that_did_not_tell_its_role(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, silent: list[str], verdict: str
@@ -78,6 +80,7 @@ def test_clients_may_have_missed_a_leader_that_did_not_tell_its_role(
     assert ("the leader, which may be n1, whose role is unknown" in results["reason"]) == (verdict == "unknown")
 
 
+@pytest.mark.slow
 def test_a_standstill_on_a_machine_that_was_measured_to_be_too_slow_is_unknown(tmp_path: Path) -> None:
     def slow_down(cluster: FakeClusterWithService) -> None:
         cluster.hooks["ping"] = lambda link: time.sleep(CLIENT_SECONDS + 0.1)
@@ -92,6 +95,7 @@ def test_a_standstill_on_a_machine_that_was_measured_to_be_too_slow_is_unknown(t
     assert verdict_of_stored_run(tmp_path) == "unknown"
 
 
+@pytest.mark.slow
 def test_a_standstill_behind_a_link_that_lets_nothing_through_is_unknown(tmp_path: Path) -> None:
     def refuse(cluster: FakeClusterWithService) -> None:
         cluster.network.actual[Link(CLIENT, "n2")] = Condition(Mode.REFUSE)
@@ -111,6 +115,7 @@ class NeverReady(FakeClusterWithService):
             time.sleep(1.0)
 
 
+@pytest.mark.slow
 def test_replicas_that_run_after_a_kill_and_cannot_be_used_have_no_excuse(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -123,6 +128,7 @@ def test_replicas_that_run_after_a_kill_and_cannot_be_used_have_no_excuse(
     assert "No operation succeeded within 1.5 s after everything was healed" in results["reason"]
 
 
+@pytest.mark.slow
 def test_proxies_answer_for_replicas_that_hang() -> None:
     """Over proxies, replicas answer the usual pings."""
     link = Link(CLIENT, "n1")

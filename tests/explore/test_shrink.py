@@ -120,6 +120,7 @@ def test_minimize_leaves_out_everything_if_nothing_is_needed() -> None:
 # Scenarios
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("protocol", ["multi-paxos", "primary-backup", "raft"])
 def test_a_scenario_repeats_its_run(protocol: str) -> None:
     """Up to the phases that a scenario doesn't have: healing, recovery and final reads."""
@@ -166,6 +167,7 @@ def test_faults_of_a_scenario_name_their_replicas() -> None:
     assert any("@" in name for name in script.messages)
 
 
+@pytest.mark.slow
 def test_a_saved_scenario_is_read_back(tmp_path: Path) -> None:
     drawn = spec(3)
     script = as_scenario(drawn, simulate(drawn, trace=True))
@@ -323,6 +325,7 @@ def test_repeated_lines_are_counted_until_the_next_milestone() -> None:
     assert lines == [f"{line} [3 times]", "p0 asks n1: read k", f"{line} [2 times]"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("protocol", ["multi-paxos", "primary-backup", "raft", "two-phase-commit"])
 def test_every_message_has_a_format(protocol: str) -> None:
     """The format fits all messages and records of a run with many faults."""
@@ -363,6 +366,7 @@ def test_a_seeded_bug_shrinks_to_a_few_faults_and_operations(bug: str) -> None:
     assert told and not any("heartbeat" in text for text in told)
 
 
+@pytest.mark.slow
 def test_shrinking_can_be_cancelled() -> None:
     drawn, kind = first_finding("majority-off-by-one", seeds=60)
     shrunk = shrink(drawn, kind, cancelled=lambda: True)
@@ -387,6 +391,7 @@ def long_run(seconds: float) -> RunSpec:
     return spec(1, "replies-before-sync", clients=ClientsSpec(concurrency=10), duration_seconds=seconds)
 
 
+@pytest.mark.slow
 def test_a_simulation_ends_in_the_middle_when_the_user_interrupts(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(shrink_module, "EXTRA_SECONDS", 0.0)
     asked = itertools.count()
@@ -394,6 +399,7 @@ def test_a_simulation_ends_in_the_middle_when_the_user_interrupts(monkeypatch: p
         shrink(long_run(36_000), FindingKind("linearizable", "lost write"), cancelled=lambda: next(asked) > 3)
 
 
+@pytest.mark.slow
 def test_a_simulation_ends_in_the_middle_when_the_time_is_up(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(shrink_module, "EXTRA_SECONDS", 0.0)
     with pytest.raises(RunFailed, match=r"the time was up before .*: raise --time-limit"):
@@ -444,6 +450,7 @@ def test_only_the_beginning_of_a_long_run_is_simulated(tmp_path: Path, monkeypat
     assert ends[0] is not None and ends[0] < drawn.duration_seconds * 1e9
 
 
+@pytest.mark.slow
 def test_the_first_sigterm_ends_the_command_and_it_shows_its_progress_until_then(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -458,6 +465,7 @@ def test_the_first_sigterm_ends_the_command_and_it_shows_its_progress_until_then
     assert "interrupted before the run was simulated" in outcome.output
 
 
+@pytest.mark.slow
 def test_what_an_interrupted_search_has_found_is_saved_whole(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     drawn, _ = first_finding("majority-off-by-one", seeds=60)
     kind = save_with_results(tmp_path / "run", drawn, 56_692)
@@ -478,6 +486,7 @@ def test_what_an_interrupted_search_has_found_is_saved_whole(tmp_path: Path, mon
 # The command
 
 
+@pytest.mark.slow
 def test_the_command_prints_the_narrative_and_saves_a_run_that_can_be_replayed(tmp_path: Path) -> None:
     drawn, kind = first_finding("majority-off-by-one", seeds=60)
     folder = tmp_path / "run"

@@ -85,6 +85,7 @@ class TestClientsAndHealing:
         assert lab.ask() == "ok"
         assert upstream.executed == 2
 
+    @pytest.mark.slow
     @pytest.mark.parametrize(("stream", "executed"), [("upstream", 0), ("downstream", 1)])
     def test_dropped_data_let_the_client_wait(
         self, lab: ProxyLab, upstream: CountingUpstream, stream: str, executed: int
@@ -100,6 +101,7 @@ class TestClientsAndHealing:
         assert lab.ask() == "ok"
         assert upstream.executed == 2 + executed
 
+    @pytest.mark.slow
     @pytest.mark.parametrize(("stream", "executed"), [("upstream", 0), ("downstream", 1)])
     def test_removing_a_timeout_closes_the_connection_without_a_late_answer(
         self, lab: ProxyLab, upstream: CountingUpstream, stream: str, executed: int
@@ -172,6 +174,7 @@ class TestClientsAndHealing:
         finally:
             lab.close()
 
+    @pytest.mark.slow
     @pytest.mark.parametrize(
         ("kind", "attributes"),
         [
@@ -207,6 +210,7 @@ class TestEachToxic:
         assert lab.ask() == "ok"
         assert time.monotonic() - began >= 0.2
 
+    @pytest.mark.slow
     def test_latency_with_jitter_delays_by_at_least_the_difference(self, lab: ProxyLab) -> None:
         lab.add("latency", "upstream", latency=150, jitter=50)
         client = lab.client()
@@ -229,6 +233,7 @@ class TestEachToxic:
         assert lab.ask() in ("closed", "reset")
         assert upstream.executed == 0
 
+    @pytest.mark.slow
     def test_bandwidth_limits_the_rate_in_thousands_of_bytes(self, raw: ProxyLab, listener: socket.socket) -> None:
         raw.add("bandwidth", "downstream", rate=100)
         with raw.connect() as client, accept(listener) as service:
@@ -271,6 +276,7 @@ class TestEachToxic:
         lab.add("timeout", "upstream", toxicity=0.0, timeout=0)
         assert lab.ask() == "ok"
 
+    @pytest.mark.slow
     @pytest.mark.parametrize("method", ["POST", "PATCH"])
     def test_an_update_affects_open_connections(self, lab: ProxyLab, method: str) -> None:
         toxic = lab.add("latency", "downstream", latency=0)
@@ -378,6 +384,7 @@ class TestTheApi:
         lab.api.do("POST", path, {"type": "noop", "stream": "upstream"})
         assert [toxic["name"] for toxic in lab.api.do("GET", path)] == ["nothing", "noop_upstream"]
 
+    @pytest.mark.slow
     @pytest.mark.parametrize(
         ("method", "path", "body", "status"),
         [

@@ -219,6 +219,7 @@ class TestBackPressure:
                 lab.remove(toxic)
             assert hashlib.sha256(receive(service, count)).digest() == sent.digest()
 
+    @pytest.mark.slow
     def test_the_client_stays_stopped_while_one_of_two_buffers_is_full(
         self, lab: ProxyLab, listener: socket.socket
     ) -> None:

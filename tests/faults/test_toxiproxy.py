@@ -96,6 +96,7 @@ def test_it_implements_the_contract_of_a_network(lab: NetworkLab) -> None:
     assert network.tainted is None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("condition", "enabled", "toxics", "outcome"),
     [
@@ -145,6 +146,7 @@ def test_the_walk_contains_every_transition_once() -> None:
     assert sorted(map(str, itertools.pairwise(walk))) == sorted(map(str, itertools.permutations(conditions, 2)))
 
 
+@pytest.mark.slow
 def test_every_condition_can_follow_every_other(lab: NetworkLab) -> None:
     conditions = [CLEAR, DROP, Condition(Mode.DROP, "requests"), REFUSE, RESET, LATENCY, SLOW]
     conditions += [Condition(Mode.LATENCY, latency_ms=20), Condition(Mode.SLOW, "responses", 0, 9)]
@@ -157,6 +159,7 @@ def test_every_condition_can_follow_every_other(lab: NetworkLab) -> None:
         assert bool(toxics) == (after.mode not in (Mode.CLEAR, Mode.REFUSE))
 
 
+@pytest.mark.slow
 def test_several_links_change_and_the_others_stay(lab: NetworkLab) -> None:
     lab.network.apply({C_N1: LATENCY})
     lab.network.apply({N1_N2: DROP, N2_N1: REFUSE})
@@ -212,6 +215,7 @@ def test_proxies_of_an_earlier_run_are_replaced_and_other_proxies_stay(
     process.api.do("DELETE", "/proxies/somebody-else")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", [ToxiproxyNetwork, OneByOne])
 def test_networks_on_different_servers_are_independent(
     kind: Callable[..., ToxiproxyNetwork], upstream: CountingUpstream
@@ -294,6 +298,7 @@ class TestWatchdog:
         assert lab.network.conditions() == {N1_N2: DROP, N2_N1: REFUSE, C_N1: CLEAR}
         assert "\n" not in (lab.network.tainted or "")
 
+    @pytest.mark.slow
     def test_a_server_that_ended_is_restarted_with_all_conditions(
         self, lab: NetworkLab, server: RestartableServer
     ) -> None:
@@ -303,12 +308,14 @@ class TestWatchdog:
         # Reset if the watchdog was just asking.
         assert matches(snapshot("connection (refused|reset by peer)"), lab.network.tainted or "")
 
+    @pytest.mark.slow
     def test_lost_proxies_are_created_again_without_a_restart(self, lab: NetworkLab, server: RestartableServer) -> None:
         for link in LINKS:
             lab.api.do("DELETE", f"/proxies/{link.source}-to-{link.target}")
         self.assert_as_before(lab, server)
         assert server.restarts == 0
 
+    @pytest.mark.slow
     def test_a_change_does_not_wait_for_the_watchdog(self, lab: NetworkLab, server: RestartableServer) -> None:
         server.kill()
         lab.network.apply({C_N1: DROP})

@@ -25,6 +25,7 @@ from rashomon.node.protocols.cached.server import CacheServer
 from tests.support.fake_network import FakeNetwork
 from tests.support.snapshots import message_matches
 from tests.support.stress import RandomFaults
+from tests.support.tiers import first_is_fast
 from tests.support.transaction_clients import LIMITS, TransactionClients
 
 # ---- the scenarios of the campaign
@@ -261,7 +262,7 @@ COMBINATIONS = [
 ]
 
 
-@pytest.mark.parametrize("seed", range(len(COMBINATIONS)))
+@pytest.mark.parametrize("seed", first_is_fast(range(len(COMBINATIONS))))
 def test_random_faults(seed: int) -> None:
     """Also kills in the middle of a sync, and replicas with parts: explored runs have neither."""
     options = {**COMBINATIONS[seed % len(COMBINATIONS)], "snapshot_every": 30}

@@ -57,6 +57,7 @@ def test_messages_arrive_in_order_over_one_connection() -> None:
         assert sender.counters() == {"sent": 1000, "delivered": 1000, "dropped": 0, "queued": 0}
 
 
+@pytest.mark.slow
 def test_batches_are_bounded_in_number_and_size() -> None:
     with Peer("no answer") as peer, sender_to(peer.address, timeout_seconds=0.3, max_age_seconds=30) as sender:
         sender.send(number(-1))
@@ -71,6 +72,7 @@ def test_batches_are_bounded_in_number_and_size() -> None:
         assert [len(batch) for batch in peer.batches][-1] < 3
 
 
+@pytest.mark.slow
 def test_a_full_queue_lets_go_of_the_oldest() -> None:
     with Peer("no answer") as peer, sender_to(peer.address, timeout_seconds=0.5, queue_limit=10) as sender:
         sender.send(number(-1))

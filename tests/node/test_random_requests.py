@@ -25,6 +25,7 @@ VALUES = [None, "ann", 1, [1, 2], ["ann", "vase"], ["ann", "vase", 10]]
 """Each function of each state machine takes one of them."""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("part", range(3))
 def test_no_request_of_a_client_ends_a_replica(tmp_path: Path, part: int) -> None:
     """With every protocol and every state machine that it can replicate, or could be provisioned with."""
@@ -80,6 +81,7 @@ def test_no_order_of_the_harness_breaks_a_replica(tmp_path: Path) -> None:
     apps.replica.stop()
 
 
+@pytest.mark.slow
 def test_no_request_breaks_the_proxy_server() -> None:
     rng = random.Random(SEED)
     print(f"RASHOMON_SEED={SEED}")

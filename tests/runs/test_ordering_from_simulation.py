@@ -162,7 +162,7 @@ def test_a_replica_with_the_same_role_counts_as_the_same_target(tmp_path: Path) 
     assert not compare_runs(first, by_time).same
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_bug_shows_on_local_replicas(tmp_path: Path) -> None:
     folder = saved(spec(), tmp_path / "run")
     command = ["replay", str(folder), "--cluster", "local", "--times", "1", "--results", str(tmp_path)]

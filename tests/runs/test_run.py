@@ -102,6 +102,7 @@ def saved(folder: Path) -> dict[str, Any]:
     return results
 
 
+@pytest.mark.slow
 def test_a_run_from_set_up_to_results(tmp_path: Path) -> None:
     cluster, watcher = FakeClusterWithService(3), Watcher()
     spec = spec_of(checks=ALWAYS_VALID, duration_seconds=0.3)
@@ -132,6 +133,7 @@ def test_a_run_from_set_up_to_results(tmp_path: Path) -> None:
         assert (tmp_path / "run" / name).stat().st_size > 0, name
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("recognizes_repetitions", [True, False])
 def test_a_lost_operation_is_sent_again_only_to_a_system_that_recognizes_it(
     tmp_path: Path, recognizes_repetitions: bool
@@ -174,6 +176,7 @@ def test_statuses_are_sampled(tmp_path: Path) -> None:
     assert (samples[0]["state"], samples[0]["role"]) == ("up", "leader")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("death", "verdict", "reason"),
     [
@@ -192,6 +195,7 @@ def test_a_death_counts_whatever_checkers_a_campaign_names(
     assert reason in results["reason"]
 
 
+@pytest.mark.slow
 def test_faults_are_injected_counted_and_healed(tmp_path: Path) -> None:
     cluster = FakeClusterWithService(3)
     results = execute(tmp_path / "run", spec_of(checks=ALWAYS_VALID, nemesis=KILLS, duration_seconds=0.4), cluster)
@@ -200,6 +204,7 @@ def test_faults_are_injected_counted_and_healed(tmp_path: Path) -> None:
     assert results["verdict"] == "valid"
 
 
+@pytest.mark.slow
 def test_a_violation_may_be_expected(tmp_path: Path) -> None:
     checks = {"checkers": [*ALWAYS_VALID["checkers"], "tests.support.made_up_checkers:AlwaysViolation"]}
     results = execute(tmp_path / "run", spec_of(checks=checks, expect="violation"))
@@ -217,6 +222,7 @@ def test_a_crash_of_a_checker_is_unknown_and_the_others_still_judge(tmp_path: Pa
     assert "the checker crashed" in results["reason"]
 
 
+@pytest.mark.slow
 def test_a_run_with_too_few_operations_is_unknown(tmp_path: Path) -> None:
     results = execute(tmp_path / "run", spec_of(checks=ALWAYS_VALID, minimum_operations=1_000_000))
     assert results["verdict"] == "unknown"
@@ -305,6 +311,7 @@ def test_a_disk_that_is_full_ends_the_run_with_a_sentence(tmp_path: Path, monkey
     assert {check["verdict"] for check in results["checks"]} == {"valid"}, "what there is is checked"
 
 
+@pytest.mark.slow
 def test_a_bug_in_the_harness_is_reported_and_everything_is_healed(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -361,6 +368,7 @@ def run_that_does_not_recover(folder: Path, down: tuple[str, ...] = (), **change
     return execute(folder, spec, cluster, BreaksDown())
 
 
+@pytest.mark.slow
 def test_a_cluster_that_does_not_recover_is_a_violation_and_read_briefly(tmp_path: Path) -> None:
     results = run_that_does_not_recover(tmp_path / "run")
     assert results["verdict"] == "violation"
@@ -369,6 +377,7 @@ def test_a_cluster_that_does_not_recover_is_a_violation_and_read_briefly(tmp_pat
     assert results["seconds"]["recovery"] is None
 
 
+@pytest.mark.slow
 def test_a_standstill_that_may_have_other_causes_is_unknown(tmp_path: Path) -> None:
     rarely = {"concurrency": 3, "rate_per_second": 0.01}
     silent = run_that_does_not_recover(tmp_path / "silent", clients=rarely)
@@ -380,6 +389,7 @@ def test_a_standstill_that_may_have_other_causes_is_unknown(tmp_path: Path) -> N
     assert partly["verdict"] == "unknown" and "n2 did not run" in partly["reason"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("error", "words"),
     [(ENDED, "the client, or its library, has crashed it"), (OVERRUN, "lower `clients.concurrency`")],
@@ -393,6 +403,7 @@ def test_a_standstill_of_the_clients_alone_is_unknown(tmp_path, monkeypatch, err
 # Interruptions
 
 
+@pytest.mark.slow
 def test_a_signal_that_another_thread_takes_ends_the_work_too(tmp_path: Path) -> None:
     def send() -> None:
         signal.pthread_kill(threading.get_ident(), signal.SIGTERM)
@@ -421,6 +432,7 @@ def test_an_interruption_ends_the_work_and_everything_is_kept(tmp_path: Path) ->
     assert cluster.actions[-1].startswith("restart")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("phase", ["setting up", "working", "healing", "recovering", "final reads", "stopping"])
 def test_an_interruption_in_any_phase(tmp_path: Path, phase: str) -> None:
     interrupt = threading.Event()
@@ -430,6 +442,7 @@ def test_an_interruption_in_any_phase(tmp_path: Path, phase: str) -> None:
     assert results == saved(tmp_path / "run")
 
 
+@pytest.mark.slow
 def test_an_interruption_while_checking_ends_the_checks(tmp_path: Path) -> None:
     interrupt = threading.Event()
     made_up_checkers.Endless.begun = False
@@ -535,6 +548,7 @@ def test_results_that_cannot_be_made_are_one_sentence(tmp_path: Path) -> None:
 # Replay
 
 
+@pytest.mark.slow
 def test_a_replay_has_the_same_faults_and_the_same_operations(tmp_path: Path) -> None:
     spec = spec_of(checks=ALWAYS_VALID, nemesis=KILLS, duration_seconds=0.4)
     for name in ("one", "two"):
@@ -547,6 +561,7 @@ def test_a_replay_has_the_same_faults_and_the_same_operations(tmp_path: Path) ->
     assert not compare_runs(tmp_path / "one", tmp_path / "other").same
 
 
+@pytest.mark.slow
 def test_a_run_with_other_operations_or_targets_differs(tmp_path: Path) -> None:
     for name in ("one", "two"):
         execute(tmp_path / name, spec_of(checks=ALWAYS_VALID, nemesis=KILLS, duration_seconds=0.4))

@@ -16,6 +16,13 @@ from rashomon.harness.clusters.process_ids import ProcessId, find_marked, is_ali
 from tests.support.waiting import wait_for
 
 LIMIT_SECONDS = 60.0
+RECOVERY_SECONDS = 10
+"""For campaigns that lose a write or a replica. Such a run waits for all of `recovery_seconds`, which is 60 by default."""
+
+
+def with_short_recovery(campaign: str) -> str:
+    """Add `recovery_seconds` to the text of a campaign."""
+    return f"{campaign}\nrecovery_seconds: {RECOVERY_SECONDS}\n"
 
 
 class Trial:

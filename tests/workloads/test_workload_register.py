@@ -209,6 +209,7 @@ def serial_history(workload: Workload, ignores: str = "") -> list[dict[str, Any]
     return history
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(1, 6))
 def test_default_settings_find_a_store_that_ignores_the_expected_value_of_a_missing_key(seed: int) -> None:
     campaign = {"systems": "raft", "seeds": seed, "workloads": {"register": {"odd_values": 0}}}
