@@ -1,66 +1,71 @@
 """A client of etcd, over its HTTP gateway. `serializable` reads come from the replica's own copy, which may be old."""
 
+from __future__ import annotations
+
 import base64
 import json
 from http.client import HTTPConnection
+from typing import Any
 from urllib.parse import urlsplit
 
 
 class Etcd:
-    def connect(self, host, timeout):
+    options: dict[str, Any]
+
+    def connect(self, host: str, timeout: float) -> None:
         self.http = HTTPConnection(host, 2379, timeout=timeout)
         self.http.connect()
 
-    def read(self, key):
+    def read(self, key: str) -> Any:
         found = self.call("kv/range", key=text(key), serializable=self.options["serializable"]).get("kvs")
         return json.loads(base64.b64decode(found[0]["value"])) if found else None
 
-    def write(self, key, value):
+    def write(self, key: str, value: Any) -> None:
         self.call("kv/put", key=text(key), value=text(json.dumps(value)))
 
-    def cas(self, key, old, new):
-        condition = {"key": text(key), "target": "VALUE", "value": text(json.dumps(old))}
+    def cas(self, key: str, old: Any, new: Any) -> bool:
+        condition: dict[str, Any] = {"key": text(key), "target": "VALUE", "value": text(json.dumps(old))}
         if old is None:
             condition = {"key": text(key), "target": "CREATE", "create_revision": 0}
         put = {"request_put": {"key": text(key), "value": text(json.dumps(new))}}
-        return self.call("kv/txn", compare=[condition], success=[put]).get("succeeded", False)
+        return bool(self.call("kv/txn", compare=[condition], success=[put]).get("succeeded"))
 
-    def role(self):
+    def role(self) -> str:
         status = self.call("maintenance/status")
         return "leader" if status.get("leader") == status["header"]["member_id"] else "follower"
 
-    def members(self):
+    def members(self) -> list[str]:
         return list(self.member_ids())
 
-    def join(self, name):
+    def join(self, name: str) -> None:
         if name not in self.current_member_ids():
             self.call("cluster/member/add", peerURLs=[f"http://{name}:2380"])
 
-    def leave(self, name):
+    def leave(self, name: str) -> None:
         if name in (ids := self.current_member_ids()):
             self.call("cluster/member/remove", ID=ids[name])
 
-    def current_member_ids(self):
+    def current_member_ids(self) -> dict[str, str]:
         # The member list is the replica's own copy, which is stale if the replica is cut off. A linearizable read succeeds
         # only after the replica has applied everything that a majority has committed.
         self.call("kv/range", key=text("members"))
         return self.member_ids()
 
-    def member_ids(self):
+    def member_ids(self) -> dict[str, str]:
         members = self.call("cluster/member/list")["members"]
         return {urlsplit(member["peerURLs"][0]).hostname: member["ID"] for member in members}
 
-    def close(self):
+    def close(self) -> None:
         self.http.close()
 
-    def call(self, path, **body):
+    def call(self, path: str, **body: Any) -> dict[str, Any]:
         self.http.request("POST", "/v3/" + path, json.dumps(body))
         response = self.http.getresponse()
-        answer = json.load(response)
+        answer: dict[str, Any] = json.load(response)
         if response.status != 200:
             raise RuntimeError(answer.get("message", response.status))
         return answer
 
 
-def text(value):
+def text(value: str) -> str:
     return base64.b64encode(value.encode()).decode()

@@ -1,12 +1,16 @@
 """A client of a MariaDB Galera Cluster, where each replica takes reads and writes."""
 
+from __future__ import annotations
+
+from typing import Any
+
 import pymysql
 from pymysql.constants import CLIENT
 
 
 class Galera:
-    def connect(self, host, timeout):
-        limits = {"connect_timeout": timeout, "read_timeout": timeout, "write_timeout": timeout}
+    def connect(self, host: str, timeout: float) -> None:
+        limits: dict[str, Any] = {"connect_timeout": timeout, "read_timeout": timeout, "write_timeout": timeout}
         # Without `ssl_disabled`, PyMySQL reads all certificates of the machine for each connection, in 0.1 s.
         limits["ssl_disabled"] = True
         # FOUND_ROWS: an UPDATE counts a row also if its value stays the same.
@@ -14,24 +18,24 @@ class Galera:
         if self.execute("SHOW STATUS LIKE 'wsrep_ready'")[1] != ("wsrep_ready", "ON"):
             raise ConnectionError(f"{host} is not ready: it has no majority, or lacks data")
 
-    def read(self, key):
+    def read(self, key: str) -> Any:
         found = self.execute("SELECT value FROM main.kv WHERE name = %s", key.encode())[1]
         return found and found[0]
 
-    def write(self, key, value):
+    def write(self, key: str, value: Any) -> None:
         statement = "INSERT INTO main.kv VALUES (%s, %s) ON DUPLICATE KEY UPDATE value = VALUES(value)"
         self.execute(statement, key.encode(), value)
 
-    def cas(self, key, old, new):
+    def cas(self, key: str, old: Any, new: Any) -> bool:
         if old is None:
             return self.execute("INSERT IGNORE INTO main.kv VALUES (%s, %s)", key.encode(), new)[0] == 1
         statement = "UPDATE main.kv SET value = %s WHERE name = %s AND value = %s"
         return self.execute(statement, new, key.encode(), old)[0] == 1
 
-    def close(self):
+    def close(self) -> None:
         self.connection.close()
 
-    def execute(self, statement, *values):
+    def execute(self, statement: str, *values: Any) -> tuple[int, Any]:
         """Return the number of rows, and the first one."""
         with self.connection.cursor() as cursor:
             return cursor.execute(statement, values), cursor.fetchone()

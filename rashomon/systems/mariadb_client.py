@@ -1,7 +1,11 @@
 """A client of MariaDB."""
 
+from __future__ import annotations
+
 import json
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
+from typing import Any
 
 import pymysql
 from pymysql.constants import CLIENT, ER
@@ -15,28 +19,29 @@ class Deadlock(Exception):
 
 class MariaDB:
     not_done = Deadlock
+    options: dict[str, Any]
 
-    def connect(self, host, timeout):
-        limits = {"connect_timeout": timeout, "read_timeout": timeout, "write_timeout": timeout}
+    def connect(self, host: str, timeout: float) -> None:
+        limits: dict[str, Any] = {"connect_timeout": timeout, "read_timeout": timeout, "write_timeout": timeout}
         # Without `ssl_disabled`, PyMySQL reads all certificates of the machine for each connection, in 0.1 s.
         limits["ssl_disabled"] = True
         # FOUND_ROWS: an UPDATE counts a row also if its value stays the same.
         self.connection = pymysql.connect(host=host, autocommit=True, client_flag=CLIENT.FOUND_ROWS, **limits)
         self.execute(f"SET SESSION TRANSACTION ISOLATION LEVEL {self.options['isolation']}")
 
-    def read(self, key):
+    def read(self, key: str) -> Any:
         return self.step("r", key, None)
 
-    def write(self, key, value):
+    def write(self, key: str, value: Any) -> None:
         self.step("w", key, value)
 
-    def cas(self, key, old, new):
+    def cas(self, key: str, old: Any, new: Any) -> bool:
         if old is None:
             return self.execute("INSERT IGNORE INTO main.kv VALUES (%s, %s)", key.encode(), json.dumps(new))[0] == 1
         statement = "UPDATE main.kv SET value = %s WHERE name = %s AND value = %s"
         return self.execute(statement, json.dumps(new), key.encode(), json.dumps(old))[0] == 1
 
-    def transaction(self, steps):
+    def transaction(self, steps: Iterable[list[Any]]) -> list[list[Any]]:
         self.execute("START TRANSACTION")
         try:
             done = [[f, key, self.step(f, key, value)] for f, key, value in steps]
@@ -50,7 +55,7 @@ class MariaDB:
                 raise Deadlock(str(error)) from error
             raise
 
-    def step(self, f, key, value):
+    def step(self, f: str, key: str, value: Any) -> Any:
         """Execute one step of a transaction, and return what was read."""
         if f == "r":
             rows = self.execute("SELECT value FROM main.kv WHERE name = %s", key.encode())[1]
@@ -64,10 +69,10 @@ class MariaDB:
             self.execute(WRITE + "VALUES(value)", key.encode(), json.dumps(value))
         return None
 
-    def close(self):
+    def close(self) -> None:
         self.connection.close()
 
-    def execute(self, statement, *values):
+    def execute(self, statement: str, *values: Any) -> tuple[int, Sequence[tuple[Any, ...]]]:
         """Return the number of rows, and the rows."""
         with self.connection.cursor() as cursor:
             return cursor.execute(statement, values), cursor.fetchall()

@@ -1,8 +1,11 @@
 """A client of a replica set of MongoDB. As a program, it makes a replica set of the hosts that it is given."""
 
+from __future__ import annotations
+
 import os
 import random
 import sys
+from typing import Any
 
 from pymongo import MongoClient
 from pymongo.errors import DuplicateKeyError, OperationFailure
@@ -18,8 +21,9 @@ class Changed(Exception):
 
 class MongoDB:
     not_done = (Changed,)
+    options: dict[str, Any]
 
-    def connect(self, host, timeout):
+    def connect(self, host: str, timeout: float) -> None:
         """Stay with the replica that says it is the primary. The client's own one is asked first.
 
         One that is down ends the attempt. So the others are in random order, and the next attempt may do without it.
@@ -39,14 +43,14 @@ class MongoDB:
             write_concern=WriteConcern(int(acknowledged_by) if acknowledged_by.isdigit() else acknowledged_by),
         )
 
-    def read(self, key):
+    def read(self, key: str) -> Any:
         found = self.keys.find_one(key)
         return found and found["value"]
 
-    def write(self, key, value):
+    def write(self, key: str, value: Any) -> None:
         self.keys.replace_one({"_id": key}, {"value": value}, upsert=True)
 
-    def cas(self, key, old, new):
+    def cas(self, key: str, old: Any, new: Any) -> bool:
         try:
             if old is None:
                 self.keys.insert_one({"_id": key, "value": new})
@@ -56,19 +60,19 @@ class MongoDB:
             raise Changed from error
         return True
 
-    def role(self):
+    def role(self) -> str:
         with open_replica(self.host, self.timeout) as here:
             return "primary" if here.admin.command("hello")["isWritablePrimary"] else "secondary"
 
-    def close(self):
+    def close(self) -> None:
         self.mongo.close()
 
 
-def open_replica(host, timeout):
+def open_replica(host: str, timeout: float) -> MongoClient[dict[str, Any]]:
     return MongoClient(host, directConnection=True, retryReads=False, retryWrites=False, timeoutMS=int(timeout * 1000))
 
 
-def make_replica_set(hosts):
+def make_replica_set(hosts: list[str]) -> None:
     members = [{"_id": number, "host": f"{host}:27017"} for number, host in enumerate(hosts)]
     settings = {"electionTimeoutMillis": 2000, "heartbeatIntervalMillis": 500}
     mongo = open_replica(hosts[0], 20)

@@ -1,13 +1,17 @@
 """A client of PostgreSQL. As Patroni's manual advises, it lets libpq find the primary among all replicas."""
 
+from __future__ import annotations
+
 import json
 import math
 import os
 import random
 import socket
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from threading import Event, Thread
 from time import monotonic
+from typing import Any
 
 import psycopg
 from psycopg import errors
@@ -17,11 +21,12 @@ WRITE = "INSERT INTO kv VALUES (%s, %s) ON CONFLICT (key) DO UPDATE SET value = 
 
 class PostgreSQL:
     not_done = (errors.ReadOnlySqlTransaction, errors.SerializationFailure, errors.DeadlockDetected)
-    waiting = None
+    options: dict[str, Any]
+    waiting: tuple[psycopg.Connection, float] | None = None
     """The connection that an answer is awaited on, and until when."""
-    closed = None
+    closed: Event | None = None
 
-    def connect(self, host, timeout):
+    def connect(self, host: str, timeout: float) -> None:
         self.host, self.timeout = host, timeout
         hosts = sorted(os.environ["REPLICAS"].split(), key=lambda replica: replica != host)
         self.primary = self.nearest = self.open(",".join(hosts), target_session_attrs="read-write")
@@ -33,21 +38,22 @@ class PostgreSQL:
         if self.options.get("commits") == "mixed" and random.random() < 0.5:
             self.primary.execute("SET synchronous_commit = local")  # don't wait for standbys
 
-    def open(self, hosts, **options):
+    def open(self, hosts: str, **options: Any) -> psycopg.Connection:
         # libpq takes whole seconds, at least two; 0 would be no limit.
         options |= {"connect_timeout": max(2, math.ceil(self.timeout))}
         options |= {"port": 5432, "dbname": "postgres", "user": "postgres"}
         return psycopg.connect(host=hosts, autocommit=True, **options)
 
-    def read(self, key):
+    def read(self, key: str) -> Any:
         with self.limit(self.nearest):
             return step(self.nearest, "r", key, None)
 
-    def write(self, key, value):
+    def write(self, key: str, value: Any) -> None:
         with self.limit(self.primary):
             step(self.primary, "w", key, value)
 
-    def cas(self, key, old, new):
+    def cas(self, key: str, old: Any, new: Any) -> bool:
+        values: tuple[str, ...]
         statement, values = (
             "UPDATE kv SET value = %s WHERE key = %s AND value = %s",
             (json.dumps(new), key, json.dumps(old)),
@@ -57,12 +63,12 @@ class PostgreSQL:
         with self.limit(self.primary):
             return self.primary.execute(statement, values).rowcount == 1
 
-    def level(self, server):
-        level = self.options["isolation"].lower()
+    def level(self, server: psycopg.Connection) -> str:
+        level: str = self.options["isolation"].lower()
         is_standby = server is not self.primary
         return "repeatable read" if is_standby and level == "serializable" else level  # the strongest that it has
 
-    def transaction(self, steps):
+    def transaction(self, steps: Iterable[list[Any]]) -> list[list[Any]]:
         if not self.options["local_reads"]:
             return self.execute(self.primary, steps)
         steps = list(steps)
@@ -74,10 +80,11 @@ class PostgreSQL:
             if len(steps) == 1:
                 return [[f, key, step(server, f, key, value)] for f, key, value in steps]
             keys = [key for _, key, _ in steps]
-            found = dict(server.execute("SELECT key, value FROM kv WHERE key = ANY(%s)", [keys]).fetchall())
+            rows = server.execute("SELECT key, value FROM kv WHERE key = ANY(%s)", [keys]).fetchall()
+            found: dict[str, Any] = dict(rows)
             return [["r", key, found.get(key)] for key in keys]
 
-    def execute(self, server, steps):
+    def execute(self, server: psycopg.Connection, steps: Iterable[list[Any]]) -> list[list[Any]]:
         """Execute a transaction step by step."""
         with self.limit(server):
             server.execute(f"BEGIN ISOLATION LEVEL {self.level(server)}")
@@ -90,37 +97,37 @@ class PostgreSQL:
                     server.execute("ROLLBACK")
                 raise
 
-    def role(self):
+    def role(self) -> str:
         with self.open(self.host) as here:
-            return "backup" if here.execute("SELECT pg_is_in_recovery()").fetchone()[0] else "primary"
+            return "backup" if here.execute("SELECT pg_is_in_recovery()").fetchall()[0][0] else "primary"
 
     @contextmanager
-    def limit(self, server):
+    def limit(self, server: psycopg.Connection) -> Iterator[None]:
         """End the connection if the block takes too long: libpq would wait for an answer for ever."""
         if self.closed is None:
             self.closed = Event()
-            Thread(target=self.watch, daemon=True).start()
+            Thread(target=self.watch, args=(self.closed,), daemon=True).start()
         self.waiting = server, monotonic() + self.timeout
         try:
             yield
         finally:
             self.waiting = None
 
-    def watch(self):
+    def watch(self, closed: Event) -> None:
         """Look now and then whether the limit is over: a timer for each block would take longer than most answers."""
-        while not self.closed.wait(self.timeout / 8):
+        while not closed.wait(self.timeout / 8):
             waiting = self.waiting
             if waiting is not None and monotonic() > waiting[1]:
                 disconnect(waiting[0])
 
-    def close(self):
+    def close(self) -> None:
         if self.closed is not None:
             self.closed.set()
         self.primary.close()
         self.nearest.close()
 
 
-def step(server, f, key, value):
+def step(server: psycopg.Connection, f: str, key: str, value: Any) -> Any:
     """Execute one step of a transaction, and return what was read."""
     if f == "r":
         found = server.execute("SELECT value FROM kv WHERE key = %s", [key]).fetchone()
@@ -134,7 +141,7 @@ def step(server, f, key, value):
     return None
 
 
-def disconnect(server):
+def disconnect(server: psycopg.Connection) -> None:
     """End the connection while another thread waits for an answer. libpq forbids `close` then."""
     with suppress(psycopg.Error, OSError), socket.socket(fileno=os.dup(server.fileno())) as connection:
         connection.shutdown(socket.SHUT_RDWR)

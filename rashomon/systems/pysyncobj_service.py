@@ -1,10 +1,13 @@
 """A replicated key-value store over HTTP: a Flask service that keeps its data in the Raft library PySyncObj."""
 
+from __future__ import annotations
+
 import os
 import random
 import sys
+from typing import Any
 
-from flask import Flask, jsonify, request
+from flask import Flask, Response, jsonify, request
 from pysyncobj import SyncObj, SyncObjConf, SyncObjConsumer, replicated
 from waitress import serve
 
@@ -13,22 +16,22 @@ LOCAL_READS, SNAPSHOT_ENTRIES, STATE_KB = sys.argv[1] == "true", int(sys.argv[2]
 PEERS = [f"{name}:4321" for name in os.environ["REPLICAS"].split() if name != ME]
 
 
-class Store(SyncObjConsumer):
-    def __init__(self):
+class Store(SyncObjConsumer):  # type: ignore[misc]  # PySyncObj has no annotations
+    def __init__(self) -> None:
         super().__init__()
-        self.data = {}  # snapshots have only what is set after `super().__init__()`
+        self.data: dict[str, Any] = {}  # snapshots have only what is set after `super().__init__()`
         self.other_data = random.Random(1).randbytes(STATE_KB * 1000)  # so that a snapshot takes its time
 
-    @replicated
-    def read(self, key):
+    @replicated  # type: ignore[untyped-decorator]
+    def read(self, key: str) -> Any:
         return self.data.get(key)
 
-    @replicated
-    def write(self, key, value):
+    @replicated  # type: ignore[untyped-decorator]
+    def write(self, key: str, value: Any) -> None:
         self.data[key] = value
 
-    @replicated
-    def cas(self, key, old, new):
+    @replicated  # type: ignore[untyped-decorator]
+    def cas(self, key: str, old: Any, new: Any) -> bool:
         if self.data.get(key) != old:
             return False
         self.data[key] = new
@@ -44,22 +47,22 @@ app.url_map.merge_slashes = False  # a key may begin with one
 
 
 @app.get("/kv/<path:key>")
-def read(key):
+def read(key: str) -> Response:
     return jsonify(store.data.get(key) if LOCAL_READS else store.read(key, sync=True, timeout=1))
 
 
 @app.put("/kv/<path:key>")
-def write(key):
+def write(key: str) -> Response:
     return jsonify(store.write(key, request.json, sync=True, timeout=1))
 
 
 @app.post("/kv/<path:key>")
-def cas(key):
+def cas(key: str) -> Response:
     return jsonify(store.cas(key, *request.json, sync=True, timeout=1))
 
 
 @app.get("/role")
-def role():
+def role() -> Response:
     status = replica.getStatus()
     return jsonify("leader" if status["leader"] == status["self"] else "follower")
 

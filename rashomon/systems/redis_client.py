@@ -3,6 +3,10 @@
 With `sentinel: false` it talks to the replica itself, which reads its own copy if it is a backup.
 """
 
+from __future__ import annotations
+
+from typing import Any
+
 from redis import ReadOnlyError
 from redis import Redis as Connection
 from redis.backoff import NoBackoff
@@ -12,25 +16,30 @@ from redis.sentinel import MasterNotFoundError, Sentinel
 
 class Redis:
     not_done = (MasterNotFoundError, ReadOnlyError)
+    options: dict[str, Any]
 
-    def connect(self, host, timeout):
+    def connect(self, host: str, timeout: float) -> None:
         # Without `retry`, redis-py sends an operation up to eleven times by itself.
-        options = {"socket_timeout": timeout, "socket_connect_timeout": timeout, "retry": Retry(NoBackoff(), 0)}
+        options: dict[str, Any] = {
+            "socket_timeout": timeout,
+            "socket_connect_timeout": timeout,
+            "retry": Retry(NoBackoff(), 0),
+        }
         self.here = Connection(host, **options)
         self.primary = self.here
         if self.options["sentinel"]:
             self.primary = Sentinel([(host, 26379)], sentinel_kwargs=options, **options).master_for("main")
 
-    def read(self, key):
+    def read(self, key: str) -> int | None:
         found = self.primary.get(key)
         return None if found is None else int(found)
 
-    def write(self, key, value):
+    def write(self, key: str, value: int) -> None:
         self.primary.set(key, value)
 
-    def role(self):
+    def role(self) -> str:
         return "primary" if self.here.role()[0] == b"master" else "backup"
 
-    def close(self):
+    def close(self) -> None:
         self.here.close()
         self.primary.close()

@@ -4,7 +4,10 @@ A write can be read before it is in the master's log, and is gone if the master 
 itself: the log is in order, so by the time of the answer it has all that was read.
 """
 
+from __future__ import annotations
+
 import json
+from typing import Any
 
 from tarantool import Connection
 
@@ -29,29 +32,30 @@ class Changed(Exception):
 
 class Tarantool:
     not_done = (Changed,)
+    options: dict[str, Any]
 
-    def connect(self, host, timeout):
+    def connect(self, host: str, timeout: float) -> None:
         options = {"socket_timeout": timeout, "connection_timeout": timeout, "reconnect_max_attempts": 0}
         self.here = Connection(host, 3301, fetch_schema=False, **options)
         self.master = Connection("n1", 3301, fetch_schema=False, **options)
 
-    def read(self, key):
+    def read(self, key: str) -> Any:
         source = self.here if self.options["local_reads"] else self.master
         found = source.eval(READ, key).data[0]
         return found and json.loads(found)
 
-    def write(self, key, value):
+    def write(self, key: str, value: Any) -> None:
         self.master.eval(WRITE, key, json.dumps(value))
 
-    def cas(self, key, old, new):
+    def cas(self, key: str, old: Any, new: Any) -> bool:
         expected = None if old is None else json.dumps(old)
         if not self.master.eval(COMPARE_AND_SET, key, expected, json.dumps(new)).data[0]:
             raise Changed
         return True
 
-    def role(self):
+    def role(self) -> str:
         return "replica" if self.here.eval("return box.info.ro").data[0] else "master"
 
-    def close(self):
+    def close(self) -> None:
         self.here.close()
         self.master.close()

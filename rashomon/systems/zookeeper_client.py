@@ -3,8 +3,11 @@
 A leader that was replaced, and doesn't know it yet, answers `sync` too. With `majority_reads` a majority confirms each read.
 """
 
+from __future__ import annotations
+
 import re
 from contextlib import suppress
+from typing import Any
 from urllib.parse import quote
 
 from kazoo.client import KazooClient
@@ -12,12 +15,14 @@ from kazoo.exceptions import BadVersionError, NodeExistsError, NoNodeError
 
 
 class ZooKeeper:
-    def connect(self, host, timeout):
+    options: dict[str, Any]
+
+    def connect(self, host: str, timeout: float) -> None:
         self.timeout = timeout
         self.zookeeper = KazooClient(f"{host}:2181", timeout=5)
         self.zookeeper.start(timeout)
 
-    def read(self, key):
+    def read(self, key: str) -> int | None:
         if self.options["majority_reads"]:
             return self.confirm(key)
         if self.options["sync"]:
@@ -27,29 +32,29 @@ class ZooKeeper:
         except NoNodeError:
             return None
 
-    def write(self, key, value):
+    def write(self, key: str, value: int) -> None:
         try:
             self.wait(self.zookeeper.set_async(path(key), str(value).encode()))
         except NoNodeError:
             self.create(key)
             self.wait(self.zookeeper.set_async(path(key), str(value).encode()))
 
-    def cas(self, key, old, new):
+    def cas(self, key: str, old: int | None, new: int) -> bool:
         return self.confirm(key, old, new) == old
 
-    def role(self):
+    def role(self) -> str:
         return "leader" if re.search("Mode: (leader|standalone)", self.zookeeper.command(b"srvr")) else "follower"
 
-    def close(self):
+    def close(self) -> None:
         self.zookeeper.stop()
         self.zookeeper.close()
 
-    def look(self, key):
+    def look(self, key: str) -> tuple[int | None, int]:
         """Return the value in the replica's copy, and its version. A node without a value has never been written."""
         data, status = self.wait(self.zookeeper.get_async(path(key)))
         return int(data) if data else None, status.version
 
-    def confirm(self, key, old=None, new=None):
+    def confirm(self, key: str, old: int | None = None, new: int | None = None) -> int | None:
         """Return the value that a majority confirms. If it is `old`, and `new` is given, a transaction replaces it."""
         while True:
             try:
@@ -66,13 +71,13 @@ class ZooKeeper:
             if not isinstance(result, BadVersionError):
                 return found
 
-    def create(self, key):
+    def create(self, key: str) -> None:
         with suppress(NodeExistsError):
             self.wait(self.zookeeper.create_async(path(key)))
 
-    def wait(self, result):
+    def wait(self, result: Any) -> Any:
         return result.get(timeout=self.timeout)
 
 
-def path(key):
+def path(key: str) -> str:
     return "/" + quote(key, safe="")  # a slash would be a folder, which isn't there
