@@ -39,12 +39,6 @@ FAULTS = Registry(
 )
 """By name. Your own fault is named as `package.module:Class`."""
 
-MEMBERSHIP_FAULTS = ("join", "leave", "replace")
-"""Those that only systems can have whose members can change."""
-
-PACKET_FAULTS = ("packet-loss", "packet-duplicate", "packet-reorder")
-"""Those that only the networks of described systems can have."""
-
 ISOLATE_LEADER = "isolate-leader"
 """Stands in `ExploreSpec.triggers` where other faults have events: `partition: [isolate-leader]`."""
 

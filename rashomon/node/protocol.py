@@ -56,6 +56,7 @@ from pydantic import BaseModel, ConfigDict
 from rashomon.node.describe import MessageTemplates, describe_message
 from rashomon.node.machine import Machine, Operation
 from rashomon.node.observations import Observation, Observations
+from rashomon.node.traits import ProtocolTraits
 
 __all__ = ["Io", "Outcome", "Protocol", "Request", "Status"]
 
@@ -228,7 +229,7 @@ class ProtocolOptions(BaseModel):
 
     promise_depends_on: ClassVar[frozenset[str] | None] = None
     """The options on which the protocol's promise depends. `rashomon explore` draws all others: sizes, switches and choices.
-    None: the class doesn't say, so only a few options with well-known names are drawn."""
+    None: the class doesn't say, so only the options in `ProtocolTraits.explored_values` are drawn."""
 
 
 class Protocol(ABC):
@@ -264,6 +265,9 @@ class Protocol(ABC):
     machines_reason          if `machines` is given: why it can't replicate others, as the rest of a sentence
     background_messages      types of messages that carry no news, such as heartbeats: descriptions of a run leave them out
     message_templates        by type of message or record, how it is described to people: see `rashomon.node.describe`
+    traits                   a `ProtocolTraits`: the types of messages and records that trigger faults in `rashomon explore`,
+                             the option values to randomize, and the variants that `rashomon cost` and `rashomon availability`
+                             measure. Unlike the other attributes, it is not inherited
     """
 
     name: ClassVar[str]
@@ -282,6 +286,7 @@ class Protocol(ABC):
     machines_reason: ClassVar[str] = ""
     background_messages: ClassVar[frozenset[str]] = frozenset()
     message_templates: ClassVar[MessageTemplates] = {}
+    traits: ClassVar[ProtocolTraits] = ProtocolTraits()
 
     def __init__(self, io: Io, machine: Machine, options: ProtocolOptions) -> None:
         self.io = io

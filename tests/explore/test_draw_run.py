@@ -14,11 +14,11 @@ from rashomon.faults.schedule import max_concurrent, plan_injections
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.engine.nemesis import MAX_ACTIVE_FAULTS
 from rashomon.harness.explore.draw_run import draw_run
-from rashomon.harness.explore.option_values import MORE_WORKLOAD_OPTIONS, WORKLOAD_OPTIONS
-from rashomon.harness.fault_catalogue import FAULTS, MEMBERSHIP_FAULTS, PACKET_FAULTS, fault_problem, fault_traits
+from rashomon.harness.fault_catalogue import FAULTS, fault_problem, fault_traits
 from rashomon.harness.spec import ExploreSpec, RunSpec, SimulationSpec
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.node.protocols import PROTOCOLS
+from tests.support.fault_names import MEMBERSHIP_FAULTS, PACKET_FAULTS
 from tests.support.specs import spec_of
 
 
@@ -270,7 +270,7 @@ def test_bursts_begin_when_a_leader_is_cut_off() -> None:
 def test_options_of_every_workload_are_drawn_and_valid(name: str) -> None:
     case = case_with(workload={"name": name})
     drawn = [WORKLOADS[name].Options.model_validate(draw_run(case, seed).workload.options) for seed in SEEDS]
-    options = {**WORKLOAD_OPTIONS.get(name, {}), **MORE_WORKLOAD_OPTIONS.get(name, {})}
+    options = {**WORKLOADS[name].traits.option_values, **WORKLOADS[name].traits.more_option_values}
     assert options
     for option, values in options.items():
         assert {getattr(one, option) for one in drawn} == set(values), option
@@ -280,5 +280,6 @@ def test_the_option_space_has_every_fault_and_only_options_that_exist() -> None:
     for fault in FAULTS:
         assert set(fault_traits(fault).option_values) <= set(FAULTS[fault].Options.model_fields), fault
         assert "traits" in vars(FAULTS[fault]), f"{fault} needs traits, which it does not inherit"
-    for workload, options in (*WORKLOAD_OPTIONS.items(), *MORE_WORKLOAD_OPTIONS.items()):
+    for workload in WORKLOADS:
+        options = {**WORKLOADS[workload].traits.option_values, **WORKLOADS[workload].traits.more_option_values}
         assert set(options) <= set(WORKLOADS[workload].Options.model_fields), workload

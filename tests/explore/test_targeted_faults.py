@@ -9,11 +9,11 @@ from pydantic import ValidationError
 
 from rashomon.faults.schedule import PlannedInjection, plan_injections
 from rashomon.harness.explore.draw_run import MIN_SECONDS, draw_run
-from rashomon.harness.explore.option_values import MESSAGE_TYPES, RECORD_TYPES
 from rashomon.harness.explore.selftest.cases import promised_cases
 from rashomon.harness.explore.targeted_faults import possible_triggers
 from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec import ExploreSpec, FaultStream, RunSpec
+from rashomon.node.protocols import PROTOCOLS, protocol_traits
 from tests.explore.test_draw_run import DEFAULT_FAULTS, case_with
 
 SEEDS = range(150)
@@ -121,7 +121,7 @@ def test_any_message_and_record_of_an_unknown_protocol_may_be_a_trigger() -> Non
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("protocol", MESSAGE_TYPES)
+@pytest.mark.parametrize("protocol", [name for name in PROTOCOLS.paths if protocol_traits(name).trigger_messages])
 def test_all_listed_messages_and_records_exist(protocol: str) -> None:
     sent, written = set(), set()
     for seed in range(12):
@@ -130,5 +130,5 @@ def test_all_listed_messages_and_records_exist(protocol: str) -> None:
                 sent.add(step["message"].get("type"))
             elif step["what"] == "append":
                 written.add(step["record"].get("type"))
-    assert set(MESSAGE_TYPES[protocol]) <= sent
-    assert set(RECORD_TYPES.get(protocol, ())) <= written
+    assert set(protocol_traits(protocol).trigger_messages) <= sent
+    assert set(protocol_traits(protocol).trigger_records) <= written

@@ -17,10 +17,11 @@ from rashomon.faults.fault import Evidence, Injection, RunContext
 from rashomon.faults.links import links_of
 from rashomon.faults.messages import MOST_TEST_MESSAGES, messages_to_distinguish
 from rashomon.faults.probing import MOST_PINGS
-from rashomon.harness.fault_catalogue import FAULTS, MEMBERSHIP_FAULTS, PACKET_FAULTS, fault_problem, make_fault
+from rashomon.harness.fault_catalogue import FAULTS, fault_problem, make_fault
 from rashomon.node.clock import SkewableClock
 from rashomon.node.registry import UnknownName
 from tests.support.fake_cluster import FakeCluster
+from tests.support.fault_names import MEMBERSHIP_FAULTS, PACKET_FAULTS
 from tests.support.snapshots import wording
 
 SETTING = RunContext("local", ("n1", "n2", "n3", "n4", "n5"), "multi-paxos", "leader")

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from rashomon.harness.fault_catalogue import FAULTS, MEMBERSHIP_FAULTS, PACKET_FAULTS
+from rashomon.harness.fault_catalogue import FAULTS
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.validate import validate
 from rashomon.harness.simulator.run import simulate
@@ -20,6 +20,7 @@ from rashomon.harness.spec import (
     SimulationSpec,
     SystemSpec,
 )
+from tests.support.fault_names import MEMBERSHIP_FAULTS, PACKET_FAULTS
 from tests.support.tiers import first_is_fast
 
 SIMULATED = [fault for fault in FAULTS if fault not in (*PACKET_FAULTS, *MEMBERSHIP_FAULTS)]

@@ -13,7 +13,7 @@ from rashomon.faults.fault import RunContext
 from rashomon.faults.parallel import sequentially
 from rashomon.faults.schedule import plan_injections
 from rashomon.harness.engine.nemesis import MAX_HEALING_PROOF_SECONDS, Nemesis
-from rashomon.harness.fault_catalogue import FAULTS, MEMBERSHIP_FAULTS, PACKET_FAULTS
+from rashomon.harness.fault_catalogue import FAULTS
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.validate import validate
 from rashomon.harness.simulator.event_loop import SECOND, EventLoop
@@ -21,6 +21,7 @@ from rashomon.harness.simulator.runtime import SimulatedRuntime
 from rashomon.harness.spec import FaultChoice, FaultStream, NemesisSpec
 from rashomon.node.clock import SkewableClock
 from tests.support.fake_cluster import FakeCluster
+from tests.support.fault_names import MEMBERSHIP_FAULTS, PACKET_FAULTS
 from tests.support.tiers import first_is_fast
 
 SIMULATED = [fault for fault in FAULTS if fault not in (*PACKET_FAULTS, *MEMBERSHIP_FAULTS)]

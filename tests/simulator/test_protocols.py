@@ -12,12 +12,13 @@ import pytest
 from inline_snapshot import snapshot
 
 from rashomon.harness.explore.selftest.cases import promised_cases
-from rashomon.harness.fault_catalogue import FAULTS, MEMBERSHIP_FAULTS, PACKET_FAULTS
+from rashomon.harness.fault_catalogue import FAULTS
 from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec import RunSpec
 from rashomon.node.protocol import Protocol
 from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.protocols.two_phase_commit import TwoPhaseCommit
+from tests.support.fault_names import MEMBERSHIP_FAULTS, PACKET_FAULTS
 from tests.support.simulations import NotRepeatable, SingleReplica, digest, digests, simulate_twice, simulated_spec
 from tests.support.snapshots import wording
 

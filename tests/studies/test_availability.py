@@ -15,8 +15,6 @@ from inline_snapshot import snapshot
 
 from rashomon.harness.cli.main import main
 from rashomon.harness.studies.availability.estimate import (
-    COLD_STANDBY,
-    HOT_STANDBY,
     YEAR_SECONDS,
     Estimate,
     add_up,
@@ -29,6 +27,8 @@ from rashomon.harness.studies.availability.picture import draw
 from rashomon.node.protocol import Message, Outcome, Protocol, Record, Request, Status
 from rashomon.node.protocols import PROTOCOLS
 from tests.support.snapshots import wording
+
+HOT_STANDBY, COLD_STANDBY = variants_of(["log-shipping"])
 
 MONTH = 30 * 86_400
 FAILURES = Failures(MONTH, 60, replicas=3, seed=1)

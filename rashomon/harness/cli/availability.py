@@ -23,14 +23,12 @@ from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_RUN_FAILED, EXIT_UNKN
 from rashomon.harness.explore.executor import POLL_SECONDS, LocalExecutor, as_rashomon_error
 from rashomon.harness.files import LEAST_FREE_BYTES, write_atomically
 from rashomon.harness.studies.availability.estimate import (
-    CHECKPOINT_EVERY,
-    COLD_STANDBY,
-    HOT_STANDBY,
     YEAR_SECONDS,
     Estimate,
     PeriodComparison,
     compare,
     estimate,
+    protocol_notes,
     variants_of,
 )
 from rashomon.harness.studies.availability.failures import Failures
@@ -136,7 +134,7 @@ def availability_command(
         estimates.sort(key=lambda one: one.total_seconds)
         rows = [asdict(one) for one in estimates]
         if estimates:
-            _print_estimates(out, estimates, replay)
+            _print_estimates(out, variants, estimates, replay)
             try:
                 write_atomically(picture, draw(title, estimates))
             except OSError as error:
@@ -196,7 +194,9 @@ def _simulate(
     return [future.result() for title, future in futures.items() if title not in errors], errors
 
 
-def _print_estimates(out: Console, estimates: Sequence[Estimate], replay_seconds: float) -> None:
+def _print_estimates(
+    out: Console, variants: Sequence[AvailabilityVariant], estimates: Sequence[Estimate], replay_seconds: float
+) -> None:
     table = plain_table()
     table.add_column("protocol", overflow="fold")
     for heading in ("nines", "half\nMTTR", "twice\nMTTF", "lost s\na year", "±", *CAUSES):
@@ -225,11 +225,8 @@ def _print_estimates(out: Console, estimates: Sequence[Estimate], replay_seconds
     if any(one.nines is None for one in estimates):
         out.print(f"{'?':<11}no outage was seen: simulate more --failures")
     seconds = {one.title: format_seconds(one.total_seconds) for one in estimates}
-    if HOT_STANDBY.title in seconds and COLD_STANDBY.title in seconds:
-        out.print(
-            f"\nA hot standby loses {seconds[HOT_STANDBY.title]} s a year, a cold one {seconds[COLD_STANDBY.title]} s: "
-            f"it first replays up to {CHECKPOINT_EVERY} writes, each in {replay_seconds:g} s (--replay)."
-        )
+    for note in protocol_notes(variants, seconds, replay_seconds):
+        out.print(f"\n{note}", markup=False)
 
 
 def _print_comparisons(out: Console, comparisons: Sequence[PeriodComparison]) -> bool:

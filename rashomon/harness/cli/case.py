@@ -24,7 +24,7 @@ from rashomon.harness.errors import (
     EXIT_VIOLATION,
     RashomonError,
 )
-from rashomon.harness.fault_catalogue import PACKET_FAULTS
+from rashomon.harness.fault_catalogue import built_in_faults
 from rashomon.harness.runs.directories import make_run_folder
 from rashomon.harness.runs.run import run
 from rashomon.harness.runs.simulated import Simulate, simulate_here
@@ -51,7 +51,8 @@ def print_network(out: Console, cases: Sequence[RunSpec]) -> None:
     )
 
     if reason := wire_process.why_no_networks():
-        lost = f"so there is no {', '.join(PACKET_FAULTS[:-1])} or {PACKET_FAULTS[-1]}"
+        *others, last = built_in_faults("packet")
+        lost = f"so there is no {', '.join(others)} or {last}"
         out.print(f"Replicas are connected by proxies, {lost} ({escape(reason)}: see `rashomon doctor`).", style="dim")
     else:
         out.print("Each replica has a network of its own, in which faults hit packets.", style="dim")

@@ -35,9 +35,6 @@ from rashomon.faults.schedule import max_concurrent, plan_injections
 from rashomon.harness.campaign.checks import checker_names
 from rashomon.harness.engine.nemesis import MAX_ACTIVE_FAULTS
 from rashomon.harness.explore.option_values import (
-    MORE_WORKLOAD_OPTIONS,
-    PROTOCOL_SIZES,
-    WORKLOAD_OPTIONS,
     draw_options,
     free_options,
     is_free,
@@ -57,7 +54,9 @@ from rashomon.harness.spec import (
     SimulationSpec,
 )
 from rashomon.harness.workloads import WORKLOADS
-from rashomon.node.protocols import PROTOCOLS
+from rashomon.harness.workloads.workload import WorkloadTraits
+from rashomon.node.protocols import PROTOCOLS, protocol_traits
+from rashomon.node.registry import declared_traits
 
 MIN_SECONDS = 5.0
 MIN_REPLICAS = 3
@@ -236,20 +235,20 @@ def _draw_protocol(
     options = dict(case.system.options)
     drawn: dict[str, Any] = {}
     factor = max(_draw_timeout_factor(allowed, seed), least_factor)
-    possible = free_options(model)
+    listed, possible = protocol_traits(case.system.name).explored_values, free_options(model)
     for name, default in defaults.items():
         if not is_free(case.system, name, model):
             continue
-        if name.endswith("_seconds") and isinstance(default, int | float) and factor != 1.0:
+        if name in listed:
+            drawn[name] = run_rng(seed, "size", name).choice((default, *listed[name]))
+        elif name.endswith("_seconds") and isinstance(default, int | float) and factor != 1.0:
             drawn[name] = round(default * factor, 4)
-        elif name in PROTOCOL_SIZES:
-            drawn[name] = run_rng(seed, "size", name).choice((default, *PROTOCOL_SIZES[name]))
         elif name in possible:
             drawn[name] = run_rng(seed, "size", name).choice((default, *possible[name]))
     for name, values in sorted(allowed.options.items()):
         drawn[name] = run_rng(seed, "option", _OLD_OPTION_NAMES.get(name, name)).choice(values)
     problem = None
-    well_known = {name: value for name, value in drawn.items() if name not in possible or name in PROTOCOL_SIZES}
+    well_known = {name: value for name, value in drawn.items() if name not in possible or name in listed}
     of_campaign = {name: value for name, value in drawn.items() if name in allowed.options}
     for kept in (drawn, well_known, of_campaign, {}):
         try:
@@ -264,8 +263,9 @@ def _draw_protocol(
 def _draw_workload(case: RunSpec, has_bursts: bool, seed: int) -> Named:
     workload = case.workload
     model: type[BaseModel] = WORKLOADS[workload.name].Options
-    drawn = draw_options(workload, model, WORKLOAD_OPTIONS.get(workload.name, {}), run_rng(seed, "workload"))
-    drawn = draw_options(drawn, model, MORE_WORKLOAD_OPTIONS.get(workload.name, {}), run_rng(seed, "near values"))
+    traits = declared_traits(WORKLOADS[workload.name], WorkloadTraits)
+    drawn = draw_options(workload, model, traits.option_values, run_rng(seed, "workload"))
+    drawn = draw_options(drawn, model, traits.more_option_values, run_rng(seed, "near values"))
     # Bursts leave many unknown outcomes: with equal values their check could take too long. Some checkers skip such keys.
     needs_distinct_values = has_bursts or not _NEED_DISTINCT_VALUES.isdisjoint(checker_names(case))
     if needs_distinct_values and "near_values" not in workload.options:

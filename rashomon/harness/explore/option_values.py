@@ -1,4 +1,4 @@
-"""The values that an exploration draws options from: faults list theirs in `FaultTraits.option_values`.
+"""Chooses option values at random. Faults, protocols and workloads list the possible values in their `traits`.
 
 Only options that the campaign doesn't state are drawn. A value that is listed twice is drawn twice as often. Some
 combinations aren't supported, such as a bridge of two replicas, or the leader of a protocol without one: then `draw_run` draws
@@ -19,47 +19,9 @@ from pydantic.fields import FieldInfo
 from rashomon.faults.schedule import subseed
 from rashomon.harness.spec import Named
 from rashomon.node.protocol import ProtocolOptions
-from rashomon.node.protocols import PROTOCOLS
+from rashomon.node.protocols import PROTOCOLS, protocol_traits
 
 OptionValues = Mapping[str, Sequence[Any]]
-
-MESSAGE_TYPES: Mapping[str, Sequence[str]] = {
-    "cached": ("poll", "holds", "grant", "callback", "released", "commit", "committed", "accept", "lease"),
-    "causal": ("updates", "heartbeat"),
-    "leased-primary": ("prevote", "prevoted", "vote", "voted", "append", "appended", "heartbeat"),
-    "log-shipping": ("update", "ok", "state", "heartbeat"),
-    "multi-paxos": ("prepare", "promise", "accept", "accepted", "commit", "fetch", "decrees", "heartbeat"),
-    "naive-two-phase": ("value", "ack", "commit", "behind", "state"),
-    "paxos": ("prepare", "prepare-ok", "accept", "accept-ok", "decide"),
-    "primary-backup": ("update", "ok", "state", "heartbeat"),
-    "quorum": ("ask", "copy", "forward", "store", "stored"),
-    "raft": ("prevote", "prevoted", "vote", "voted", "append", "appended", "heartbeat"),
-    "read-only-replicas": ("read", "answer", "change", "effects", "state"),
-    "two-phase-commit": ("prepare", "vote", "decide", "ask"),
-}
-"""Messages that may trigger faults, by protocol. Any message does, for a protocol that isn't listed."""
-
-RECORD_TYPES: Mapping[str, Sequence[str]] = {
-    "leased-primary": ("term", "entries"),
-    "log-shipping": ("view", "entry"),
-    "multi-paxos": ("promise", "accepted", "chosen"),
-    "naive-two-phase": ("acked", "committed"),
-    "paxos": ("promise", "accepted", "decided"),
-    "primary-backup": ("view", "entry"),
-    "quorum": ("numbered", "copy"),
-    "raft": ("term", "entries"),
-    "two-phase-commit": ("prepared", "decision"),
-}
-"""Records of the journal that may trigger faults, by protocol. Any record does, for a protocol that isn't listed."""
-
-PROTOCOL_SIZES: OptionValues = {
-    "compact_every": (2, 5, 20, 100),
-    "max_drift": (0.1, 0.3, 0.3),
-    "snapshot_every": (2, 5, 20, 100),
-    "window": (1, 2, 16),
-}
-"""Options of protocols that say how much or how often. No promise depends on them, as long as clocks drift less than
-`max_drift`."""
 
 SIZES = (1, 2, 2, 5, 5, 20, 100, 128, 256, 1000)
 """Small ones, which a short run exceeds, and those at which code often changes what it does."""
@@ -87,7 +49,7 @@ def describe_undrawn(protocol: str) -> str | None:
     undrawn = [
         name
         for name, field in model.model_fields.items()
-        if name not in said and name not in PROTOCOL_SIZES and _possible_values(field)
+        if name not in said and name not in protocol_traits(protocol).explored_values and _possible_values(field)
     ]
     if not undrawn:
         return None
@@ -111,55 +73,6 @@ def _is_valid(size: int, field: FieldInfo) -> bool:
     except ValidationError:
         return False
     return True
-
-
-_BUSY_KEYS: OptionValues = {"processes_per_key": (3, 3, 10, 10), "operations_per_key": (20, 300, 1000)}
-"""With many operations a key's log, set or queue gets longer than 128 or 256."""
-
-_TRANSACTIONS: OptionValues = {
-    "keys": (2, 5, 5, 10),
-    "steps": (2, 4, 4),
-    "read_only": (0.3, 0.3, 0.6),
-    "writes_per_key": (20, 50, 200),
-}
-
-WORKLOAD_OPTIONS: Mapping[str, OptionValues] = {
-    **dict.fromkeys(("counter", "log", "mailbox", "set"), _BUSY_KEYS),  # a busy lock may take minutes to check
-    **dict.fromkeys(("list-append", "rw-register"), _TRANSACTIONS),
-    "bank": {option: values for option, values in _TRANSACTIONS.items() if option != "steps"},
-    "queue": {**_BUSY_KEYS, "enqueue": (5.0, 5.0, 15.0)},
-    "register": {
-        "read": (1.0, 5.0, 5.0),
-        "write": (1.0, 3.0, 3.0),
-        "cas": (0.0, 2.0, 6.0),
-        "processes_per_key": (2, 3, 5, 10, 10),
-        "operations_per_key": (20, 100, 100),
-        "final_reads_per_key": (1, 3),
-        "readers": (0.0, 0.5, 0.5),
-    },
-}
-
-
-_NEAR: OptionValues = {"near_values": (0.0, 0.0, 0.0, 0.3)}
-
-MORE_WORKLOAD_OPTIONS: Mapping[str, OptionValues] = {
-    "register": _NEAR,
-    "auction": {
-        "processes_per_key": (3, 3, 10),
-        "operations_per_key": (5, 40, 300),
-        "auctions": (1, 4, 20),
-        "highest_bid": (3, 1000),  # of few bids many are equal, or one more
-    },
-    "causal": {"keys_at_once": (1, 3, 3, 10), "operations_per_key": (20, 100, 300)},
-    "counter": {"add": (2.0, 10.0), "largest": (1, 1, 3, 1000)},
-    "lock": {"operations_per_key": (5, 20, 20), "wrong_release": (0.05, 0.05, 0.3)},
-    "log": {"near_values": (0.0, 0.0, 0.0, 0.05), "append": (2.0, 2.0, 10.0)},
-    "mailbox": {**_NEAR, "send": (3.0, 3.0, 10.0), "mark": (2.0, 6.0)},
-    "queue": _NEAR,
-    "set": {**_NEAR, "add": (4.0, 4.0, 15.0), "remove": (1.0, 4.0)},
-    "write-once": {**_NEAR, "processes_per_key": (3, 3, 10), "operations_per_key": (2, 6, 20)},
-}
-"""Drawn apart from the other options, so that these stay the same."""
 
 
 def run_rng(seed: int, *names: object) -> random.Random:

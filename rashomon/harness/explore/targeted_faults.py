@@ -21,8 +21,6 @@ from typing import Any, cast
 
 from rashomon.faults.fault import RunContext
 from rashomon.harness.explore.option_values import (
-    MESSAGE_TYPES,
-    RECORD_TYPES,
     draw_options,
     is_free,
     log_uniform,
@@ -30,6 +28,7 @@ from rashomon.harness.explore.option_values import (
 )
 from rashomon.harness.fault_catalogue import FAULTS, ISOLATE_LEADER, fault_traits
 from rashomon.harness.spec import FaultChoice, FaultStream, Named, Trigger, TriggerEvent
+from rashomon.node.protocols import protocol_traits
 
 # Shares of the runs.
 SHARE_WITH_ISOLATED_LEADER = 0.3  # if the campaign has partitions
@@ -184,7 +183,8 @@ def _draw_triggered_faults(
 
 def possible_triggers(protocol: str) -> list[str]:
     """The events of a protocol that may trigger a fault: `send vote`, or `append term` for a record in the journal."""
-    messages, records = MESSAGE_TYPES.get(protocol, ("",)), RECORD_TYPES.get(protocol, ("",))
+    traits = protocol_traits(protocol)
+    messages, records = traits.trigger_messages or ("",), traits.trigger_records or ("",)
     pairs = [(event, kind) for event in ("send", "deliver") for kind in messages] + [
         ("append", kind) for kind in records
     ]

@@ -10,6 +10,7 @@ asks: the leader, if there is one.
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
@@ -30,7 +31,7 @@ from rashomon.harness.spec import (
 )
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.node.machines import MACHINES
-from rashomon.node.protocols import PROTOCOLS
+from rashomon.node.protocols import PROTOCOLS, protocol_traits
 
 FUNCTIONS = ("write", "read")
 NEAR_MS = 0.25  # one way within a data centre
@@ -78,30 +79,15 @@ class Cost:
         return (self.delays - 2) / 2
 
 
-_VARIANTS = (
-    Variant("primary-backup"),
-    Variant("primary-backup", {"replication": "async"}),
-    Variant("log-shipping"),
-    Variant("two-phase-commit"),
-    Variant("naive-two-phase", workload="write-once"),
-    Variant("paxos"),
-    Variant("multi-paxos"),
-    Variant("raft"),
-    Variant("leased-primary"),
-    Variant("quorum"),
-    Variant("read-only-replicas", {"balancer": "none"}, reads_from="n2"),
-    Variant("read-only-replicas", reads_from="n2"),
-    Variant("causal"),
-    Variant("partitioned", {"groups": "multi-paxos"}),
-)
-"""In the order of the lectures. A protocol that isn't here is measured with its defaults."""
-
-
 def variants_of(protocols: Iterable[str]) -> list[Variant]:
-    """Return what is measured of these protocols."""
-    names = dict.fromkeys(protocols)
-    listed = [variant for variant in _VARIANTS if variant.protocol in names]
-    return [*listed, *(Variant(name) for name in names if all(name != variant.protocol for variant in listed))]
+    """Return what is measured of these protocols, ordered by their `cost_rank`."""
+    traits = {name: protocol_traits(name) for name in protocols}
+    ranks = {name: math.inf if declared.cost_rank is None else declared.cost_rank for name, declared in traits.items()}
+    return [
+        Variant(name, variant.options, variant.workload, variant.reads_from)
+        for name in sorted(ranks, key=ranks.__getitem__)
+        for variant in traits[name].cost_variants
+    ]
 
 
 def measure_cost(variant: Variant, function: str, replicas: int) -> Cost:

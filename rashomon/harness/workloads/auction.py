@@ -13,6 +13,7 @@ from pydantic import Field
 
 from rashomon.harness.workloads.keyed import KeyedOptions, KeyedWorkload, choose_by_weight
 from rashomon.harness.workloads.odd_values import LARGE
+from rashomon.harness.workloads.workload import WorkloadTraits
 from rashomon.node.machine import Operation
 
 _WEIGHTS = {"register": 2.0, "open": 2.0, "bid": 5.0, "close": 1.0, "look": 2.0}
@@ -35,6 +36,14 @@ class Auction(KeyedWorkload):
     model = "auction"
     checkers = ("linearizable", "availability", "faults")
     Options = AuctionOptions
+    traits = WorkloadTraits(
+        more_option_values={
+            "processes_per_key": (3, 3, 10),
+            "operations_per_key": (5, 40, 300),
+            "auctions": (1, 4, 20),
+            "highest_bid": (3, 1000),  # of few bids many are equal, or one more
+        }
+    )
     options: AuctionOptions
 
     def plan(self, process: int, number: int) -> Operation:

@@ -18,7 +18,13 @@ from typing import Any
 
 from pydantic import Field
 
-from rashomon.harness.workloads.transactions import Step, TransactionOptions, TransactionWorkload
+from rashomon.harness.workloads.transactions import (
+    TRANSACTION_OPTION_VALUES,
+    Step,
+    TransactionOptions,
+    TransactionWorkload,
+)
+from rashomon.harness.workloads.workload import WorkloadTraits
 
 
 class BankOptions(TransactionOptions):
@@ -32,6 +38,9 @@ class Bank(TransactionWorkload):
     key_prefix = "a"
     checkers = ("bank", "isolation", "availability", "faults")
     Options = BankOptions
+    traits = WorkloadTraits(
+        option_values={option: values for option, values in TRANSACTION_OPTION_VALUES.items() if option != "steps"}
+    )
 
     def steps(self, rng: Random, is_read_only: bool) -> list[tuple[str, int]]:
         if is_read_only:

@@ -18,6 +18,7 @@ from rashomon.harness.checkers.causal_durability import find_missing_writes
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.operations import pair_events
 from rashomon.harness.workloads.keyed import KeyedOptions, KeyedWorkload, choose_by_weight
+from rashomon.harness.workloads.workload import WorkloadTraits
 from rashomon.node.machine import Operation
 
 
@@ -36,6 +37,7 @@ class Causal(KeyedWorkload):
     model = "register"
     checkers = ("causal", "convergent", "availability", "faults")
     Options = CausalWorkloadOptions
+    traits = WorkloadTraits(more_option_values={"keys_at_once": (1, 3, 3, 10), "operations_per_key": (20, 100, 300)})
     options: CausalWorkloadOptions
 
     def plan(self, process: int, number: int) -> Operation:

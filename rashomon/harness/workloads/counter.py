@@ -8,8 +8,9 @@ from __future__ import annotations
 
 from pydantic import Field
 
-from rashomon.harness.workloads.keyed import KeyedOptions, KeyedWorkload, choose_by_weight
+from rashomon.harness.workloads.keyed import BUSY_KEYS, KeyedOptions, KeyedWorkload, choose_by_weight
 from rashomon.harness.workloads.odd_values import LARGE
+from rashomon.harness.workloads.workload import WorkloadTraits
 from rashomon.node.machine import Operation
 
 _ODD_UNITS = (LARGE + 1, -LARGE - 1, 2**31, -1)
@@ -32,6 +33,9 @@ class Counter(KeyedWorkload):
     model = "counter"
     checkers = ("linearizable", "counter", "availability", "faults")
     Options = CounterOptions
+    traits = WorkloadTraits(
+        option_values=BUSY_KEYS, more_option_values={"add": (2.0, 10.0), "largest": (1, 1, 3, 1000)}
+    )
     options: CounterOptions
 
     def plan(self, process: int, number: int) -> Operation:

@@ -46,6 +46,11 @@ _ROUND = 10  # operations of a client; in each round its group visits one restin
 _VISIT = 2  # operations of a client on a resting key in one visit
 _RETURNS = 0.25  # share of the visits that go to a key of an earlier round
 
+BUSY_KEYS = {"processes_per_key": (3, 3, 10, 10), "operations_per_key": (20, 300, 1000)}
+"""Option values to explore. With many operations a key's log, set or queue gets longer than 128 or 256."""
+NEAR_VALUES = {"near_values": (0.0, 0.0, 0.0, 0.3)}
+"""Option values to explore: in one run of four, some written values are nearly equal."""
+
 
 class KeyedOptions(WorkloadOptions):
     processes_per_key: int = Field(default=3, ge=1, le=1_000_000, description="about how many clients share a key")

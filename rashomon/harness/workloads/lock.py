@@ -16,7 +16,7 @@ from typing import Any
 from pydantic import Field
 
 from rashomon.harness.workloads.keyed import KeyedOptions, KeyedWorkload
-from rashomon.harness.workloads.workload import Memory
+from rashomon.harness.workloads.workload import Memory, WorkloadTraits
 from rashomon.node.machine import Operation
 
 _FINAL_OWNER = "nobody"
@@ -41,6 +41,8 @@ class Lock(KeyedWorkload):
     model = "lock"
     checkers = ("linearizable", "lock", "availability", "faults")
     Options = LockOptions
+    # Not `BUSY_KEYS`: a busy lock may take minutes to check.
+    traits = WorkloadTraits(more_option_values={"operations_per_key": (5, 20, 20), "wrong_release": (0.05, 0.05, 0.3)})
     options: LockOptions
 
     def plan(self, process: int, number: int) -> Operation:

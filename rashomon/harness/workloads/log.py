@@ -9,7 +9,8 @@ from __future__ import annotations
 
 from pydantic import Field
 
-from rashomon.harness.workloads.keyed import KeyedOptions, KeyedWorkload, choose_by_weight
+from rashomon.harness.workloads.keyed import BUSY_KEYS, KeyedOptions, KeyedWorkload, choose_by_weight
+from rashomon.harness.workloads.workload import WorkloadTraits
 from rashomon.node.machine import Operation
 
 
@@ -30,6 +31,9 @@ class Log(KeyedWorkload):
     model = "log"
     checkers = ("linearizable", "availability", "faults")
     Options = LogOptions
+    traits = WorkloadTraits(
+        option_values=BUSY_KEYS, more_option_values={"near_values": (0.0, 0.0, 0.0, 0.05), "append": (2.0, 2.0, 10.0)}
+    )
     options: LogOptions
 
     def plan(self, process: int, number: int) -> Operation:

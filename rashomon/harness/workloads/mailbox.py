@@ -12,8 +12,8 @@ from typing import Any
 
 from pydantic import Field
 
-from rashomon.harness.workloads.keyed import KeyedOptions, KeyedWorkload, choose_by_weight
-from rashomon.harness.workloads.workload import Memory
+from rashomon.harness.workloads.keyed import BUSY_KEYS, NEAR_VALUES, KeyedOptions, KeyedWorkload, choose_by_weight
+from rashomon.harness.workloads.workload import Memory, WorkloadTraits
 from rashomon.node.machine import Operation
 
 _REMEMBERED = 10
@@ -38,6 +38,9 @@ class Mailbox(KeyedWorkload):
     model = "mailbox"
     checkers = ("mailbox", "linearizable", "availability", "faults")
     Options = MailboxOptions
+    traits = WorkloadTraits(
+        option_values=BUSY_KEYS, more_option_values={**NEAR_VALUES, "send": (3.0, 3.0, 10.0), "mark": (2.0, 6.0)}
+    )
     options: MailboxOptions
 
     def plan(self, process: int, number: int) -> Operation:

@@ -11,7 +11,8 @@ from __future__ import annotations
 
 from pydantic import Field
 
-from rashomon.harness.workloads.keyed import KeyedOptions, KeyedWorkload, choose_by_weight
+from rashomon.harness.workloads.keyed import BUSY_KEYS, NEAR_VALUES, KeyedOptions, KeyedWorkload, choose_by_weight
+from rashomon.harness.workloads.workload import WorkloadTraits
 from rashomon.node.machine import Operation
 
 
@@ -36,6 +37,7 @@ class Queue(KeyedWorkload):
     model = "queue"
     checkers = ("linearizable", "queue", "availability", "faults")
     Options = QueueOptions
+    traits = WorkloadTraits(option_values={**BUSY_KEYS, "enqueue": (5.0, 5.0, 15.0)}, more_option_values=NEAR_VALUES)
     options: QueueOptions
 
     def plan(self, process: int, number: int) -> Operation:

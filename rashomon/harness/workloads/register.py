@@ -29,10 +29,10 @@ from typing import Any, ClassVar, Self
 from pydantic import Field, SerializerFunctionWrapHandler, model_serializer, model_validator
 
 from rashomon.faults.randomness import random_share_for
-from rashomon.harness.workloads.keyed import KeyedOptions, KeyedWorkload, choose_by_weight
+from rashomon.harness.workloads.keyed import NEAR_VALUES, KeyedOptions, KeyedWorkload, choose_by_weight
 from rashomon.harness.workloads.odd_values import look_alike, near_value
 from rashomon.harness.workloads.pacing import client_of
-from rashomon.harness.workloads.workload import Memory
+from rashomon.harness.workloads.workload import Memory, WorkloadTraits
 from rashomon.node.machine import Operation
 
 NEVER_WRITTEN = 999_999
@@ -84,6 +84,18 @@ class Register(KeyedWorkload):
     model = "register"
     checkers = ("linearizable", "availability", "faults")
     Options = RegisterOptions
+    traits = WorkloadTraits(
+        option_values={
+            "read": (1.0, 5.0, 5.0),
+            "write": (1.0, 3.0, 3.0),
+            "cas": (0.0, 2.0, 6.0),
+            "processes_per_key": (2, 3, 5, 10, 10),
+            "operations_per_key": (20, 100, 100),
+            "final_reads_per_key": (1, 3),
+            "readers": (0.0, 0.5, 0.5),
+        },
+        more_option_values=NEAR_VALUES,
+    )
     options: RegisterOptions
 
     def plan(self, process: int, number: int) -> Operation:

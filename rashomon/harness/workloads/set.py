@@ -14,9 +14,9 @@ from typing import Any
 
 from pydantic import Field
 
-from rashomon.harness.workloads.keyed import KeyedOptions, KeyedWorkload, choose_by_weight
+from rashomon.harness.workloads.keyed import BUSY_KEYS, NEAR_VALUES, KeyedOptions, KeyedWorkload, choose_by_weight
 from rashomon.harness.workloads.odd_values import look_alike, near_value
-from rashomon.harness.workloads.workload import Memory
+from rashomon.harness.workloads.workload import Memory, WorkloadTraits
 from rashomon.node.machine import Operation
 
 _REMEMBERED = 20
@@ -42,6 +42,9 @@ class Set(KeyedWorkload):
     model = "set"
     checkers = ("linearizable", "set", "availability", "faults")
     Options = SetOptions
+    traits = WorkloadTraits(
+        option_values=BUSY_KEYS, more_option_values={**NEAR_VALUES, "add": (4.0, 4.0, 15.0), "remove": (1.0, 4.0)}
+    )
     options: SetOptions
 
     def plan(self, process: int, number: int) -> Operation:

@@ -35,7 +35,7 @@ from rashomon.faults.randomness import random_share_for, shared_rng_for
 from rashomon.harness.checkers.isolation.durability import find_missing_writes, keys_with_unseen_appends
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.operations import TRANSACTION
-from rashomon.harness.workloads.workload import FinalOperation, Memory, Workload, WorkloadOptions
+from rashomon.harness.workloads.workload import FinalOperation, Memory, Workload, WorkloadOptions, WorkloadTraits
 from rashomon.node.machine import Operation
 
 Step = list[Any]
@@ -49,6 +49,14 @@ _MOST_READ = 20
 _EARLIER_KEYS_FACTOR = 100
 _KEYS_AT_ONCE = 5
 """How many keys a transaction reads when all faults are healed."""
+
+TRANSACTION_OPTION_VALUES: Mapping[str, Sequence[Any]] = {
+    "keys": (2, 5, 5, 10),
+    "steps": (2, 4, 4),
+    "read_only": (0.3, 0.3, 0.6),
+    "writes_per_key": (20, 50, 200),
+}
+"""Option values to explore."""
 
 
 class TransactionOptions(WorkloadOptions):
@@ -212,6 +220,7 @@ class ListAppend(TransactionWorkload):
     name = "list-append"
     summary = "Transactions that read lists and append values to them: the reads show the order of all writes."
     checkers = ("isolation", "availability", "faults")
+    traits = WorkloadTraits(option_values=TRANSACTION_OPTION_VALUES)
 
     def steps(self, rng: Random, is_read_only: bool) -> list[tuple[str, int]]:
         if is_read_only:
@@ -227,6 +236,7 @@ class RwRegister(TransactionWorkload):
     name = "rw-register"
     summary = "Transactions that read and write registers."
     checkers = ("isolation", "availability", "faults")
+    traits = WorkloadTraits(option_values=TRANSACTION_OPTION_VALUES)
 
     class Options(TransactionOptions):
         values_in_older_runs: ClassVar[Mapping[str, Any]] = {"resting_writes": 0.0}

@@ -18,6 +18,7 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import dataclass, field
 from typing import Any, ClassVar, NamedTuple
 
 from pydantic import BaseModel, ConfigDict
@@ -36,6 +37,17 @@ class WorkloadOptions(BaseModel):
     """The base class of options. Every field has a default and a description."""
 
     model_config = ConfigDict(extra="forbid", frozen=True)
+
+
+@dataclass(frozen=True, kw_only=True)
+class WorkloadTraits:
+    """How to explore a workload. Assign it to the class attribute `traits`; subclasses do not inherit it."""
+
+    option_values: Mapping[str, Sequence[Any]] = field(default_factory=dict)
+    """The values that an exploration chooses from for each option that the campaign does not set. A value that is listed
+    twice is chosen twice as often."""
+    more_option_values: Mapping[str, Sequence[Any]] = field(default_factory=dict)
+    """The same with a separate random source, so that an entry here does not change what a seed gets of `option_values`."""
 
 
 class FinalOperation(NamedTuple):
@@ -61,6 +73,8 @@ class Workload(ABC):
     checkers: ClassVar[tuple[str, ...]]
     """The checkers of its histories, unless the campaign names others."""
     Options: ClassVar[type[WorkloadOptions]] = WorkloadOptions
+    traits: ClassVar[WorkloadTraits] = WorkloadTraits()
+    """The option values that `rashomon explore` randomizes. Subclasses do not inherit traits."""
 
     def __init__(self, options: WorkloadOptions, clients: int, seed: int) -> None:
         """`clients` is how many work at the same time."""

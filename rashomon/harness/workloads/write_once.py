@@ -9,7 +9,8 @@ from __future__ import annotations
 
 from pydantic import Field
 
-from rashomon.harness.workloads.keyed import KeyedOptions, KeyedWorkload, choose_by_weight
+from rashomon.harness.workloads.keyed import NEAR_VALUES, KeyedOptions, KeyedWorkload, choose_by_weight
+from rashomon.harness.workloads.workload import WorkloadTraits
 from rashomon.node.machine import Operation
 
 
@@ -29,6 +30,9 @@ class WriteOnce(KeyedWorkload):
     model = "write-once"
     checkers = ("linearizable", "availability", "faults")
     Options = WriteOnceOptions
+    traits = WorkloadTraits(
+        more_option_values={**NEAR_VALUES, "processes_per_key": (3, 3, 10), "operations_per_key": (2, 6, 20)}
+    )
     options: WriteOnceOptions
 
     def plan(self, process: int, number: int) -> Operation:

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from rashomon.node.registry import Registry
+from rashomon.node.registry import Registry, UnknownName, declared_traits
+from rashomon.node.traits import ProtocolTraits
 
 PROTOCOLS = Registry(
     "system",
@@ -24,3 +25,11 @@ PROTOCOLS = Registry(
     groups=("rashomon.protocols", "rashomon.systems"),
 )
 """By name. A protocol of your own is named as `package.module:Class`."""
+
+
+def protocol_traits(name: str) -> ProtocolTraits:
+    """Return the traits of a protocol, and import its class if necessary. An unknown name has the default traits."""
+    try:
+        return declared_traits(PROTOCOLS[name], ProtocolTraits)
+    except UnknownName:
+        return ProtocolTraits()

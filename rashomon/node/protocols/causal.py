@@ -59,6 +59,7 @@ from rashomon.node.machine import Machine
 from rashomon.node.observations import Agreed, is_state_compared
 from rashomon.node.protocol import Io, Message, Outcome, ProtocolOptions, Record, Request, Status, replica_number
 from rashomon.node.protocols.record_counting import RecordCountingProtocol
+from rashomon.node.traits import ProtocolTraits
 
 ONE_UPDATE = "an update's number names one update"
 ALL_CAUSES = "an update depends on all that its writer had"
@@ -120,6 +121,7 @@ class Causal(RecordCountingProtocol):
     Options = CausalOptions
     invariants_class = "rashomon.harness.invariants.causal:CausalInvariants"
     background_messages = frozenset({"heartbeat"})
+    traits = ProtocolTraits(trigger_messages=("updates", "heartbeat"), cost_rank=110)
     message_templates = {"state": "the state after {vector}"}
 
     options: CausalOptions

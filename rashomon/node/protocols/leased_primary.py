@@ -60,6 +60,7 @@ from pydantic import Field, model_validator
 from rashomon.node.machine import Machine
 from rashomon.node.protocol import Io, Message, Outcome, Record, Request, Status
 from rashomon.node.protocols.raft import Raft, RaftOptions
+from rashomon.node.traits import ProtocolTraits
 
 
 class LeasedPrimaryOptions(RaftOptions):
@@ -107,6 +108,11 @@ class LeasedPrimary(Raft):
     leader_role = "primary"
     Options = LeasedPrimaryOptions
     invariants_class = "rashomon.harness.invariants.leased_primary:LeasedPrimaryInvariants"
+    traits = ProtocolTraits(
+        trigger_messages=("prevote", "prevoted", "vote", "voted", "append", "appended", "heartbeat"),
+        trigger_records=("term", "entries"),
+        cost_rank=80,
+    )
 
     options: LeasedPrimaryOptions
 

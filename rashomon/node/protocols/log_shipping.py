@@ -45,6 +45,9 @@ from rashomon.node.machine import Machine
 from rashomon.node.protocol import Io, Message, Record, Status
 from rashomon.node.protocols.client_table import ClientTable
 from rashomon.node.protocols.primary_backup import PrimaryBackup, PrimaryBackupOptions, View
+from rashomon.node.traits import ProtocolTraits, ProtocolVariant
+
+_CHECKPOINT_EVERY = 30  # writes, for the cold standby in `rashomon availability`
 
 
 class LogShippingOptions(PrimaryBackupOptions):
@@ -71,6 +74,21 @@ class LogShipping(PrimaryBackup):
         "acknowledged is in the log on every backup's disk, and is replayed before a backup becomes primary"
     )
     Options = LogShippingOptions
+    traits = ProtocolTraits(
+        trigger_messages=("update", "ok", "state", "heartbeat"),
+        trigger_records=("view", "entry"),
+        cost_rank=20,
+        availability_variants=(
+            ProtocolVariant(label="hot"),
+            ProtocolVariant(
+                {"passive": True, "compact_every": _CHECKPOINT_EVERY}, label="cold", cycle_seconds=_CHECKPOINT_EVERY
+            ),
+        ),
+        availability_note=(
+            "A hot standby loses {0} s a year, a cold one {1} s: "
+            f"it first replays up to {_CHECKPOINT_EVERY} writes, each in {{replay_seconds:g}} s (--replay)."
+        ),
+    )
 
     options: LogShippingOptions
 

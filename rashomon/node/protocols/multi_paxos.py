@@ -89,6 +89,7 @@ from rashomon.node.protocols.client_table import ClientTable
 from rashomon.node.protocols.detector import Detector, DetectorOptions
 from rashomon.node.protocols.member_change import PendingMemberChange
 from rashomon.node.protocols.pending import PendingRequests
+from rashomon.node.traits import ProtocolTraits
 
 Ballot = tuple[int, int]
 """Round, then the number of the replica that owns it."""
@@ -180,6 +181,11 @@ class MultiPaxos(Protocol):
     Options = MultiPaxosOptions
     invariants_class = "rashomon.harness.invariants.multi_paxos:MultiPaxosInvariants"
     background_messages = frozenset({"heartbeat"})
+    traits = ProtocolTraits(
+        trigger_messages=("prepare", "promise", "accept", "accepted", "commit", "fetch", "decrees", "heartbeat"),
+        trigger_records=("promise", "accepted", "chosen"),
+        cost_rank=60,
+    )
     message_templates = {
         "prepare": "prepare ballot {ballot:pair}",
         "promise": (

@@ -54,6 +54,7 @@ from rashomon.node.protocol import Io, Message, Outcome, Record, Request, Status
 from rashomon.node.protocols.client_table import ClientTable
 from rashomon.node.protocols.detector import Detector, DetectorOptions
 from rashomon.node.protocols.record_counting import RecordCountingProtocol
+from rashomon.node.traits import ProtocolTraits, ProtocolVariant
 
 ONE_VALUE = "a slot holds one value"
 
@@ -105,6 +106,16 @@ class NaiveTwoPhase(RecordCountingProtocol):
     tolerates = "none for certain"
     roles = ("leader", "follower")
     leader_role = "leader"
+    traits = ProtocolTraits(
+        trigger_messages=("value", "ack", "commit", "behind", "state"),
+        trigger_records=("acked", "committed"),
+        cost_rank=40,
+        cost_variants=(ProtocolVariant(workload="write-once"),),
+        harmless_bugs=dict.fromkeys(
+            ("replies-before-sync", "sync-skipped"),
+            "what a backup has written is needed only if the coordinator crashes",
+        ),
+    )
     """The coordinator."""
     progresses_with = "all"  # a majority would do, but not without the coordinator
     Options = NaiveTwoPhaseOptions

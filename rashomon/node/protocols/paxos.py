@@ -63,6 +63,7 @@ from rashomon.node.machine import Machine
 from rashomon.node.observations import Exclusive
 from rashomon.node.protocol import Io, Message, Outcome, ProtocolOptions, Record, Request, Status, replica_number
 from rashomon.node.protocols.record_counting import RecordCountingProtocol
+from rashomon.node.traits import ProtocolTraits
 
 Number = tuple[int, int]
 """A count, then the number of the replica that proposes."""
@@ -149,6 +150,12 @@ class Paxos(RecordCountingProtocol):
     invariants_class = "rashomon.harness.invariants.paxos:PaxosInvariants"
     machines = {"write-once": frozenset({"read", "write"})}
     machines_reason = "each key is one decision, once and for ever"
+    traits = ProtocolTraits(
+        trigger_messages=("prepare", "prepare-ok", "accept", "accept-ok", "decide"),
+        trigger_records=("promise", "accepted", "decided"),
+        cost_rank=50,
+        harmless_bugs={"retried-under-new-name": "the value is decided once, so a repeated operation changes nothing"},
+    )
     message_templates = {
         "prepare": "prepare {n:pair} for {key}",
         "prepare-ok": "prepare-ok {n:pair} for {key}; accepted so far: {v_a:request}, under {n_a:pair}",

@@ -119,6 +119,7 @@ from rashomon.node.protocols.client_table import ClientTable
 from rashomon.node.protocols.detector import Detector, DetectorOptions
 from rashomon.node.protocols.member_change import PendingMemberChange
 from rashomon.node.protocols.record_counting import RecordCountingProtocol
+from rashomon.node.traits import ProtocolTraits, ProtocolVariant
 
 # The invariants.
 VIEW = "a replica never goes back to an earlier view"
@@ -249,6 +250,12 @@ class PrimaryBackup(RecordCountingProtocol):
     Options = PrimaryBackupOptions
     invariants_class = "rashomon.harness.invariants.primary_backup:PrimaryBackupInvariants"
     background_messages = frozenset({"heartbeat"})
+    traits = ProtocolTraits(
+        trigger_messages=("update", "ok", "state", "heartbeat"),
+        trigger_records=("view", "entry"),
+        cost_rank=10,
+        cost_variants=(ProtocolVariant(), ProtocolVariant({"replication": "async"})),
+    )
     message_templates = {
         "update": "update {first} and on: {entries:updates}",
         "ok": "ok: on disk up to update {applied}",

@@ -55,6 +55,7 @@ from pydantic import Field
 from rashomon.node.machine import Machine, Operation
 from rashomon.node.protocol import Io, Message, Outcome, ProtocolOptions, Record, Request, Status, replica_number
 from rashomon.node.protocols.record_counting import RecordCountingProtocol
+from rashomon.node.traits import ProtocolTraits
 
 Version = tuple[int, int]
 """A counter, then the number of the replica that wrote."""
@@ -141,6 +142,11 @@ class Quorum(RecordCountingProtocol):
     invariants_class = "rashomon.harness.invariants.quorum:QuorumInvariants"
     machines = {"kv": frozenset({"read", BLIND})}
     machines_reason = "whatever depends on what is there already would need agreement"
+    traits = ProtocolTraits(
+        trigger_messages=("ask", "copy", "forward", "store", "stored"),
+        trigger_records=("numbered", "copy"),
+        cost_rank=90,
+    )
     message_templates = {
         "ask": "ask: what is {key}, and in which version?",
         "copy": ("copy of {key}: {copy:versioned-value}", "copy: {copy:versioned-value}"),

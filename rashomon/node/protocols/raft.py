@@ -124,6 +124,7 @@ from rashomon.node.protocols.client_table import ClientTable
 from rashomon.node.protocols.pending import PendingRequests
 from rashomon.node.protocols.raft_log import Entry, RaftLog
 from rashomon.node.protocols.raft_members import ChangesMembers, InFlight, Progress
+from rashomon.node.traits import ProtocolTraits
 
 # The invariants.
 TERM = "a term never goes back"
@@ -198,6 +199,11 @@ class Raft(ChangesMembers):
     Options = RaftOptions
     invariants_class = "rashomon.harness.invariants.raft:RaftInvariants"
     background_messages = frozenset({"heartbeat", "alive"})
+    traits = ProtocolTraits(
+        trigger_messages=("prevote", "prevoted", "vote", "voted", "append", "appended", "heartbeat"),
+        trigger_records=("term", "entries"),
+        cost_rank=70,
+    )
     message_templates = {
         "prevote": "prevote: could I win term {stands}? my log ends with entry {last_index} of term {last_term}",
         "prevoted": "prevoted for term {stands}: {granted:yes-or-no}",

@@ -70,6 +70,7 @@ from rashomon.node.protocol import SERVER, SPARE, Io, Message, Outcome, Record, 
 from rashomon.node.protocols.client_table import ClientTable
 from rashomon.node.protocols.detector import Detector, DetectorOptions
 from rashomon.node.protocols.record_counting import RecordCountingProtocol
+from rashomon.node.traits import ProtocolTraits, ProtocolVariant
 
 ONE_UPDATE = "an update's number names one update"
 SAME_STATE = "replicas that have as many updates are equal"
@@ -169,6 +170,12 @@ class ReadOnlyReplicas(RecordCountingProtocol):
     tolerates = "all copies but one; of the origin, nothing is lost and no change goes on"
     roles = ("primary", "copy", BALANCER)
     leader_role = "primary"
+    traits = ProtocolTraits(
+        trigger_messages=("read", "answer", "change", "effects", "state"),
+        cost_rank=100,
+        cost_variants=(ProtocolVariant({"balancer": "none"}, reads_from="n2"), ProtocolVariant(reads_from="n2")),
+        options_for_bugs={"retried-under-new-name": {"spread": "pull"}},
+    )
     """The origin."""
     progresses_with = "all"
     Options = ReadOnlyReplicasOptions

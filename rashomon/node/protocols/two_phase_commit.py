@@ -63,6 +63,7 @@ from rashomon.node.observations import Agreed, is_state_compared
 from rashomon.node.protocol import Io, Message, Outcome, ProtocolOptions, Record, Request, Status
 from rashomon.node.protocols.client_table import ClientTable
 from rashomon.node.protocols.record_counting import RecordCountingProtocol
+from rashomon.node.traits import ProtocolTraits
 
 ONE_OPERATION = "a transaction's number names one operation"
 ONE_OUTCOME = "a transaction is committed by all or by none"
@@ -128,6 +129,9 @@ class TwoPhaseCommit(RecordCountingProtocol):
     progresses_with = "all"
     Options = TwoPhaseCommitOptions
     invariants_class = "rashomon.harness.invariants.two_phase_commit:TwoPhaseCommitInvariants"
+    traits = ProtocolTraits(
+        trigger_messages=("prepare", "vote", "decide", "ask"), trigger_records=("prepared", "decision"), cost_rank=30
+    )
     message_templates = {
         "prepare": "prepare transaction {number}: {request:request}",
         "vote": "vote: transaction {number} may commit",

@@ -17,23 +17,11 @@ from rashomon.harness.explore.draw_run import without_seed
 from rashomon.harness.fault_catalogue import built_in_faults
 from rashomon.harness.spec import ExploreSpec, FaultChoice, NemesisSpec, RunSpec
 from rashomon.node.bugs import Bug, bugs_of
-from rashomon.node.protocols import PROTOCOLS
+from rashomon.node.protocols import PROTOCOLS, protocol_traits
 from rashomon.node.registry import UnknownName, unknown_name
 
 TOLERANCE = Path(__file__).with_name("tolerance.yaml")
 """A campaign whose cases say which faults each protocol promises to survive, and which it doesn't."""
-
-HARMLESS_IN = {
-    ("naive-two-phase", "replies-before-sync"): "what a backup has written is needed only if the coordinator crashes",
-    ("naive-two-phase", "sync-skipped"): "what a backup has written is needed only if the coordinator crashes",
-    ("paxos", "retried-under-new-name"): "the value is decided once, so a repeated operation changes nothing",
-}
-"""Bugs of `node/bugs/host.py` that this one protocol survives, and why. `Bug.harmless` marks those that all survive."""
-
-OPTIONS_FOR_BUG: dict[tuple[str, str], dict[str, Any]] = {
-    ("read-only-replicas", "retried-under-new-name"): {"spread": "pull"},
-}
-"""Options that a protocol needs for a bug of `node/bugs/host.py` to have an effect."""
 
 FEW_REPLICAS = [3, 3, 3]  # added to the sizes to draw from: in small clusters triggered faults do harm more often
 
@@ -162,7 +150,7 @@ def _all_cases() -> Iterator[Case]:
             yield Case(spec.system.name, "correct", spec.nemesis.name if is_another else "", spec)
     for protocol, specs in promised.items():
         for name, bug in bugs_of(protocol).items():
-            options = {**bug.needs_options, **OPTIONS_FOR_BUG.get((protocol, name), {})}
+            options = {**bug.needs_options, **protocol_traits(protocol).options_for_bugs.get(name, {})}
             fitting = [spec for spec in specs if options.items() <= spec.system.options.items()]
             yield _add_bug(max(fitting or specs, key=partial(_count_faults, bug.shows_under)), name, bug)
 
@@ -171,7 +159,7 @@ def _add_bug(spec: RunSpec, name: str, bug: type[Bug]) -> Case:
     """The case of a correct protocol, with the bug switched on."""
     options = {**spec.system.options, **bug.needs_options, **bug.shows_with}
     protocol = spec.system.model_copy(update={"bugs": [name], "options": options})
-    is_harmless = bug.harmless or (spec.system.name, name) in HARMLESS_IN
+    is_harmless = bug.harmless or name in protocol_traits(spec.system.name).harmless_bugs
     changes: dict[str, object] = {
         "system": protocol,
         "case": f"{spec.system.name} {name}",

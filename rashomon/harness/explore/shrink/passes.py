@@ -16,7 +16,6 @@ from dataclasses import dataclass
 from itertools import combinations
 from typing import Any
 
-from rashomon.harness.explore.option_values import PROTOCOL_SIZES
 from rashomon.harness.explore.shrink.ddmin import minimize
 from rashomon.harness.explore.shrink.scenario_edits import (
     change_times,
@@ -36,7 +35,6 @@ from rashomon.harness.explore.shrink.scenario_edits import (
 from rashomon.harness.explore.shrink.to_scenario import delays_as_messages
 from rashomon.harness.explore.shrink.variations import (
     SMALL_SIZES,
-    SNAPSHOT_OPTIONS,
     perturb,
     snapshot_options_of,
     with_option,
@@ -45,7 +43,7 @@ from rashomon.harness.explore.simulate_and_check import RunFinding, findings_of
 from rashomon.harness.fault_catalogue import fault_traits
 from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec import ClientsSpec, RunSpec, ScenarioFault, ScenarioSpec, SimulationSpec
-from rashomon.node.protocols import PROTOCOLS
+from rashomon.node.protocols import PROTOCOLS, protocol_traits
 
 EXTRA_SECONDS = 5.0
 """How long something that a result needs may take when the time is up. A run that can be read takes a fraction of a second."""
@@ -472,8 +470,9 @@ class Shrinker:
     def _default_sizes(self) -> None:
         """Set sizes of the protocol, such as how often it makes a snapshot, to their defaults."""
         defaults = PROTOCOLS[self.smallest.system.name].Options().model_dump(mode="json")
+        sizes = protocol_traits(self.smallest.system.name).explored_values
         for name, value in self.smallest.system.options.items():
-            is_size = name in (*PROTOCOL_SIZES, *SNAPSHOT_OPTIONS) and name not in self.smallest.system.stated
+            is_size = name in sizes and name not in self.smallest.system.stated
             if is_size and value != defaults.get(name, value):
                 self._try(system=with_option(self.smallest, name, defaults[name]).system)
 

@@ -8,12 +8,12 @@ from __future__ import annotations
 
 import math
 import statistics
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
 from rashomon.harness.errors import BadInput
-from rashomon.harness.spec import is_described
+from rashomon.harness.spec import Named, is_described
 from rashomon.harness.studies.availability.failures import Episode, Failures
 from rashomon.harness.studies.availability.outages import (
     CAUSES,
@@ -24,18 +24,10 @@ from rashomon.harness.studies.availability.outages import (
     measure,
 )
 from rashomon.node.protocol import Protocol
-from rashomon.node.protocols import PROTOCOLS
+from rashomon.node.protocols import PROTOCOLS, protocol_traits
 from rashomon.node.registry import UnknownName
 
 YEAR_SECONDS = 365 * 86_400
-CHECKPOINT_EVERY = 30  # writes, of which the client sends one a second
-
-HOT_STANDBY = AvailabilityVariant("log-shipping, hot", "log-shipping")
-COLD_STANDBY = AvailabilityVariant(
-    "log-shipping, cold", "log-shipping", {"passive": True, "compact_every": CHECKPOINT_EVERY}, CHECKPOINT_EVERY
-)
-_VARIANTS = {"log-shipping": (HOT_STANDBY, COLD_STANDBY)}
-"""Every other protocol has one row, with its default options."""
 
 
 @dataclass(frozen=True)
@@ -80,8 +72,28 @@ def variants_of(systems: Iterable[str]) -> list[AvailabilityVariant]:
         if not (isinstance(found, type) and issubclass(found, Protocol)):
             raise BadInput(f"--system {name}: only protocols can be simulated: name one such as raft")
         machine_for(name)
-        variants += _VARIANTS.get(name) or [AvailabilityVariant(name, name)]
+        variants += _declared_variants(name)
     return variants
+
+
+def _declared_variants(protocol: str) -> list[AvailabilityVariant]:
+    variants = []
+    for variant in protocol_traits(protocol).availability_variants:
+        with_options = str(Named(name=protocol, options=dict(variant.options)))
+        title = f"{protocol}, {variant.label}" if variant.label else with_options if variant.options else protocol
+        variants.append(AvailabilityVariant(title, protocol, variant.options, variant.cycle_seconds))
+    return variants
+
+
+def protocol_notes(
+    variants: Iterable[AvailabilityVariant], seconds_by_title: Mapping[str, str], replay_seconds: float
+) -> Iterator[str]:
+    """Yield the `availability_note` of each protocol that has one, if all its variants were measured."""
+    for protocol in dict.fromkeys(variant.protocol for variant in variants):
+        note = protocol_traits(protocol).availability_note
+        seconds = [seconds_by_title.get(variant.title) for variant in _declared_variants(protocol)]
+        if note and None not in seconds:
+            yield note.format(*seconds, replay_seconds=replay_seconds)
 
 
 def estimate(variant: AvailabilityVariant, failures: Failures, kills: int, replay_seconds: float) -> Estimate:

@@ -71,6 +71,7 @@ from rashomon.node.protocols.cached.server import CacheServer
 from rashomon.node.protocols.cached.store import Store
 from rashomon.node.protocols.group import Group, GroupHost, GroupIo
 from rashomon.node.protocols.multi_paxos import MultiPaxos
+from rashomon.node.traits import ProtocolTraits
 
 CACHE = "cache"
 """The part of replicas that are never the server."""
@@ -121,6 +122,9 @@ class Cached(GroupHost):
     machines = {"transactions": frozenset({"transaction"})}
     machines_reason = "it has to know which keys an operation reads and writes"
     background_messages = frozenset({"heartbeat", "renew", "lease"})
+    traits = ProtocolTraits(
+        trigger_messages=("poll", "holds", "grant", "callback", "released", "commit", "committed", "accept", "lease")
+    )
     message_templates = _TEMPLATES
 
     server_class: ClassVar[type[CacheServer]] = CacheServer

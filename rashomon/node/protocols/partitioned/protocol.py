@@ -90,6 +90,7 @@ from rashomon.node.protocols.partitioned.placement import (
 )
 from rashomon.node.protocols.partitioned.requests import ClientRequests
 from rashomon.node.protocols.partitioned.views import MapCommands
+from rashomon.node.traits import ProtocolTraits, ProtocolVariant
 
 TICK_SECONDS = 0.1
 
@@ -136,6 +137,7 @@ class Partitioned(GroupHost):
     machines = {"transactions": frozenset({"transaction"})}
     machines_reason = "it has to know which keys an operation reads and writes"
     background_messages = frozenset({"heartbeat", "alive", "ask-map", "map"})
+    traits = ProtocolTraits(cost_rank=120, cost_variants=(ProtocolVariant({"groups": "multi-paxos"}),))
     message_templates = _templates()
 
     group_state: ClassVar[type[GroupState]] = GroupState
