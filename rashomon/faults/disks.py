@@ -31,7 +31,7 @@ class DiskFault(Fault):
     options: TargetOptions
 
     def unsupported_reason(self, run: RunContext) -> str | None:
-        if run.cluster != "simulated":
+        if not run.cluster_kind.controls_disks:
             if run.can_be_simulated:
                 advice = "use `cluster: simulated`, or the fault kill or pause"
             elif run.is_attached:

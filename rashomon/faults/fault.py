@@ -27,6 +27,7 @@ from typing import Any, ClassVar
 from pydantic import BaseModel, ConfigDict
 
 from rashomon.faults.cluster import SPARE, Link
+from rashomon.faults.cluster_kinds import CLUSTER_KINDS, ClusterKind
 from rashomon.faults.context import FaultContext
 from rashomon.faults.traits import FaultTraits
 
@@ -65,6 +66,13 @@ class RunContext:
     """Whether the system also runs on a simulated cluster. Advice must not name one otherwise."""
     is_described: bool = False
     """Whether the system is described in a YAML file, with a client of its own."""
+    membership_requirements: str = ""
+    """What the user has to provide so that members can change. Empty if the user cannot enable that."""
+
+    @property
+    def cluster_kind(self) -> ClusterKind:
+        """What the cluster can do."""
+        return CLUSTER_KINDS[self.cluster]
 
     @property
     def members(self) -> tuple[str, ...]:

@@ -55,11 +55,8 @@ class MembershipFault(Fault):
     """Whether the replica leaves, or joins, when the fault is injected."""
 
     def unsupported_reason(self, run: RunContext) -> str | None:
-        if not run.changes_members and run.is_described:
-            return (
-                f"{self.name}: the members of {run.system} can't change: that needs a description with `run`, and a client "
-                "class with the methods `members()`, `join(name)` and `leave(name)`"
-            )
+        if not run.changes_members and run.membership_requirements:
+            return f"{self.name}: the members of {run.system} can't change: that needs {run.membership_requirements}"
         if not run.changes_members:
             return (
                 f"{self.name}: the members of {run.system} can't change: use a system whose members can, "

@@ -55,7 +55,7 @@ class MessageFault(Fault):
     """The effect on a message, to follow a share: `10% of messages lost`."""
 
     def unsupported_reason(self, run: RunContext) -> str | None:
-        if run.cluster != "simulated":
+        if not run.cluster_kind.controls_messages:
             return (
                 f"{self.name}: the proxies of a {run.cluster} cluster carry bytes and can't single out messages: "
                 f"use {'`cluster: simulated`, or ' * run.can_be_simulated}the fault partition, latency or reset"

@@ -19,7 +19,7 @@ class PacketFault(MessageFault):
     noun = "packets"
 
     def unsupported_reason(self, run: RunContext) -> str | None:
-        if run.cluster != "local" or not run.hits_packets:
+        if not (run.cluster_kind.runs_on_this_machine and run.hits_packets):
             return (
                 f"{self.name}: replicas of {run.system} have no networks of their own here, in which it could hit packets: "
                 "use the fault latency or reset, or see `rashomon doctor`"

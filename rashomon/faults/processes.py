@@ -101,7 +101,7 @@ class Kill(ProcessFault):
     )
 
     def unsupported_reason(self, run: RunContext) -> str | None:
-        if self.options.power and (run.cluster == "docker" or not run.records_syncs):
+        if self.options.power and not (run.cluster_kind.can_lose_unsynced_writes and run.records_syncs):
             return (
                 f"{self.name}: it isn't known what {run.system} has synced in a {run.cluster} cluster: leave out `power`, "
                 "or use `cluster: local` with a shipped protocol, or a system that is described with `run`"
@@ -175,7 +175,7 @@ class Wipe(ProcessFault):
     )
 
     def unsupported_reason(self, run: RunContext) -> str | None:
-        if self.options.unnoticed and run.cluster != "simulated":
+        if self.options.unnoticed and not run.cluster_kind.controls_disks:
             other = ", or use `cluster: simulated`" if run.can_be_simulated else ""
             return f"{self.name}: only simulated replicas don't notice that: leave out `unnoticed`{other}"
         return super().unsupported_reason(run)

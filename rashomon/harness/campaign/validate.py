@@ -12,6 +12,7 @@ from typing import Any
 
 from pydantic import BaseModel, ValidationError
 
+from rashomon.faults.cluster_kinds import CLUSTER_KINDS
 from rashomon.faults.fault import Fault, RunContext
 from rashomon.harness.campaign.defaults import called_functions, can_serve, functions_of, workload_options
 from rashomon.harness.checkers import CHECKERS
@@ -33,8 +34,6 @@ from rashomon.harness.spec import (
     short_name,
 )
 from rashomon.harness.systems.by_name import make_system
-from rashomon.harness.systems.described import DescribedSystem
-from rashomon.harness.systems.shipped_replicas import ShippedReplicas
 from rashomon.harness.systems.system import System
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.harness.workloads.workload import Workload
@@ -160,7 +159,7 @@ def check_system(name: str, options: Mapping[str, Any], bugs: Any) -> System:
     check_options(system.Options, "system", name, options, more=["bugs"])
     if not isinstance(bugs, list) or not all(isinstance(bug, str) for bug in bugs):
         raise validation_error("`bugs` is a list of names such as [sync-skipped]: see `rashomon list bugs`", "bugs")
-    if bugs and isinstance(system, DescribedSystem):
+    if bugs and not system.accepts_seeded_bugs:
         raise validation_error(f"{name} has no seeded bugs: only shipped protocols have", "bugs")
     try:
         if bugs:
@@ -230,23 +229,23 @@ def check_options(
 
 def check_client(system: System, workload: Named, is_stated: bool, *place: str | int) -> None:
     """Refuse a described system whose client can't do what the workload asks for, as far as its file shows that."""
-    if not isinstance(system, DescribedSystem):
+    if (client := system.client_interface) is None:
         return
-    if system.methods is not None and not can_serve(system, workload.name, system.methods):
-        names = [workload.name] if is_stated else _nearest_workloads(system.methods)
+    if client.methods is not None and not can_serve(system, workload.name, client.methods):
+        names = [workload.name] if is_stated else _nearest_workloads(client.methods)
         needs = [f"{name} needs {_enumerate(_needed(name))}" for name in names]
-        own = sorted(name for name in system.methods - _OF_THE_CLUSTER if not name.startswith("_"))
-        sentence = f"{system.client_name} has {_enumerate(own) or 'no operation'}; the workload {', '.join(needs)}"
+        own = sorted(name for name in client.methods - _OF_THE_CLUSTER if not name.startswith("_"))
+        sentence = f"{client.client_name} has {_enumerate(own) or 'no operation'}; the workload {', '.join(needs)}"
         raise validation_error(sentence, *place)
     try:
         options = workload_options(system, workload)
     except ValidationError as error:
         sentence = error.errors()[0]["msg"].removeprefix("Value error, ")
-        raise validation_error(f"{system.client_name} lacks some methods, and so: {sentence}", *place) from error
+        raise validation_error(f"{client.client_name} lacks some methods, and so: {sentence}", *place) from error
     for function, count in sorted(called_functions(workload.name, options)):
-        if problem := system.problem_of_call(function, count):
+        if problem := client.problem_of_call(function, count):
             raise validation_error(problem, *place)
-    if problem := system.problem_of_environment:
+    if problem := client.problem_of_environment:
         raise validation_error(problem, *place)
 
 
@@ -283,7 +282,7 @@ def _check_clients(case: RunSpec, *place: str | int) -> None:
 def _check_machine(case: RunSpec, system: System, *place: str | int) -> None:
     """Refuse a system that can't serve the state machine of the workload, or one of the functions that the clients call."""
     if not case.machine:
-        if isinstance(system, ShippedReplicas):
+        if system.needs_state_machine:
             sentence = (
                 f"{short_name(case.system.name)} can't have the workload {case.workload.name!r}, which names no state machine: "
                 "only systems that are described in a file can, with a client that has `transaction(steps)`"
@@ -320,8 +319,9 @@ def _check_fault(case: RunSpec, system: System, choice: FaultChoice | ScenarioFa
         case.part_of if case.parts else {},
         system.changes_members,
         system.roles,
-        can_be_simulated="simulated" in system.clusters,
-        is_described=isinstance(system, DescribedSystem),
+        can_be_simulated=any(CLUSTER_KINDS[name].has_virtual_time for name in CLUSTER_KINDS.keys() & system.clusters),
+        is_described=is_described(case.system.name),
+        membership_requirements=system.membership_requirements,
     )
     kind = FAULTS[choice.fault]
     if reason := kind(kind.Options.model_validate(choice.options)).unsupported_reason(context):
@@ -333,11 +333,11 @@ def _check_trigger(case: RunSpec, system: System, trigger: Trigger | None, *plac
     if trigger is None or not trigger.is_of_real_replicas:
         return
     name = short_name(case.system.name)
-    if isinstance(system, DescribedSystem) and not system.description.run:
+    if not system.can_be_watched:
         problem = (
             f"logs and files of {name} can't be watched: describe with `run` how a replica starts, or use `at_seconds`"
         )
-    elif case.cluster != "local":
+    elif not case.cluster_kind.runs_on_this_machine:
         problem = f"logs and files can't be watched in a {case.cluster} cluster: use `cluster: local`, or `at_seconds`"
     elif trigger.file and not sys.platform.startswith("linux"):
         problem = "files can be watched only on Linux: wait for a line with `log`"

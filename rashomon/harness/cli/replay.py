@@ -14,6 +14,7 @@ import click
 from rich.console import Console
 from rich.markup import escape
 
+from rashomon.faults.cluster_kinds import CLUSTER_KINDS
 from rashomon.harness.checkers.invariants import ReportedViolations
 from rashomon.harness.cli.case import exit_code, print_network, run_case
 from rashomon.harness.cli.options import cluster_option, interruptible, results_option, run_argument, trust_option
@@ -78,7 +79,7 @@ def replay_several_times(folder: Path, cluster: Any, times: int, results: Path, 
     """Repeat a run `times` times, and print how many ended in a violation. Returns the exit code."""
     spec, out = read_spec(folder), console()
     cluster = cluster or spec.cluster
-    if cluster != "simulated":
+    if not CLUSTER_KINDS[cluster].is_deterministic:
         _print_limits(out, folder, spec)
     spec = adapt_to_cluster(spec, cluster)
     print_network(out, [spec])

@@ -110,7 +110,7 @@ class Nemesis:
 
     def _schedule_problem(self, stream: FaultStream) -> str | None:
         if stream.trigger is not None:
-            if self._context.cluster != "simulated" and not stream.trigger.is_of_real_replicas:
+            if not (self._context.cluster_kind.reports_protocol_events or stream.trigger.is_of_real_replicas):
                 return (
                     f"the faults {self._spec.name!r} wait for what a replica does, and no {self._context.cluster} cluster "
                     "tells of it: use `cluster: simulated`"

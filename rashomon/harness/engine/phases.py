@@ -29,7 +29,7 @@ from rashomon.harness.engine.scenario import planned_injections
 from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.history.events import FINAL_READS, WORK_OVER
 from rashomon.harness.history.operation_errors import ENDED, OperationError
-from rashomon.harness.spec import RunSpec, is_described
+from rashomon.harness.spec import RunSpec
 from rashomon.harness.workloads.client_process import (
     Task,
 )
@@ -69,9 +69,11 @@ class Phases:
         after_healing: Callable[[], None] = lambda: None,
         is_enough: Callable[[], bool] = lambda: False,
         leaders: Leaders | None = None,
+        is_traced: bool = False,
     ) -> None:
         """Starts nothing. `after_healing` is called while the clients still work. The run ends early when `is_enough`.
-        `leaders` are for clients that must follow them, and are kept up to date by `monitoring`.
+        `leaders` are for clients that must follow them, and are kept up to date by `monitoring`. `is_traced` allows more time
+        for healing, because a power loss replays the replicas' system calls.
 
         Raises `BadInput` for impossible faults.
         """
@@ -90,6 +92,7 @@ class Phases:
         self._after_healing = after_healing
         self._is_enough = is_enough
         self._leaders = leaders
+        self._healing_seconds = HEALING_SECONDS + _POWER_SECONDS * is_traced
         self._cluster = cluster
         self._unhealed: list[str] = []
         """What could not be healed, as sentences."""
@@ -173,8 +176,7 @@ class Phases:
         if self._must_end():
             self.clients.end_soon()
         show_phase(self._progress, "healing")
-        is_traced = self._spec.loses_power and is_described(self._spec.system.name)
-        problems = self.nemesis.stop(HEALING_SECONDS + _POWER_SECONDS * is_traced)
+        problems = self.nemesis.stop(self._healing_seconds)
         self._after_healing()
         # What was late is healed by this, too: a replica that runs and answers nobody has no excuse.
         self._unhealed = self.nemesis.clear()
@@ -185,7 +187,7 @@ class Phases:
     def _await_recovery(self) -> bool:
         show_phase(self._progress, "recovering")
         healed_at, limit_seconds = self._history.now(), self._spec.recovery_seconds
-        judged_already = self._spec.cluster == "simulated"  # by a test of its own, `after_healing`
+        judged_already = self._spec.cluster_kind.has_virtual_time  # by a test of its own, `after_healing`
         patience_seconds = self._spec.clients.timeout_seconds
         pings, tasks = LinkPings(self._cluster, self._runtime.now, patience_seconds), self._runtime.tasks()
         if not judged_already:

@@ -36,10 +36,8 @@ from rashomon.harness.runs.results import RunRecord
 from rashomon.harness.runs.triggers import triggered_streams
 from rashomon.harness.runs.try_clients import try_clients
 from rashomon.harness.runs.violation_watch import ViolationWatch
-from rashomon.harness.spec import RunSpec, is_described
+from rashomon.harness.spec import RunSpec
 from rashomon.harness.systems.by_name import make_system
-from rashomon.harness.systems.described import DescribedSystem
-from rashomon.harness.systems.shipped_replicas import ShippedReplicas
 from rashomon.harness.systems.system import System
 from rashomon.harness.workloads.client_process import Task
 from rashomon.harness.workloads.workload import Workload
@@ -78,17 +76,17 @@ class RealRun:
         self._create = create
         self._observe = observe
         self._stalled_since: int | None = None
+        self._is_traced = False
 
     def execute(self, workload: Workload, history: HistoryWriter) -> None:
         show_phase(self.progress, "setting up")
         spec, protocol = self.spec, self.spec.system
         system = make_system(protocol.name, protocol.options, spec.machine, protocol.bugs)
         system.parts = spec.part_of if spec.parts else {}
-        is_judged = spec.cluster == "local" and "invariants" in checker_names(spec)
-        if is_judged and isinstance(system, ShippedReplicas):
-            system.writes_acts = True
-        if isinstance(system, DescribedSystem) and spec.loses_power:
-            system.trace()
+        is_judged = spec.cluster_kind.runs_on_this_machine and "invariants" in checker_names(spec)
+        if is_judged:
+            system.enable_action_log()
+        self._is_traced = spec.loses_power and system.enable_sync_tracing()
         allow_open_files(_most_open_files(spec.replicas, spec.clients.concurrency))
         with self._create(spec.cluster, spec.replicas, system) as cluster:
             if cluster.restriction:
@@ -99,7 +97,7 @@ class RealRun:
                 self._run_phases(cluster, system, workload, history)
                 if shared := system.shared_by_clients():
                     history.append(shared_state(shared))
-                if is_described(spec.system.name):
+                if system.roles_come_from_client:
                     self._note_leaders()
                 for note in cluster.host.notes():
                     self._record.note(note)
@@ -136,6 +134,7 @@ class RealRun:
             order,
             is_enough=is_enough,
             leaders=leaders,
+            is_traced=self._is_traced,
         )
         setup = self._record.elapsed()
         observers = runtime.tasks()
@@ -229,7 +228,7 @@ class RealRun:
 def _must_follow_leader(spec: RunSpec, cluster: RealCluster) -> bool:
     """Whether the harness has to tell clients who leads. The replicas of described systems don't; a scenario names replicas."""
     is_asked = spec.clients.mode == "leader" and spec.scenario is None
-    return is_asked and is_described(spec.system.name) and cluster.leader_role is not None
+    return is_asked and not cluster.system.redirects_to_leader and cluster.leader_role is not None
 
 
 def _most_open_files(replicas: int, clients: int) -> int:

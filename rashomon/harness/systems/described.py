@@ -113,13 +113,10 @@ class DescribedSystem(System):
         self.ready_seconds = self.description.ready_seconds
         self.assemble_command = ["sh", "-euc", self.description.assemble] if self.description.assemble else []
 
-    def trace(self) -> None:
+    def enable_sync_tracing(self) -> bool:
         """Let the writes and syncs of its replicas be noted, for a loss of power. To be called before they start."""
         self._is_traced = True
         self.ready_seconds = self.description.ready_seconds * _SLOWER_IF_TRACED
-
-    def enable_sync_tracing(self) -> bool:
-        self.trace()
         return True
 
     def detached_cluster(self, kind: str | None, replicas: int | None) -> tuple[str, int]:
