@@ -14,10 +14,12 @@ from rashomon.harness.history.operation_errors import (
     ENDED,
     NO_ROLLBACK,
     OVERRUN,
+    REFUSED,
     OperationError,
     connect_failure,
     early_timeout,
     is_connect_failure,
+    no_response,
     unexpected_status,
 )
 from rashomon.harness.systems.programs import clients
@@ -84,6 +86,12 @@ def test_http_statuses_are_recognized() -> None:
     assert (unexpected_status(503), unexpected_status(404, is_role=True)) == ("status 503", "`role` got status 404")
     errors = map(OperationError.parse, ["NotDone: status 503", "RuntimeError: `role` got status 404, so", "OSError"])
     assert [(error.http_status, error.role_status) for error in errors] == [(503, None), (404, 404), (None, None)]
+
+
+def test_errors_of_the_built_in_client_are_network_errors() -> None:
+    assert (REFUSED, no_response(2.0)) == ("connection refused", "no answer within 2 s")
+    assert OperationError.parse(REFUSED).is_network_error
+    assert OperationError.parse(no_response(2.0)).is_network_error
 
 
 def test_only_a_new_connection_counts_as_a_connect_failure() -> None:

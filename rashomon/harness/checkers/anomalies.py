@@ -88,4 +88,7 @@ OTHER_ANOMALIES: tuple[str, ...] = (
 """The names that the checkers of transactions and of liveness use in addition. A campaign can expect any of them."""
 
 IGNORED_ON_MISSING_KEY = "the system ignored the expected value of a cas on a key that had no acknowledged write yet"
-"""Part of the sentence of a `value from nowhere`. Runs look for it, because it points at the system, not at the client."""
+"""Part of the sentence of a `value from nowhere` that points at the system, not at the client.
+
+A stored finding records this fact only by this phrase (`client_advice.points_at_system` reads it), so do not reword it.
+"""

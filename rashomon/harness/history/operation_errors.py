@@ -29,6 +29,8 @@ OVERRUN = "the client went on long after its `timeout`"
 """The message of an operation that the harness abandoned because the client's method did not return."""
 NO_ROLLBACK = "`transaction` has kept what it wrote before an error: let it send ROLLBACK, never COMMIT"
 """The message of all transactions of a client that does not roll back after an error."""
+REFUSED = "connection refused"
+"""The error of an operation whose built-in replica was not listening."""
 TOO_EARLY = "though `timeout` is"
 """Part of the message that `early_timeout` returns."""
 
@@ -46,7 +48,8 @@ _STATUS_MESSAGE = re.compile(rf"({_STATUS} \d{{3}})(?:: )?(.*)", re.DOTALL)
 _ANY_STATUS = re.compile(rf"\b{_STATUS} (\d{{3}})\b")
 _ANY_ROLE_STATUS = re.compile(rf"{_ROLE_STATUS} (\d{{3}})")
 
-# These match the names of exceptions, which come from Python and from the libraries of clients.
+# These match the names of exceptions, from Python and the libraries of clients. The first also matches `REFUSED` and
+# `no_response`.
 _NETWORK_ERROR = re.compile(r"time(d )?out|connect|refused|reset|broken ?pipe|no answer", re.IGNORECASE)
 _UNREAD_RESPONSE_ERRORS = frozenset({"CannotSendRequest", "CannotSendHeader", "ResponseNotReady"})
 _PROGRAMMING_ERRORS = frozenset(
@@ -163,6 +166,11 @@ def is_connect_failure(text: str | None) -> bool:
     Unlike `OperationError.while_connecting`, this leaves out an HTTP client that fails to reopen an idle connection.
     """
     return text is not None and text.startswith(_CANNOT_CONNECT)
+
+
+def no_response(timeout_seconds: float) -> str:
+    """Return the stored error of an operation to which a built-in replica did not respond in time."""
+    return f"no answer within {timeout_seconds:g} s"
 
 
 def unexpected_status(status: int, is_role: bool = False) -> str:

@@ -24,12 +24,10 @@ from urllib.parse import urlsplit
 import requests
 from requests.adapters import BaseAdapter
 
-from rashomon.harness.history.operation_errors import connect_failure
+from rashomon.harness.history.operation_errors import REFUSED, connect_failure, no_response
 from rashomon.harness.systems.client import Client, Connect, RequestId
 from rashomon.node.machine import Operation
 from rashomon.node.protocol import Outcome
-
-REFUSED = "connection refused"
 
 _request_numbers = itertools.count(1)
 """For all clients of this process, so that an answer that reaches the wrong client is noticed too."""
@@ -72,7 +70,7 @@ class HttpClient(Client):
         try:
             response = self._session.send(message, timeout=self._timeout_seconds, allow_redirects=False, proxies={})
         except requests.Timeout:
-            return Outcome.info(f"no answer within {self._timeout_seconds:g} s")
+            return Outcome.info(no_response(self._timeout_seconds))
         except NotConnected as error:
             refused = isinstance(error.__cause__, ConnectionRefusedError)
             return Outcome.fail(REFUSED) if refused else Outcome.info(connect_failure(str(error)))
