@@ -41,7 +41,9 @@ from msgspec.structs import replace
 from bench.checker import in_new_process
 from rashomon.harness.checkers.checker import Limits
 from rashomon.harness.checkers.linearizable import Linearizable
+from rashomon.harness.checkers.linearizable.algorithms import algorithms_of
 from rashomon.harness.checkers.linearizable.explain import findings  # noqa: F401  (else the first finding would import it)
+from rashomon.harness.checkers.linearizable.explain.explainer import explainer_of
 from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations, end_of, precedes
 from tests.support.brute import operation
@@ -254,6 +256,8 @@ def judge(history: Sequence[HistoryOperation], model: str, seconds: int, verdict
 
     def work() -> dict[str, Any]:
         resource.setrlimit(resource.RLIMIT_CPU, (seconds, seconds + 5))
+        for load in (algorithms_of, explainer_of):  # imports are not part of the measurement
+            load(MODELS[model]())
         began = time.process_time()
         checker = Linearizable(verdict_only=verdict_only)
         limits = Limits(time_seconds=3600, memory_mb=MEMORY_MB, jobs=1)

@@ -17,7 +17,8 @@ from rashomon.harness.checkers.linearizable import Linearizable
 from rashomon.harness.checkers.linearizable.decide import decide
 from rashomon.harness.checkers.linearizable.explain import counterexample
 from rashomon.harness.checkers.linearizable.explain.core import is_contradiction
-from rashomon.harness.checkers.linearizable.explain.counterexample import find_counterexamples, operations_around
+from rashomon.harness.checkers.linearizable.explain.counterexample import find_counterexamples
+from rashomon.harness.checkers.linearizable.explain.explainer import explainer_of
 from rashomon.harness.checkers.linearizable.explain.findings import EXTRA_TIME_SHARE, MOST_EXTRA_SECONDS
 from rashomon.harness.checkers.models.counter import Counter
 from rashomon.harness.checkers.models.kv import KeyValue
@@ -581,7 +582,7 @@ def test_a_part_of_a_linearizable_history_is_linearizable(name: str) -> None:
         done = [one for one in history if one.type == "ok"]
         named = chance.sample(done, min(2, len(done)))
         if named:
-            part = operations_around(named, history, model)
+            part = explainer_of(model).operations_around(named, history)
             assert decide(part, model, Budget(Limits())).linearizable, f"{name}, seed {seed}, history {number}: {part}"
     report(f"{name}, parts", wanted, wanted)
 

@@ -10,9 +10,9 @@ import pytest
 
 from rashomon.harness.checkers.checker import Limits
 from rashomon.harness.checkers.limits import Budget, Stopped
+from rashomon.harness.checkers.linearizable.algorithms import FastAlgorithm, algorithms_of
 from rashomon.harness.checkers.linearizable.decide import decide
 from rashomon.harness.checkers.linearizable.decision import Decision
-from rashomon.harness.checkers.linearizable.fast import FastAlgorithm
 from rashomon.harness.checkers.linearizable.linearization import find_linearization, verify_linearization
 from rashomon.harness.checkers.linearizable.search import SearchProgress, search_any, take_turns
 from rashomon.harness.checkers.models.model import Model
@@ -123,15 +123,16 @@ def test_many_equal_values_are_matched_exactly_if_an_order_explains_them(name: s
 def leave_crashed_takers_undecided(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """Let the fast algorithms be undecided whenever a crashed operation may have taken a value."""
     model, take = MODELS[name], NAMES[name][1]
-    fast = duplicates.FAST_ALGORITHMS[type(model)]
+    algorithms = algorithms_of(model)
+    fast = algorithms.fast
 
     def undecided_if_crashed(operations: list[HistoryOperation], limits: Budget) -> Decision:
         if any(one.f == take and one.type == "info" for one in operations):
             return Decision(None, "something of unknown outcome")
         return fast.decide(operations, limits)
 
-    undecided = FastAlgorithm(undecided_if_crashed, fast.linearize)
-    monkeypatch.setattr(duplicates, "FAST_ALGORITHMS", {type(model): undecided})
+    algorithms.fast = FastAlgorithm(undecided_if_crashed, fast.linearize)
+    monkeypatch.setattr(duplicates, "algorithms_of", lambda model: algorithms)
 
 
 @pytest.mark.parametrize("name", MODELS)

@@ -16,7 +16,8 @@ from rashomon import check
 from rashomon.harness.checkers.checker import Limits
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.linearizable import Linearizable
-from rashomon.harness.checkers.linearizable.decide import decide, search
+from rashomon.harness.checkers.linearizable.algorithms import algorithms_of
+from rashomon.harness.checkers.linearizable.decide import decide
 from rashomon.harness.checkers.linearizable.linearization import verify_linearization
 from rashomon.harness.checkers.linearizable.search import SearchProgress
 from rashomon.harness.checkers.models.revisions import Revisions
@@ -157,7 +158,7 @@ def compare_with_brute_force(seed: int, wanted: int) -> Counter[tuple[bool, bool
             others = frozenset(history) - set(decision.proof)
             assert not has_order(history, gaps, others), f"{decision.reason}: the proof proves nothing, {where}"
         if number % 3 == 0:
-            found = search(history, model, Budget(Limits()), SearchProgress())
+            found = algorithms_of(model).search(history, Budget(Limits()), SearchProgress())
             assert found.linearizable is truth, f"the search is wrong, {where}"
             if not truth:
                 check_findings(history, gaps, where)

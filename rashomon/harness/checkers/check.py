@@ -26,17 +26,15 @@ from os import PathLike
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from msgspec import structs
-
 from rashomon.harness.checkers.checker import CheckProgress, Limits, crashed
 from rashomon.harness.checkers.cut_files import check_cut_file
 from rashomon.harness.checkers.isolation import MODEL_NAMES as ISOLATION_LEVELS
 from rashomon.harness.checkers.isolation import STRONGEST, check_file, check_list
 from rashomon.harness.checkers.limits import SECONDS_PER_REPORT
 from rashomon.harness.checkers.linearizable import Linearizable
-from rashomon.harness.checkers.models import MODELS
-from rashomon.harness.checkers.models.lock import Lock, ReentrantLock
+from rashomon.harness.checkers.models import MODELS, traits_by_name
 from rashomon.harness.checkers.models.model import Model
+from rashomon.harness.checkers.models.traits import load_part, traits_of
 from rashomon.harness.checkers.models.user_model import guard_model, model_by_name, model_from_class
 from rashomon.harness.checkers.reading_notes import add_reading_notes, name_positions
 from rashomon.harness.checkers.result import CheckResult, Finding
@@ -61,12 +59,6 @@ Result = CheckResult
 History = str | PathLike[str] | PairedOperations | Iterable[Mapping[str, Any] | HistoryOperation]
 _Locate = Callable[[HistoryOperation], str]
 """Says where an operation is: `history.edn:7`."""
-_MAY_BE_REENTRANT = (
-    "a holder was given the lock again, which is right only if the lock is re-entrant: say which it is, with --model lock or "
-    "--model rashomon.harness.checkers.models.lock:ReentrantLock"
-)
-_WITH_INITIAL_VALUE = ("register", "kv")
-"""Models that take an initial value."""
 _ELLE_WORKLOADS = ("list-append", "rw-register", "txn-list-append", "txn-rw-register")
 """What Elle and Maelstrom call their workloads of transactions. As a model, each stands for `isolation`."""
 _CONSISTENCY_MODELS = ("linearizable", "sequential", "causal")
@@ -122,17 +114,16 @@ def check(
         if _is_built_in(model):
             _use_small_letters(record)
             if record.is_of_rows:
-                interpret_results(record, initial, getattr(model, "name", model) == "write-once")
+                name_of_model = model if isinstance(model, str) else getattr(model, "name", "")
+                interpret_results(record, initial, traits_by_name(name_of_model).write_may_be_rejected)
         chosen = _choose_model(model, record, initial, usual_initial, locate)
         result = _judge(record, name, locate, chosen, checker, limits)
-        if (
-            model == AUTO
-            and type(chosen) is Lock
-            and result.verdict == "violation"
-            and _may_be_reentrant(record, limits)
-        ):
-            return replace(result, verdict="unknown", sentence=_MAY_BE_REENTRANT, findings=[])
-        if initial is None and type(chosen) in [MODELS[name] for name in _WITH_INITIAL_VALUE]:
+        traits = traits_of(chosen)
+        if model == AUTO and result.verdict == "violation" and traits.doubt_guess is not None:
+            doubt: str | None = load_part(traits.doubt_guess)(record, limits)
+            if doubt is not None:
+                return replace(result, verdict="unknown", sentence=doubt, findings=[])
+        if initial is None and traits.has_initial_value:
             _suggest_initial_value(result, record, type(chosen), limits)
         return result
 
@@ -315,12 +306,6 @@ def _use_small_letters(record: PairedOperations) -> None:
             operation.f = operation.f.lower()
 
 
-def _may_be_reentrant(record: PairedOperations, limits: Limits) -> bool:
-    """Whether a lock that its holder may take again explains the history. Where no owner is named, it is the process."""
-    operations = [structs.replace(one, value=one.process) if one.value is None else one for one in record.operations]
-    return bool(Linearizable(verdict_only=True).check_record(PairedOperations(operations), ReentrantLock(), limits))
-
-
 def _choose_model(
     model: Model | type[Model] | str,
     record: PairedOperations,
@@ -333,10 +318,11 @@ def _choose_model(
         return model
     if isinstance(model, str):
         name = _fitting_model(record, locate) if model == AUTO else model
-        return model_by_name(name, initial_of_format if initial is None and name in _WITH_INITIAL_VALUE else initial)
+        is_of_format = initial is None and traits_by_name(name).has_initial_value
+        return model_by_name(name, initial_of_format if is_of_format else initial)
     if not isinstance(model, type):
         raise BadInput(f"a model is a name, an object or its class, not {model!r:.80}")
-    is_of_format = initial is None and model in [MODELS[name] for name in _WITH_INITIAL_VALUE]
+    is_of_format = initial is None and traits_of(model).has_initial_value
     return model_from_class(model, model.__qualname__, initial_of_format if is_of_format else initial)
 
 
@@ -345,8 +331,9 @@ def _fitting_model(record: PairedOperations, locate: _Locate) -> str:
     models: dict[str, type[Model]] = {name: MODELS[name] for name in MODELS.paths}
     functions = {operation.f for operation in (*record.operations, *record.failed)}
     names = [name for name, kind in models.items() if functions <= kind.functions.keys()]
-    if "register" in names:
-        return "register"
+    for name in names:
+        if traits_of(models[name]).is_preferred_guess:
+            return name
     fitting = [name for name in names if _accepts_all(models[name](), record)]
     if len(fitting) == 1 or (fitting and not any(operation.type == "ok" for operation in record.operations)):
         return fitting[0]  # without an answer, all models agree

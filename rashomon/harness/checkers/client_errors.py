@@ -46,6 +46,7 @@ from rashomon.harness.checkers.client_observations import (
 )
 from rashomon.harness.checkers.error_counts import ErrorCount, count_errors, scan_errors
 from rashomon.harness.checkers.liveness import PROGRESS, STALLED
+from rashomon.harness.checkers.models import traits_by_name
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.history.events import HARNESS, NEMESIS, WORK_OVER, Event
@@ -249,7 +250,8 @@ def _answered_unreachable(history: Sequence[Event]) -> tuple[int, Counter[str]]:
 
 def _refused(history: Iterable[Event], model: Model | None) -> Counter[str]:
     """Return how many operations returned False, by function, unless all of a function did."""
-    functions = _NEVER_REFUSED - {"write"} if model is not None and model.name == "write-once" else _NEVER_REFUSED
+    write_may_be_rejected = model is not None and traits_by_name(model.name).write_may_be_rejected
+    functions = _NEVER_REFUSED - {"write"} if write_may_be_rejected else _NEVER_REFUSED
     refused, done = Counter[str](), set[str]()
     for event in history:
         if event.get("type") == "ok" and (f := event.get("f")) in functions:

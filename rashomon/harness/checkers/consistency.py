@@ -21,6 +21,7 @@ from rashomon.harness.checkers.causal import Causal
 from rashomon.harness.checkers.checker import Limits
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.linearizable import Linearizable
+from rashomon.harness.checkers.models import traits_by_name
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.options import CheckerOptions
 from rashomon.harness.checkers.result import CheckResult
@@ -93,7 +94,7 @@ class Consistency(OperationsChecker):
 
 
 def _judge_causal(record: PairedOperations, model: Model, limits: Limits, final_from: float) -> CheckResult:
-    if model.name not in ("register", "kv") or model.initial() is not None:
+    if not traits_by_name(model.name).supports_causal_check or model.initial() is not None:
         return CheckResult(Causal.name, "unknown", "that is judged only for registers that hold null at first")
     result = Causal().check_record(record, limits, final_from)
     if result.verdict == "valid" and result.statistics["skipped"]:

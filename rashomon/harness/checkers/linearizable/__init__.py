@@ -8,10 +8,10 @@ history of each key is (Herlihy and Wing 1990).
     checker          the checker: history in, result out
     scheduler        which key is checked when, in which process, with how much time and memory
     processes        the pool of processes that check keys
-    decide           one key: picks an algorithm
-    fast/            O(n log n) algorithms for histories with distinct values, tried first; `decision` is what they return
-    queue_search     queues with equal values
+    decide           one key: a fast algorithm of the model if one applies, else a search; `decision` is what they return
+    algorithms       the steps that a model can override, in `models/<name>/algorithms.py`
     search           any model, any values: exponential in the number of concurrent operations
+    abstraction      how a model lets the search merge states
     linearization    the order that explains a valid history, and its verification
     explain/         the first violations, a minimal proof of each, and a sentence about it
 """

@@ -20,12 +20,8 @@ from rashomon.harness.checkers.linearizable.scheduler import (
     max_concurrency,
     split_by_key,
 )
-from rashomon.harness.checkers.models.kv import KeyValue
-from rashomon.harness.checkers.models.log import Log
 from rashomon.harness.checkers.models.model import Model
-from rashomon.harness.checkers.models.queue import Queue, Stack
-from rashomon.harness.checkers.models.register import Register
-from rashomon.harness.checkers.models.set import Set
+from rashomon.harness.checkers.models.traits import traits_of
 from rashomon.harness.checkers.result import CheckResult, Finding, sort_findings
 from rashomon.harness.history.events import BadHistory, Event
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations, end_of, pair_events_in_parts
@@ -39,7 +35,6 @@ _MIN_MB_TO_EXPLAIN = 16  # left for findings, however much memory the verdicts t
 _MAX_KEYS_IN_SENTENCE = 5
 _MAX_UNDECIDED_IN_STATISTICS = 20
 _MAX_OPEN_IN_SENTENCE = 3
-_EASIER_WITH_SINGLE_VALUES = (KeyValue, Log, Queue, Register, Set, Stack)
 
 
 class Linearizable(Checker):
@@ -226,7 +221,7 @@ def _undecided_reason(undecided: Sequence[KeyPartition], model: Model) -> tuple[
     if progress.explored > 0 and stopped.limit in ("time", "memory"):
         has_many_crashed = 2 * progress.crashed_now > progress.open_now
         remedies.insert(0, "rotate keys sooner" if has_many_crashed else "use fewer processes per key")
-        if type(model) in _EASIER_WITH_SINGLE_VALUES:
+        if traits_of(model).is_faster_with_unique_values:
             remedies.insert(0, "write every value once")
     return name, f"{stopped.sentence}{_search_position(partition)}; {_join(remedies, 'or')}"
 

@@ -1,9 +1,10 @@
-"""What a fast algorithm returns or raises: linearizable, not linearizable with a proof, or undecided."""
+"""What algorithms return or raise: linearizable, not linearizable with a proof, or undecided."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
+from typing import Literal
 
 from rashomon.harness.history.garbage import garbage_collection_paused
 from rashomon.harness.history.operations import HistoryOperation
@@ -20,6 +21,31 @@ class Decision:
     """Not linearizable: operations that contradict each other, with the writers of what they saw; empty if not known."""
     is_minimal: bool = False
     """Whether the proof holds whatever else happened, and needs all of its operations."""
+
+
+Algorithm = Literal["near-linear", "search"]
+
+
+@dataclass
+class PartitionResult:
+    """Whether the history of one key is linearizable. The fields from `proof` on are set only if it is not."""
+
+    linearizable: bool
+    algorithm: Algorithm
+    proof: list[HistoryOperation] = field(default_factory=list)
+    """Operations that may be enough to prove it; empty if none are known."""
+    failing_operation: HistoryOperation | None = None
+    """If known: an order explains all operations that returned before this one. It is probably the first that can't be
+    explained by the time it returns."""
+    is_minimal: bool = False
+    """Whether `proof` is known to prove it, and to need all of its operations."""
+
+
+def as_result(decision: Decision) -> PartitionResult | None:
+    """Return the decision of a fast algorithm as the result for the key; None if it is undecided."""
+    if decision.linearizable is None:
+        return None
+    return PartitionResult(decision.linearizable, "near-linear", decision.proof, None, decision.is_minimal)
 
 
 class Undecided(Exception):

@@ -13,23 +13,15 @@ from __future__ import annotations
 
 import time
 from collections.abc import Sequence
+from typing import Any
 
 from rashomon.harness.checkers.limits import Budget
-from rashomon.harness.checkers.linearizable.decide import search
+from rashomon.harness.checkers.linearizable.algorithms import ModelAlgorithms, algorithms_of
 from rashomon.harness.checkers.linearizable.decision import Contradiction, Undecided, merge_orders
-from rashomon.harness.checkers.linearizable.fast import FAST_ALGORITHMS
 from rashomon.harness.checkers.linearizable.processes import Job, NotTransferable, ProcessPool
 from rashomon.harness.checkers.linearizable.scheduler import KeyPartition, should_isolate
 from rashomon.harness.checkers.linearizable.search import SearchProgress
-from rashomon.harness.checkers.models.kv import KeyValue
-from rashomon.harness.checkers.models.kv.as_register import as_register
 from rashomon.harness.checkers.models.model import Model, State
-from rashomon.harness.checkers.models.register import Register
-from rashomon.harness.checkers.models.register import fast as register
-from rashomon.harness.checkers.models.revisions import Revisions
-from rashomon.harness.checkers.models.revisions import fast as revisions
-from rashomon.harness.checkers.models.set import Set
-from rashomon.harness.checkers.models.set.fast import split_by_element
 from rashomon.harness.checkers.models.user_model import GuardedModel, guard_model, limit_guarded_model
 from rashomon.harness.history.garbage import garbage_collection_paused
 from rashomon.harness.history.operations import HistoryOperation
@@ -45,37 +37,23 @@ def find_linearization(
     Operations of unknown outcome may be missing in it, if no result depends on them. The arguments are those of
     `decide.decide`. Takes memory in proportion to the history. Raises `Stopped` when the budget is spent.
     """
+    algorithms = algorithms_of(model)
     with garbage_collection_paused():
         try:
-            return _linearize_fast(operations, model, budget)
+            return algorithms.linearize_fast(operations, budget)
         except Contradiction:
             return None
         except Undecided:
             pass
-        return _search(operations, model, budget)
+        return _search(operations, algorithms, budget)
 
 
-def _linearize_fast(operations: Sequence[HistoryOperation], model: Model, budget: Budget) -> list[HistoryOperation]:
-    kind = type(model)
-    if kind is Register:
-        return register.linearize(operations, model.initial(), budget)
-    if kind is KeyValue:
-        key = as_register(operations, model.initial(), budget)
-        order = register.linearize(key.operations, model.initial(), budget)
-        return [key.original[operation.index] for operation in order]
-    if type(model) is Revisions:
-        return revisions.linearize(operations, model, budget)
-    algorithm = FAST_ALGORITHMS.get(kind)
-    if algorithm is None:
-        raise Undecided("only a search decides this model")
-    return algorithm.linearize(operations, budget)
-
-
-def _search(operations: Sequence[HistoryOperation], model: Model, budget: Budget) -> list[HistoryOperation] | None:
-    elements = split_by_element(operations) if type(model) is Set else None
+def _search(
+    operations: Sequence[HistoryOperation], algorithms: ModelAlgorithms[Any], budget: Budget
+) -> list[HistoryOperation] | None:
     orders = []
-    for part in [operations] if elements is None else elements:
-        result = search(part, model, budget, SearchProgress())
+    for part in algorithms.independent_parts(operations):
+        result = algorithms.search(part, budget, SearchProgress())
         if not result.linearizable:
             return None
         orders.append(result.order)

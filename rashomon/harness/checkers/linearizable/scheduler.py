@@ -23,7 +23,8 @@ from typing import Literal
 
 from rashomon.harness.checkers.checker import CheckProgress, Limits
 from rashomon.harness.checkers.limits import Budget, Stopped
-from rashomon.harness.checkers.linearizable.decide import PartitionResult, decide_by_search, decide_fast
+from rashomon.harness.checkers.linearizable.decide import decide_by_search, decide_fast
+from rashomon.harness.checkers.linearizable.decision import PartitionResult
 from rashomon.harness.checkers.linearizable.search import SearchProgress
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.user_model import GuardedModel, guard_model, limit_guarded_model

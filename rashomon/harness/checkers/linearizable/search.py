@@ -32,7 +32,7 @@ from operator import le
 from typing import Any, NamedTuple
 
 from rashomon.harness.checkers.limits import Budget, Stopped
-from rashomon.harness.checkers.models.kv.merged_states import LookaheadModel, StateAbstraction
+from rashomon.harness.checkers.linearizable.abstraction import Abstraction, ModelWithAbstractions
 from rashomon.harness.checkers.models.model import Model, State
 from rashomon.harness.history.garbage import garbage_collection_paused
 from rashomon.harness.history.operations import NEVER, HistoryOperation, end_of
@@ -248,8 +248,8 @@ class _Search:
         """By state: a place in `abstractions`."""
         self.abstractions: list[Model] = [model]
         self.abstraction_starts: list[int] = [-1]
-        """For each abstraction of a `LookaheadModel`, the position from which it applies."""
-        if isinstance(model, LookaheadModel):
+        """For each abstraction of a `ModelWithAbstractions`, the position from which it applies."""
+        if isinstance(model, ModelWithAbstractions):
             for start, abstraction in model.abstractions():
                 self.abstraction_starts.append(start)
                 self.abstractions.append(abstraction)
@@ -413,7 +413,7 @@ class _Search:
         if abstraction == self.abstraction_of[state]:
             return state
         model = self.abstractions[abstraction]
-        assert isinstance(model, StateAbstraction)
+        assert isinstance(model, Abstraction)
         return self._number(abstraction, model.abstract(self.states[state]))
 
     def _is_known(self, configuration: _Configuration, known: Sequence[_Configuration]) -> bool:

@@ -1,10 +1,24 @@
 """The models: what a service would do if it had one copy and one client at a time. `models.model` is the contract.
 
-They share no code with the state machines of `rashomon.node.machines`, so that a mistake in one shows in the other.
+A model without special algorithms is one file, such as `auction.py`, and one line in `MODELS`. A larger model is a package, and
+declares its parts in one record (`traits.py`). These packages use the same file names:
+
+    model.py          the sequential specification, and the record
+    algorithms.py     which algorithms decide a history, and in which order
+    fast.py           the O(n log n) algorithm for histories with unique values
+    search.py         a search that is specialized for the model
+    explain.py        how a violation is reduced to a small proof, and the sentences that describe it
+    gone.py           how many acknowledged operations are lost, according to the final reads
+    single_pass.py    the checker of the same name, which measures anomalies in one pass
+
+`shared/` has the code that several models use.
+
+The models share no code with the state machines of `rashomon.node.machines`, so that a mistake in one shows in the other.
 """
 
 from __future__ import annotations
 
+from rashomon.harness.checkers.models.traits import DEFAULT_TRAITS, ModelTraits, traits_of
 from rashomon.node.registry import Registry
 
 MODELS = Registry(
@@ -27,3 +41,8 @@ MODELS = Registry(
     groups=("rashomon.models",),
 )
 """By name. Any other model is named as `package.module:Class`."""
+
+
+def traits_by_name(name: str) -> ModelTraits:
+    """Return the record of the built-in model with this name, or the defaults."""
+    return traits_of(MODELS[name]) if name in MODELS.paths else DEFAULT_TRAITS

@@ -3,5 +3,7 @@
 - `findings`: the entry. Takes the partitions that are not linearizable, returns `Finding`s.
 - `counterexample`: the first violations of a partition.
 - `proof`, `core`: the few operations that prove one. `values`: which values operations write and see.
-- `sentences`: the words. One file for each model: the sentence for a stale read of a register is in `sentences/register.py`.
+- `explainer`: the steps that depend on the model. Each model overrides them in `models/<name>/explain.py`, which also has its
+  sentences. `sentences/` has the parts of sentences that models share.
+- `gone`: how many acknowledged operations are lost.
 """

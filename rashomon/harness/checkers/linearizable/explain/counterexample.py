@@ -18,28 +18,16 @@ from collections.abc import Hashable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 
-from msgspec.structs import replace
-
 from rashomon.harness.checkers.limits import Budget, Stopped
-from rashomon.harness.checkers.linearizable.decide import PartitionResult, decide
-from rashomon.harness.checkers.linearizable.explain.proof import Proof, prefix_until, prove, return_of, unfinished
+from rashomon.harness.checkers.linearizable.decide import decide
+from rashomon.harness.checkers.linearizable.decision import PartitionResult
+from rashomon.harness.checkers.linearizable.explain.explainer import explainer_of
+from rashomon.harness.checkers.linearizable.explain.prefixes import prefix_until, return_of, unfinished
+from rashomon.harness.checkers.linearizable.explain.proof import Proof, prove
 from rashomon.harness.checkers.linearizable.explain.values import project, values_of
-from rashomon.harness.checkers.models.lock import Lock
 from rashomon.harness.checkers.models.model import Model
-from rashomon.harness.checkers.models.queue import Queue, Stack
-from rashomon.harness.checkers.models.register import Register
-from rashomon.harness.checkers.models.register.clusters import (
-    is_failed_cas,
-    is_writer,
-    observed_values,
-    written_value,
-)
-from rashomon.harness.checkers.models.revisions import Revisions
-from rashomon.harness.checkers.models.set import Set
-from rashomon.harness.history.operations import HistoryOperation, end_of
-from rashomon.harness.history.values import canonical
+from rashomon.harness.history.operations import HistoryOperation
 
-_SEARCHED_IN_PARTS = (Lock, Queue, Register, Stack)
 _MAX_SHORT = 200
 """Only longer histories are searched in parts."""
 _MAX_PART = 200
@@ -107,8 +95,7 @@ class _ViolationSearch:
             if counterexample is not None:
                 yield counterexample
                 explained = return_of(counterexample.failing_operation)
-            if type(self.model) is Revisions:  # a revision that is missing would be found again in every later answer
-                self.model = Revisions(self.model.first_revision, gaps=True)
+            self.model = explainer_of(self.model).model_after_violation()
             part = self._rest(part)
             result = self._decide(part)
 
@@ -126,13 +113,14 @@ class _ViolationSearch:
 
         If these are too many, or don't contradict each other without the rest: the whole history.
         """
-        operations, model = self._rest(self.operations), self.model
-        if not result.proof or len(operations) <= _MAX_SHORT or type(model) not in _SEARCHED_IN_PARTS:
+        operations = self._rest(self.operations)
+        if not result.proof or len(operations) <= _MAX_SHORT:
             return operations, result
-        part = operations_around(result.proof, operations, model)
-        if len(part) > max(_MAX_PART, len(operations) // 10) or (found := self._decide(part)).linearizable:
+        part = explainer_of(self.model).operations_around(result.proof, operations)
+        if part is None or len(part) > max(_MAX_PART, len(operations) // 10):
             return operations, result
-        return part, found
+        found = self._decide(part)
+        return (operations, result) if found.linearizable else (part, found)
 
     def _counterexample(
         self, part: Sequence[HistoryOperation], result: PartitionResult, explained: int
@@ -175,8 +163,7 @@ class _ViolationSearch:
         while True:
             if attempt.failing_operation is not None:  # everything that returned before it can be explained
                 good = max(good, bisect_left(ends, return_of(attempt.failing_operation)) - 1)
-            elif attempt.proof and (attempt.is_minimal or type(self.model) is not Lock):
-                # Else a release of unknown outcome may explain these, and what returned later is needed.
+            elif attempt.proof and (attempt.is_minimal or explainer_of(self.model).named_operations_suffice):
                 bad = min(bad, bisect_left(ends, max(map(return_of, attempt.proof))))
             if bad - good <= 1:
                 break
@@ -205,93 +192,20 @@ class _ViolationSearch:
         return [one for one in self.operations if one.index in indexes]
 
     def _weaken(self, failing: HistoryOperation) -> None:
-        model = self.model
-        unwritten = _unwritten_elements(failing, self.operations) if type(model) is Set else set()
+        model, explainer = self.model, explainer_of(self.model)
+        unwritten = explainer.unwritten_values(failing, self.operations)
         if unwritten:  # the same read may be wrong in other elements too
             self.unwritten |= unwritten
             self.operations = _without_values(self.operations, unwritten, model)
             return
-        rest = None if model.pure(failing) else unfinished(failing)
-        if rest is not None and type(model) is Register and failing.f == "cas":
-            rest = replace(rest, f="write", value=failing.value[1])  # it may replace any value
-        elif rest is not None and type(model) is Revisions and failing.f == "txn":
-            _, f, *new = failing.value
-            rest = replace(rest, f=f, value=new[0] if new else None)  # whatever was there before
-        elif rest is not None and type(model) is Stack and failing.result is not None:
-            # It may return at the end. A stack is judged faster if it is known what was popped.
-            rest = replace(failing, ended=1 + self.end + len(self.recorded))
+        rest = None if model.pure(failing) else explainer.weaken(failing, 1 + self.end + len(self.recorded))
         self.recorded[failing.index], self.weakened[failing.index] = failing, rest
-
-
-def operations_around(
-    named: Sequence[HistoryOperation], operations: Sequence[HistoryOperation], model: Model
-) -> Sequence[HistoryOperation]:
-    """Return the operations that were open between the first call and the last return of those named, and what they depend on.
-
-    They are linearizable if the whole history is. The model is one of those searched in parts; the values of a register were
-    written once.
-    """
-    since, until = min(one.began for one in named), max(map(return_of, named))
-    if type(model) is Lock:
-        return _holds_between(since, until, operations)
-    near = [one for one in operations if one.began < until and end_of(one) > since]
-    if type(model) is not Register:
-        return project(operations, model, set(values_of(near, model) or []))
-    written = {written_value(one) for one in near if is_writer(one) and one.began >= since}
-    # A refused cas may have met any value since that of the cas was written.
-    near = [
-        one
-        for one in near
-        if not is_failed_cas(one) or (end_of(one) <= until and written.issuperset(observed_values(one)))
-    ]
-    seen = {value for one in near for value in observed_values(one)}
-    others = [one for one in operations if (one.began >= until or end_of(one) <= since) and is_writer(one)]
-    writers = [one for one in others if written_value(one) in seen]
-    writers = [one if one.f == "write" else replace(one, f="write", value=one.value[1]) for one in writers]
-    return sorted([*writers, *near], key=lambda one: one.began)
-
-
-def _holds_between(since: int, until: int, operations: Sequence[HistoryOperation]) -> Sequence[HistoryOperation]:
-    """Return the acquires and releases of those who may have held a lock between these events, and of the last one before.
-
-    Returns all operations if it isn't certain which acquire and release belong together.
-    """
-    holds: list[list[HistoryOperation]] = []
-    of_owner: dict[Hashable, list[HistoryOperation]] = {}
-    for one in operations:
-        if one.type == "info" or one.result is False:
-            continue
-        owner = canonical(one.value)
-        hold = of_owner.get(owner)
-        if owner is None or (hold is not None and end_of(hold[-1]) >= one.began):
-            return operations
-        if hold is None or hold[-1].f == "release" or one.f == "acquire":
-            hold = of_owner[owner] = []
-            holds.append(hold)
-        hold.append(one)
-    earlier = [hold for hold in holds if hold[-1].f == "release" and end_of(hold[-1]) < since]
-    kept = [hold for hold in holds if hold[0].began < until and (hold[-1].f == "acquire" or end_of(hold[-1]) >= since)]
-    kept.append(max(earlier, key=lambda hold: end_of(hold[-1]), default=[]))
-    # A crashed operation may have begun or ended any of them.
-    others = [
-        one
-        for one in operations
-        if one.type == "info" or (one.result is False and since <= one.began and end_of(one) <= until)
-    ]
-    return sorted([*others, *(one for hold in kept for one in hold)], key=lambda one: one.began)
 
 
 def _without_values(
     operations: Sequence[HistoryOperation], values: set[Hashable], model: Model
 ) -> list[HistoryOperation]:
     return project(operations, model, set(values_of(operations, model) or []) - values)
-
-
-def _unwritten_elements(read: HistoryOperation, operations: Sequence[HistoryOperation]) -> set[Hashable]:
-    """Return the elements of a set that were read though nobody ever tried to add them."""
-    if read.f != "read":
-        return set()
-    return set(map(canonical, read.result)) - {canonical(one.value) for one in operations if one.f != "read"}
 
 
 def _unproved_counterexample(operations: Sequence[HistoryOperation], result: PartitionResult) -> Counterexample:

@@ -9,25 +9,19 @@ from contextlib import nullcontext
 from dataclasses import dataclass
 from itertools import islice
 
-from msgspec.structs import replace
-
 from rashomon.harness.checkers.checker import Limits
 from rashomon.harness.checkers.describe import did, seconds
 from rashomon.harness.checkers.limits import Budget, Stopped
-from rashomon.harness.checkers.linearizable.decide import PartitionResult
-from rashomon.harness.checkers.linearizable.decision import Contradiction, Undecided
+from rashomon.harness.checkers.linearizable.decision import PartitionResult
 from rashomon.harness.checkers.linearizable.explain.counterexample import Counterexample, find_counterexamples
-from rashomon.harness.checkers.linearizable.explain.sentences import explain
+from rashomon.harness.checkers.linearizable.explain.explainer import Translation, explainer_of
+from rashomon.harness.checkers.linearizable.explain.sentences import any_model
+from rashomon.harness.checkers.linearizable.explain.sentences.failed_operation import add_failed_operations
 from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation
 from rashomon.harness.checkers.linearizable.processes import Job, NotTransferable, ProcessPool
 from rashomon.harness.checkers.linearizable.scheduler import KeyPartition, should_isolate
 from rashomon.harness.checkers.linearizable.search import SearchProgress
-from rashomon.harness.checkers.models.kv import KeyValue
-from rashomon.harness.checkers.models.kv.as_register import KeyAsRegister, as_register
-from rashomon.harness.checkers.models.kv.explain import explain_lost_append
 from rashomon.harness.checkers.models.model import Model
-from rashomon.harness.checkers.models.register import Register
-from rashomon.harness.checkers.models.register import sentences as register
 from rashomon.harness.checkers.models.user_model import GuardedModel, guard_model, limit_guarded_model
 from rashomon.harness.checkers.result import Finding, sort_findings
 from rashomon.harness.history.garbage import garbage_collection_paused
@@ -163,14 +157,14 @@ def _subject(counterexample: Counterexample) -> frozenset[object]:
 
 @dataclass
 class _View:
-    """What is explained: the operations of a partition, or the same operations as those of a register."""
+    """What is explained: the operations of a partition, or their translation to another model."""
 
     partition: KeyPartition
     operations: list[HistoryOperation]
     failed: list[HistoryOperation]
     model: Model
     result: PartitionResult
-    register: KeyAsRegister | None = None
+    translation: Translation | None = None
     final_reads: int | None = None
 
     def __post_init__(self) -> None:
@@ -181,37 +175,29 @@ class _View:
         return self._originals[one.index]
 
     def shown(self, counterexample: Counterexample) -> list[HistoryOperation]:
-        """Return the operations to show. An append that is explained as a cas comes with the read that shows its place."""
+        """Return the operations to show. A translated operation comes with the evidence for its translation."""
         shown = set(map(self.original, counterexample.proof.shown))
-        shown |= {read for one in counterexample.proof.core if (read := self.read_of(one)) is not None}
+        shown |= set(self.evidence(counterexample))
         return sorted(shown, key=lambda one: one.began)
 
-    def read_of(self, one: HistoryOperation) -> HistoryOperation | None:
-        """For an append that is explained as a cas, return the read that shows what it was appended to."""
-        if self.register is None or one.f != "cas" or self.original(one).f != "append":
-            return None
-        return next(reversed(self.register.evidence_for(self.original(one))), None)
+    def evidence(self, counterexample: Counterexample) -> list[HistoryOperation]:
+        """Return the operations of the partition that justify the translation of the core."""
+        if self.translation is None:
+            return []
+        return [
+            evidence
+            for evidence in map(self.translation.evidence_for, counterexample.proof.core)
+            if evidence is not None
+        ]
 
 
 def _view(partition: KeyPartition, model: Model, budget: Budget) -> _View:
-    """A key of a key-value store is explained as a register if the fast algorithm decided it as one."""
-    result = partition.result
-    assert result is not None
-    view = _View(partition, partition.operations, partition.failed, model, result)
-    if type(model) is not KeyValue or result.algorithm != "near-linear" or result.is_minimal:
-        return view
-    try:
-        register = result.register or as_register(partition.operations, model.initial(), budget)
-    except (Stopped, Undecided, Contradiction):
-        return view
-    in_proof = {operation.index for operation in result.proof}
+    assert partition.result is not None
+    translation = explainer_of(model).translate(partition, budget)
+    if translation is None:
+        return _View(partition, partition.operations, partition.failed, model, partition.result)
     return _View(
-        partition,
-        register.operations,
-        [replace(one, f="write") if one.f in ("put", "append") else one for one in partition.failed],
-        Register(model.initial_value),
-        dataclasses.replace(result, proof=[one for one in register.operations if one.index in in_proof]),
-        register,
+        partition, translation.operations, translation.failed, translation.model, translation.result, translation
     )
 
 
@@ -239,8 +225,7 @@ def _finding(view: _View, counterexample: Counterexample, budget: Budget) -> Fin
 
 def _end(view: _View, counterexample: Counterexample) -> int | None:
     """Return the time (ns) from which on the violation is proved. Only a later read may show what an append was appended to."""
-    reads = [view.read_of(one) for one in counterexample.proof.core]
-    known = [one for one in (counterexample.failing_operation, *reads) if one is not None]
+    known = [counterexample.failing_operation, *view.evidence(counterexample)]
     return max((one.return_ns for one in known if one.return_ns is not None), default=None)
 
 
@@ -259,8 +244,18 @@ def _explain(view: _View, counterexample: Counterexample, budget: Budget) -> Exp
         possible_states=proof.possible_states,
         assumes_owners=proof.assumes_owners,
     )
-    if view.register is None:
-        return explain(violation)
-    originals = list(view.register.original.values())
-    lost_append = explain_lost_append(view.shown(counterexample), originals, view.final_reads, values_are_unique=True)
-    return lost_append or register.explain(violation, view.original, view.read_of)
+    if view.translation is not None:
+        return view.translation.explain(violation, view.shown(counterexample))
+    return _describe(violation)
+
+
+def _describe(violation: Violation) -> Explanation:
+    """Return the name of the anomaly, and a sentence about it: a less specific one if the budget is spent."""
+    try:
+        explanation = explainer_of(violation.model).explain(violation)
+    except Stopped:
+        return any_model.explain(violation)
+    try:
+        return add_failed_operations(violation, explanation)
+    except Stopped:
+        return explanation

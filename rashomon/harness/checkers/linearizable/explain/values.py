@@ -10,25 +10,16 @@ The places that a log returned are left out too, since they count all values.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Hashable, Iterable, Sequence
+from collections.abc import Collection, Hashable, Sequence
 from typing import Any
 
 from msgspec.structs import replace
 
-from rashomon.harness.checkers.models.kv import KeyValue
-from rashomon.harness.checkers.models.log import Log
-from rashomon.harness.checkers.models.mailbox import Mailbox
+from rashomon.harness.checkers.linearizable.explain.explainer import ModelExplainer, explainer_of
 from rashomon.harness.checkers.models.model import Model
-from rashomon.harness.checkers.models.queue import Queue, Stack
-from rashomon.harness.checkers.models.register import Register, WriteOnce
-from rashomon.harness.checkers.models.set import Set
 from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import canonical
 
-_WRITES = {Queue: "enqueue", Stack: "push", Log: "append"}
-
-_TAKES = (Queue, Stack)
-"""Models with a function that returns the value that it takes out."""
 _READ_ALL = ("read", "list")
 """Functions that return all values at once."""
 
@@ -41,28 +32,28 @@ def values_read(operation: HistoryOperation) -> list[Any]:
 
 def values_of(operations: Sequence[HistoryOperation], model: Model) -> list[Hashable] | None:
     """Return all values in the order in which they were last written or seen; None if the model is no container."""
-    if type(model) not in (Queue, Stack, Set, Log, Mailbox):
+    explainer = explainer_of(model)
+    if not explainer.is_container:
         return None
     last: dict[Hashable, None] = {}
     for operation in operations:
-        for value in _values_in(operation, model):
+        for value in _values_in(operation, explainer):
             last.pop(value, None)
             last[value] = None
     return list(last)
 
 
-def _values_in(operation: HistoryOperation, model: Model) -> list[Hashable]:
+def _values_in(operation: HistoryOperation, explainer: ModelExplainer[Any]) -> list[Hashable]:
     if operation.f in _READ_ALL:
         return [canonical(value) for value in values_read(operation)]
-    if type(model) in (Set, Mailbox) or operation.f == _WRITES[type(model)]:
-        return [canonical(operation.value)]
-    return [] if operation.result is None else [canonical(operation.result)]
+    return explainer.values_touched(operation)
 
 
 def project(
     operations: Sequence[HistoryOperation], model: Model, values: Collection[Hashable]
 ) -> list[HistoryOperation]:
     """Return the history of these values only. Operations keep their indexes."""
+    explainer = explainer_of(model)
     kept = []
     for operation in operations:
         if operation.f in _READ_ALL:
@@ -72,9 +63,9 @@ def project(
                 operation = replace(operation, result=seen)
             kept.append(operation)
             continue
-        touched = _values_in(operation, model)
+        touched = _values_in(operation, explainer)
         if not touched or touched[0] in values:
-            kept.append(replace(operation, result=None) if type(model) is Log else operation)
+            kept.append(explainer.without_other_values(operation))
     return kept
 
 
@@ -102,14 +93,15 @@ def with_possible_writers(
     some: Sequence[HistoryOperation], history: Sequence[HistoryOperation], model: Model
 ) -> list[HistoryOperation]:
     """Return these operations with all that may have written what they saw, what those saw, and so on."""
+    explainer = explainer_of(model)
     writers: dict[Hashable, list[HistoryOperation]] = {}
     for one in history:
-        for value in _written(one, model):
+        for value in explainer.values_written(one):
             writers.setdefault(value, []).append(one)
     found = {one.index: one for one in some}
     waiting = list(some)
     while waiting:
-        for value in _seen(waiting.pop(), model):
+        for value in explainer.values_seen(waiting.pop()):
             new = [one for one in writers.pop(value, []) if one.index not in found]
             found |= {one.index: one for one in new}
             waiting += new
@@ -120,13 +112,14 @@ def _writers_for(
     observers: Sequence[HistoryOperation], history: Sequence[HistoryOperation], model: Model
 ) -> list[HistoryOperation]:
     """Return the writers of the values that these operations saw, and none of them wrote."""
-    written = {value for one in observers for value in _written(one, model)}
+    explainer = explainer_of(model)
+    written = {value for one in observers for value in explainer.values_written(one)}
     found: list[HistoryOperation] = []
     for observer in observers:
-        for value in _seen(observer, model):
+        for value in explainer.values_seen(observer):
             if value in written or value == model.initial():
                 continue
-            writer = _writer(observer, value, history, model)
+            writer = _writer(observer, value, history, explainer)
             if writer is not None:
                 found.append(writer)
                 written.add(value)
@@ -134,49 +127,13 @@ def _writers_for(
 
 
 def _writer(
-    observer: HistoryOperation, value: Hashable, history: Sequence[HistoryOperation], model: Model
+    observer: HistoryOperation, value: Hashable, history: Sequence[HistoryOperation], explainer: ModelExplainer[Any]
 ) -> HistoryOperation | None:
     """Return the last write of the value that had returned before the observer was called, else the last that may have been
     seen."""
-    candidates = [one for one in history if one is not observer and value in _written(one, model)]
+    candidates = [one for one in history if one is not observer and value in explainer.values_written(one)]
     before = [one for one in candidates if one.ended is not None and one.ended < observer.began]
     if before:
         return max(before, key=lambda one: one.ended or 0)
     during = [one for one in candidates if observer.ended is None or one.began < observer.ended]
     return max(during, key=lambda one: (one.type == "ok", one.began), default=None)
-
-
-def _written(one: HistoryOperation, model: Model) -> Iterable[Hashable]:
-    """Return the value that is there right after this operation, if that is known."""
-    kind = type(model)
-    if kind in (Register, WriteOnce, KeyValue):
-        if one.f in ("write", "put", "append") and one.result is not False:
-            return (canonical(one.value),)
-        return (canonical(one.value[1]),) if one.f == "cas" and one.result is not False else ()
-    if (
-        (kind in _TAKES and one.f == _WRITES[kind])
-        or (kind is Set and one.f == "add")
-        or (kind is Mailbox and one.f == "send")
-    ):
-        return (canonical(one.value),)
-    return ()
-
-
-def _seen(one: HistoryOperation, model: Model) -> Iterable[Hashable]:
-    """Return the value that must have been there for the operation to return this result, or to write what was seen."""
-    kind = type(model)
-    if one.type != "ok" and one.f != "cas":
-        return ()
-    if kind in (Register, WriteOnce, KeyValue):
-        if one.f in ("read", "get") and one.result is not None:
-            return (canonical(one.result),)
-        return (canonical(one.value[0]),) if one.f == "cas" else ()
-    if kind in _TAKES:
-        return (canonical(one.result),) if one.f != _WRITES[kind] and one.result is not None else ()
-    if kind is Set and one.f == "read":
-        return map(canonical, one.result)
-    if kind is Mailbox and one.f == "mark" and one.result:
-        return (canonical(one.value),)
-    if kind is Set and ((one.f in ("contains", "remove") and one.result) or (one.f == "add" and one.result is False)):
-        return (canonical(one.value),)
-    return ()

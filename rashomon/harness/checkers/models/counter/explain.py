@@ -11,12 +11,14 @@ Every sum that was returned limits later ones:
 from __future__ import annotations
 
 import math
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Hashable, Sequence
 from itertools import combinations
 
 from rashomon.harness.checkers.describe import called, returned, span, via, what, who
+from rashomon.harness.checkers.linearizable.explain.explainer import ModelExplainer
 from rashomon.harness.checkers.linearizable.explain.sentences.failed_operation import find_explaining
 from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation, did_by
+from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.history.operations import HistoryOperation, end_of, precedes
 from rashomon.harness.history.values import show
 
@@ -24,21 +26,36 @@ _MAX_LISTED = 4
 _MAX_ADDS_NAMED = 2
 
 
-def explain(violation: Violation) -> Explanation:
-    """Explain why a sum is wrong. The first explanation that fits is returned: the plainest ones are tried first."""
-    observers = [one for one in violation.core if one.type == "ok" and one.result is not None]
-    observers.sort(key=end_of, reverse=True)
-    adds = [one for one in violation.known if one.f == "add" and one.value]
-    explanation = (
-        _not_a_multiple(observers, adds)
-        or _out_of_bounds(observers, violation.core, adds)  # names few operations
-        or _same_sum_twice(observers, adds)
-        or _out_of_bounds(observers, set(adds), adds)
-    )
-    if explanation is None and _have_one_sign(adds):
-        explanation = _out_of_bounds(observers, set(adds), adds, by_sums=True)
-    explanation = explanation or _no_adds_fit(violation)
-    return _with_repeated_adds(violation, explanation) if explanation.anomaly == "counter too high" else explanation
+class CounterExplainer(ModelExplainer[Model]):
+    write_function = "add"
+
+    def explain(self, violation: Violation) -> Explanation:
+        """Explain why a sum is wrong. The first explanation that fits is returned: the plainest ones are tried first."""
+        observers = [one for one in violation.core if one.type == "ok" and one.result is not None]
+        observers.sort(key=end_of, reverse=True)
+        adds = [one for one in violation.known if one.f == "add" and one.value]
+        explanation = (
+            _not_a_multiple(observers, adds)
+            or _out_of_bounds(observers, violation.core, adds)  # names few operations
+            or _same_sum_twice(observers, adds)
+            or _out_of_bounds(observers, set(adds), adds)
+        )
+        if explanation is None and _have_one_sign(adds):
+            explanation = _out_of_bounds(observers, set(adds), adds, by_sums=True)
+        explanation = explanation or _no_adds_fit(violation)
+        return _with_repeated_adds(violation, explanation) if explanation.anomaly == "counter too high" else explanation
+
+    def failed_writes_to_suspect(
+        self, failed: Sequence[HistoryOperation], values: Collection[Hashable] | None
+    ) -> list[HistoryOperation]:
+        return [add for add in failed if add.value]
+
+    def saw_too_many(self, operation: HistoryOperation, operations: Sequence[HistoryOperation]) -> bool:
+        if operation.result is None:
+            return False
+        adds = [other for other in operations if other.f == "add" and other.value]
+        count = operation.result // (adds[0].value if adds else 1) - (operation in adds)
+        return bool(count > sum(add.began < end_of(operation) for add in adds if add is not operation))
 
 
 def _with_repeated_adds(violation: Violation, explanation: Explanation) -> Explanation:

@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from rashomon.harness.checkers.models.model import Model, State
+from rashomon.harness.checkers.models.traits import ModelTraits
 from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import describe_unexpected_value, show
 
@@ -19,6 +20,11 @@ class Counter(Model):
         "add": "value, a whole number, is added; the result, if any, is the sum then",
         "read": "the result is the sum",
     }
+    traits = ModelTraits(
+        algorithms="rashomon.harness.checkers.models.counter.algorithms:CounterAlgorithms",
+        explainer="rashomon.harness.checkers.models.counter.explain:CounterExplainer",
+        gone_rule="rashomon.harness.checkers.models.counter.gone:count_gone",
+    )
 
     def initial(self) -> State:
         return 0

@@ -2,31 +2,103 @@
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Sequence
+from dataclasses import dataclass
 from itertools import combinations
 from typing import Any
 
+from msgspec.structs import replace
+
 from rashomon.harness.checkers.anomalies import Anomaly
 from rashomon.harness.checkers.describe import called, did, returned, seen, span, via, what, who
+from rashomon.harness.checkers.limits import Budget, Stopped
+from rashomon.harness.checkers.linearizable.decision import Contradiction, Undecided
+from rashomon.harness.checkers.linearizable.explain.core import Core, find_core
+from rashomon.harness.checkers.linearizable.explain.explainer import Translation
 from rashomon.harness.checkers.linearizable.explain.sentences import any_model
 from rashomon.harness.checkers.linearizable.explain.sentences.missing_value import lost_or_stale
 from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation, did_by
+from rashomon.harness.checkers.linearizable.scheduler import KeyPartition
+from rashomon.harness.checkers.models.kv.algorithms import ViolationOfRegister
+from rashomon.harness.checkers.models.kv.as_register import KeyAsRegister, as_register
+from rashomon.harness.checkers.models.kv.merged_states import with_values_read
+from rashomon.harness.checkers.models.kv.model import KeyValue
+from rashomon.harness.checkers.models.register import sentences as register_sentences
+from rashomon.harness.checkers.models.register.model import Register
+from rashomon.harness.checkers.models.shared.one_value import OneValueExplainer
 from rashomon.harness.history.operations import HistoryOperation, precedes
 from rashomon.harness.history.values import canonical, show
 
 
-def explain(violation: Violation) -> Explanation:
-    """Explain a violation that shows in a get."""
-    late = violation.last
-    if late.f != "get":
-        return any_model.explain(violation)
-    return (
-        _appended_twice(violation)
-        or explain_lost_append(violation.shown, violation.history, violation.final_reads, values_are_unique=False)
-        or _from_nowhere(violation, late)
-        or _stale(violation, late)
-        or _no_order_gives(violation, late)
-    )
+class KeyValueExplainer(OneValueExplainer[KeyValue]):
+    names_all_operations = True
+
+    def explain(self, violation: Violation) -> Explanation:
+        """Explain a violation that shows in a get."""
+        late = violation.last
+        if late.f != "get":
+            return any_model.explain(violation)
+        return (
+            _appended_twice(violation)
+            or explain_lost_append(violation.shown, violation.history, violation.final_reads, values_are_unique=False)
+            or _from_nowhere(violation, late)
+            or _stale(violation, late)
+            or _no_order_gives(violation, late)
+        )
+
+    def translate(self, partition: KeyPartition, budget: Budget) -> Translation | None:
+        """A key is explained as a register if the fast algorithm decided it as one."""
+        result = partition.result
+        assert result is not None
+        if result.algorithm != "near-linear" or result.is_minimal:
+            return None
+        if isinstance(result, ViolationOfRegister):
+            key = result.register
+        else:
+            try:
+                key = as_register(partition.operations, self.model.initial(), budget)
+            except (Stopped, Undecided, Contradiction):
+                return None
+        in_proof = {operation.index for operation in result.proof}
+        return _RegisterTranslation(
+            key.operations,
+            [replace(failed, f="write") if failed.f in ("put", "append") else failed for failed in partition.failed],
+            Register(self.model.initial_value),
+            dataclasses.replace(
+                result, proof=[operation for operation in key.operations if operation.index in in_proof]
+            ),
+            key,
+            {operation.index: operation for operation in (*partition.operations, *partition.failed)},
+        )
+
+    def is_small_proof(self, named: Sequence[HistoryOperation], operations: Sequence[HistoryOperation]) -> bool:
+        return False
+
+    def find_core(
+        self, operations: Sequence[HistoryOperation], certain: Sequence[HistoryOperation], end: int, budget: Budget
+    ) -> tuple[Core | None, bool]:
+        return find_core(operations, certain, with_values_read(self.model, operations), budget), False
+
+
+@dataclass
+class _RegisterTranslation(Translation):
+    key: KeyAsRegister
+    originals_by_index: dict[int, HistoryOperation]
+
+    def original(self, operation: HistoryOperation) -> HistoryOperation:
+        return self.originals_by_index[operation.index]
+
+    def evidence_for(self, operation: HistoryOperation) -> HistoryOperation | None:
+        """For an append that is explained as a cas, return the read that shows what it was appended to."""
+        if operation.f != "cas" or self.original(operation).f != "append":
+            return None
+        return next(reversed(self.key.evidence_for(self.original(operation))), None)
+
+    def explain(self, violation: Violation, shown: Sequence[HistoryOperation]) -> Explanation:
+        history = list(self.key.original.values())
+        lost_append = explain_lost_append(shown, history, violation.final_reads, values_are_unique=True)
+        return lost_append or register_sentences.explain(violation, self.original, self.evidence_for)
 
 
 def explain_lost_append(

@@ -22,12 +22,11 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Hashable, Iterable, Iterator, Sequence
 from itertools import pairwise
 
-from rashomon.harness.checkers.models.kv.model import KeyValue
+from rashomon.harness.checkers.linearizable.abstraction import NEVER_READ, Abstraction, ModelWithAbstractions
 from rashomon.harness.checkers.models.model import Model, State
 from rashomon.harness.history.operations import NEVER, HistoryOperation, end_of
 from rashomon.harness.history.values import canonical
 
-NEVER_READ: State = ("other",)  # different from the canonical form of every JSON value
 _MIN_EVENTS = 64
 """The shortest range of an abstraction. It is longer where more values will be read: making abstractions takes linear time."""
 _FIRST_CODE = 0x100
@@ -35,7 +34,7 @@ _MAX_CODES = 0x100000
 _UNKNOWN_ITEM = "\0"
 
 
-class LookaheadModel(Model):
+class LookaheadModel(ModelWithAbstractions):
     """A model for the history of these operations only. The search uses its `abstractions` one after the other."""
 
     name = "lookahead"
@@ -92,7 +91,7 @@ class LookaheadModel(Model):
         return StateAbstraction(self.model, longest, self._texts)
 
 
-class StateAbstraction(Model):
+class StateAbstraction(Abstraction):
     """The model if only these values will be read: every state that begins none of them is NEVER_READ."""
 
     name = "abstraction"
@@ -160,7 +159,7 @@ def with_lookahead(model: Model, operations: Sequence[HistoryOperation]) -> Mode
 
     With both kinds of values an append may fail, so values that are never read matter too.
     """
-    if type(model) is not KeyValue or not any(one.f == "append" for one in operations):
+    if not any(one.f == "append" for one in operations):
         return model
     written = [canonical(one.value[1] if one.f == "cas" else one.value) for one in operations if _writes(one)]
     kinds = {type(value) for value in written}

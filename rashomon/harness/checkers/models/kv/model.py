@@ -13,6 +13,7 @@ from collections.abc import Sequence
 
 from rashomon.harness.checkers.models.model import State
 from rashomon.harness.checkers.models.register.model import OneValue, compare_and_set, problem_of_cas
+from rashomon.harness.checkers.models.traits import ModelTraits
 from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import canonical, describe_unexpected_value, is_boolean_or_null, show
 
@@ -26,6 +27,14 @@ class KeyValue(OneValue):
         "cas": "value is [from, to]; the result is true if the key held `from` and holds `to` now, else false",
         "delete": "the key isn't there any more; the result, if any, is whether it was",
     }
+    traits = ModelTraits(
+        algorithms="rashomon.harness.checkers.models.kv.algorithms:KeyValueAlgorithms",
+        explainer="rashomon.harness.checkers.models.kv.explain:KeyValueExplainer",
+        gone_rule="rashomon.harness.checkers.models.register.gone:count_gone",
+        has_initial_value=True,
+        supports_causal_check=True,
+        is_faster_with_unique_values=True,
+    )
 
     def step(self, state: State, operation: HistoryOperation) -> Sequence[State] | str:
         unknown = operation.type == "info"

@@ -3,38 +3,106 @@
 from __future__ import annotations
 
 import dataclasses
+from collections.abc import Hashable, Sequence
 from itertools import permutations
 
 from msgspec.structs import replace
 
 from rashomon.harness.checkers.anomalies import Anomaly
 from rashomon.harness.checkers.describe import REENTRANT_LOCK, called, returned, span, via, what, who
-from rashomon.harness.checkers.linearizable.explain.core import is_contradiction
+from rashomon.harness.checkers.limits import Budget
+from rashomon.harness.checkers.linearizable.decide import decide
+from rashomon.harness.checkers.linearizable.explain.core import Core, find_core, is_contradiction
+from rashomon.harness.checkers.linearizable.explain.explainer import ModelExplainer
+from rashomon.harness.checkers.linearizable.explain.prefixes import interval_of, prefix_until
 from rashomon.harness.checkers.linearizable.explain.sentences import any_model
 from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation, did_by
 from rashomon.harness.checkers.models.lock.model import holder_of
+from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.history.operations import HistoryOperation, end_of, precedes
 from rashomon.harness.history.values import canonical, show
 
 _MAX_ACQUIRES = 4
 """If a violation has no name, the acquires whose lock may have been released are shown too, unless there are more than this."""
 
+_MAX_WITHOUT_OWNERS = 16
+"""A lock whose owners have no names is explained without any assumption if it has no more operations than this."""
 
-def explain(violation: Violation) -> Explanation:
-    """Explain a violation of a lock."""
-    explanation = (
-        _wrong_token(violation)
-        or _wrong_refusal(violation)
-        or _wrong_release(violation)
-        or _two_holders(violation)
-        or any_model.explain(violation)
-    )
-    if explanation.anomaly != "no order":
-        return explanation
-    acquires = {one for release in _releases(violation) for one in _acquires_of(violation, release)}
-    return (
-        dataclasses.replace(explanation, also_named=tuple(acquires)) if len(acquires) <= _MAX_ACQUIRES else explanation
-    )
+
+class LockExplainer(ModelExplainer[Model]):
+    named_operations_suffice = False
+    """A release of unknown outcome may explain them, and then operations that returned later are needed."""
+
+    def explain(self, violation: Violation) -> Explanation:
+        """Explain a violation of a lock."""
+        explanation = (
+            _wrong_token(violation)
+            or _wrong_refusal(violation)
+            or _wrong_release(violation)
+            or _two_holders(violation)
+            or any_model.explain(violation)
+        )
+        if explanation.anomaly != "no order":
+            return explanation
+        acquires = {one for release in _releases(violation) for one in _acquires_of(violation, release)}
+        return (
+            dataclasses.replace(explanation, also_named=tuple(acquires))
+            if len(acquires) <= _MAX_ACQUIRES
+            else explanation
+        )
+
+    def find_core(
+        self, operations: Sequence[HistoryOperation], certain: Sequence[HistoryOperation], end: int, budget: Budget
+    ) -> tuple[Core | None, bool]:
+        """A lock whose owners have no names may have been released by anybody, so that a proof may need a hundred operations.
+
+        A long history is explained with the assumption that each process releases only a lock that it acquired itself, if the
+        assumption explains everything before the failing return.
+        """
+        model = self.model
+        if len(operations) > _MAX_WITHOUT_OWNERS and all(operation.value is None for operation in operations):
+            owned = {operation: replace(operation, value=operation.process) for operation in operations}
+            before, after = (prefix_until(list(owned.values()), moment, model) for moment in (end, end + 1))
+            if decide(before, model, budget).linearizable and not decide(after, model, budget).linearizable:
+                core = find_core(list(owned.values()), [owned[operation] for operation in certain], model, budget)
+                if core is not None and core.is_minimal:
+                    return core, True
+        return super().find_core(operations, certain, end, budget)
+
+    def operations_around(
+        self, named: Sequence[HistoryOperation], operations: Sequence[HistoryOperation]
+    ) -> Sequence[HistoryOperation] | None:
+        return _holds_between(*interval_of(named), operations)
+
+
+def _holds_between(since: int, until: int, operations: Sequence[HistoryOperation]) -> Sequence[HistoryOperation]:
+    """Return the acquires and releases of those who may have held a lock between these events, and of the last one before.
+
+    Returns all operations if it isn't certain which acquire and release belong together.
+    """
+    holds: list[list[HistoryOperation]] = []
+    of_owner: dict[Hashable, list[HistoryOperation]] = {}
+    for one in operations:
+        if one.type == "info" or one.result is False:
+            continue
+        owner = canonical(one.value)
+        hold = of_owner.get(owner)
+        if owner is None or (hold is not None and end_of(hold[-1]) >= one.began):
+            return operations
+        if hold is None or hold[-1].f == "release" or one.f == "acquire":
+            hold = of_owner[owner] = []
+            holds.append(hold)
+        hold.append(one)
+    earlier = [hold for hold in holds if hold[-1].f == "release" and end_of(hold[-1]) < since]
+    kept = [hold for hold in holds if hold[0].began < until and (hold[-1].f == "acquire" or end_of(hold[-1]) >= since)]
+    kept.append(max(earlier, key=lambda hold: end_of(hold[-1]), default=[]))
+    # A crashed operation may have begun or ended any of them.
+    others = [
+        one
+        for one in operations
+        if one.type == "info" or (one.result is False and since <= one.began and end_of(one) <= until)
+    ]
+    return sorted([*others, *(one for hold in kept for one in hold)], key=lambda one: one.began)
 
 
 def _is_token(result: object) -> bool:

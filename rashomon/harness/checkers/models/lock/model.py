@@ -22,6 +22,7 @@ from collections.abc import Hashable, Sequence
 from typing import Any, NamedTuple
 
 from rashomon.harness.checkers.models.model import Model, State
+from rashomon.harness.checkers.models.traits import ModelTraits
 from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import canonical, is_boolean_or_null, show
 
@@ -40,6 +41,11 @@ class Lock(Model):
         "acquire": "value may name the owner; the result is true, null or the fencing token, or false if it was held",
         "release": "value may name the owner; the result is true or null, or false if there was nothing to release",
     }
+    traits = ModelTraits(
+        algorithms="rashomon.harness.checkers.models.lock.algorithms:LockAlgorithms",
+        explainer="rashomon.harness.checkers.models.lock.explain:LockExplainer",
+        doubt_guess="rashomon.harness.checkers.models.lock.reentrancy:suspect_reentrant_lock",
+    )
 
     def initial(self) -> State:
         return _LockState(False, None, float("-inf"))

@@ -7,35 +7,61 @@ from collections.abc import Iterator, Sequence
 from itertools import combinations, permutations, product
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
 from rashomon.harness.checkers.anomalies import Anomaly
 from rashomon.harness.checkers.describe import called, did, returned, span, via, what, who
+from rashomon.harness.checkers.linearizable.explain.explainer import MAX_SMALL_PROOF, ModelExplainer
 from rashomon.harness.checkers.linearizable.explain.sentences import any_model
 from rashomon.harness.checkers.linearizable.explain.sentences.missing_value import has_newer_value, lost_or_stale
 from rashomon.harness.checkers.linearizable.explain.sentences.unwritten_value import explain_unwritten_element
 from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation, did_during
+from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.history.operations import HistoryOperation, end_of, precedes
 from rashomon.harness.history.values import canonical, show
 
 _MAX_LISTED = 4
 
 
-def explain(violation: Violation) -> Explanation:
-    """Explain a violation of a log."""
-    reads = [one for one in violation.core if one.f == "read" and one.type == "ok"]
-    reads.sort(key=end_of, reverse=True)
-    entries = list(_entries(violation, reads))
-    return (
-        explain_unwritten_element(violation, reads, "append")
-        or _read_twice(violation, reads)
-        or _two_places(entries, reads)
-        or _reads_differ(reads)
-        or _missing_entry(violation, reads)
-        or _out_of_order(entries)
-        or _no_such_place(violation, entries)
-        or _no_room(violation, entries)
-        or _no_order_of_appends(violation)
-        or any_model.explain(violation)
-    )
+class LogExplainer(ModelExplainer[Model]):
+    write_function = "append"
+    is_container = True
+
+    def explain(self, violation: Violation) -> Explanation:
+        """Explain a violation of a log."""
+        reads = [one for one in violation.core if one.f == "read" and one.type == "ok"]
+        reads.sort(key=end_of, reverse=True)
+        entries = list(_entries(violation, reads))
+        return (
+            explain_unwritten_element(violation, reads, "append")
+            or _read_twice(violation, reads)
+            or _two_places(entries, reads)
+            or _reads_differ(reads)
+            or _missing_entry(violation, reads)
+            or _out_of_order(entries)
+            or _no_such_place(violation, entries)
+            or _no_room(violation, entries)
+            or _no_order_of_appends(violation)
+            or any_model.explain(violation)
+        )
+
+    def without_other_values(self, operation: HistoryOperation) -> HistoryOperation:
+        return replace(operation, result=None)  # the place that an append returns counts all values
+
+    def is_small_proof(self, named: Sequence[HistoryOperation], operations: Sequence[HistoryOperation]) -> bool:
+        return len(named) <= MAX_SMALL_PROOF  # even if fewer are enough: the append of what is missing is shown too
+
+    def saw_too_many(self, operation: HistoryOperation, operations: Sequence[HistoryOperation]) -> bool:
+        if operation.result is None:
+            return False
+        count = operation.result if operation.f == "append" else len(operation.result)
+        appends = [other for other in operations if other.f == "append" and other is not operation]
+        return bool(count > sum(append.began < end_of(operation) for append in appends))
+
+    def parts_to_project(
+        self, named: Sequence[HistoryOperation], operations: Sequence[HistoryOperation]
+    ) -> list[Sequence[HistoryOperation]]:
+        return [operations]
 
 
 class _LogPosition(NamedTuple):

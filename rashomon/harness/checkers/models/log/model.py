@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from rashomon.harness.checkers.models.model import Model, State
+from rashomon.harness.checkers.models.traits import ModelTraits
 from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import canonical, describe_unexpected_value, show
 
@@ -19,6 +20,12 @@ class Log(Model):
         "append": "value goes to the end; the result, if any, is its place, counted from 0",
         "read": "the result is an array of all values, in the order of the log",
     }
+    traits = ModelTraits(
+        algorithms="rashomon.harness.checkers.models.log.algorithms:LogAlgorithms",
+        explainer="rashomon.harness.checkers.models.log.explain:LogExplainer",
+        gone_rule="rashomon.harness.checkers.models.log.gone:count_gone",
+        is_faster_with_unique_values=True,
+    )
 
     def initial(self) -> State:
         return ()

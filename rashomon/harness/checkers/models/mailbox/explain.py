@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Hashable, Iterable, Sequence
 
 from rashomon.harness.checkers.anomalies import Anomaly
 from rashomon.harness.checkers.describe import called, returned, span, via, who
+from rashomon.harness.checkers.linearizable.explain.explainer import ModelExplainer
 from rashomon.harness.checkers.linearizable.explain.sentences import any_model
 from rashomon.harness.checkers.linearizable.explain.sentences.missing_value import has_newer_value, lost_or_stale
 from rashomon.harness.checkers.linearizable.explain.sentences.unwritten_value import (
@@ -14,25 +15,36 @@ from rashomon.harness.checkers.linearizable.explain.sentences.unwritten_value im
 )
 from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation
 from rashomon.harness.checkers.linearizable.explain.values import values_read
+from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.history.operations import HistoryOperation, precedes
 from rashomon.harness.history.values import canonical, show
 
 
-def explain(violation: Violation) -> Explanation:
-    """Explain a violation that shows in a list or a mark."""
-    late = violation.last
-    explanation = None
-    if late.f == "mark" and late.result is True:
-        explanation = explain_unwritten_value(violation, late, late.value, "send", _seen(late, late.value))
-    elif late.f in ("list", "mark"):
-        explanation = (
-            (explain_unwritten_element(violation, [late], "send") if late.f == "list" else None)
-            or _missing(violation, late, violation.others)
-            or _missing(violation, late, _sent_before(violation, late))
-            or _skipped(violation, late)
-            or _two_orders(violation, late)
-        )
-    return explanation or any_model.explain(violation)
+class MailboxExplainer(ModelExplainer[Model]):
+    is_container = True
+
+    def explain(self, violation: Violation) -> Explanation:
+        """Explain a violation that shows in a list or a mark."""
+        late = violation.last
+        explanation = None
+        if late.f == "mark" and late.result is True:
+            explanation = explain_unwritten_value(violation, late, late.value, "send", _seen(late, late.value))
+        elif late.f in ("list", "mark"):
+            explanation = (
+                (explain_unwritten_element(violation, [late], "send") if late.f == "list" else None)
+                or _missing(violation, late, violation.others)
+                or _missing(violation, late, _sent_before(violation, late))
+                or _skipped(violation, late)
+                or _two_orders(violation, late)
+            )
+        return explanation or any_model.explain(violation)
+
+    def values_written(self, operation: HistoryOperation) -> Iterable[Hashable]:
+        return (canonical(operation.value),) if operation.f == "send" else ()
+
+    def values_seen(self, operation: HistoryOperation) -> Iterable[Hashable]:
+        was_marked = operation.type == "ok" and operation.f == "mark" and operation.result
+        return (canonical(operation.value),) if was_marked else ()
 
 
 def _seen(one: HistoryOperation, message: object) -> str:

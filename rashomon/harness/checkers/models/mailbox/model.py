@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from rashomon.harness.checkers.models.model import Model, State
+from rashomon.harness.checkers.models.traits import ModelTraits
 from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import canonical, describe_unexpected_value, show
 
@@ -20,6 +21,10 @@ class Mailbox(Model):
         "mark": "value names a message; the result is whether there is one",
         "list": "the result is an array of [message, whether it is marked], in the order of sending",
     }
+    traits = ModelTraits(
+        algorithms="rashomon.harness.checkers.models.mailbox.algorithms:MailboxAlgorithms",
+        explainer="rashomon.harness.checkers.models.mailbox.explain:MailboxExplainer",
+    )
 
     def initial(self) -> State:
         return ()

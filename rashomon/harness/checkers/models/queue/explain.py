@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Hashable, Sequence
+from collections.abc import Hashable, Iterable, Sequence
 
 from rashomon.harness.checkers.anomalies import Anomaly
 from rashomon.harness.checkers.describe import called, span, via, who
+from rashomon.harness.checkers.linearizable.explain.explainer import ModelExplainer
+from rashomon.harness.checkers.linearizable.explain.prefixes import interval_of
 from rashomon.harness.checkers.linearizable.explain.sentences.missing_value import are_enough
 from rashomon.harness.checkers.linearizable.explain.sentences.unwritten_value import explain_unwritten_value
 from rashomon.harness.checkers.linearizable.explain.sentences.violation import (
@@ -15,25 +17,50 @@ from rashomon.harness.checkers.linearizable.explain.sentences.violation import (
     did_by,
     did_during,
 )
-from rashomon.harness.checkers.models.queue.model import Queue
+from rashomon.harness.checkers.linearizable.explain.values import project, values_of
+from rashomon.harness.checkers.models.shared.queue_or_stack import QueueOrStack
 from rashomon.harness.history.operations import HistoryOperation, end_of, precedes
 from rashomon.harness.history.values import canonical, show
 
 
-def explain(violation: Violation) -> Explanation:
-    """Explain a violation of a queue or a stack."""
-    is_queue = type(violation.model) is Queue
-    put, take = ("enqueue", "dequeue") if is_queue else ("push", "pop")
-    takes = [one for one in violation.core if one.f == take and one.type == "ok"]
-    takes.sort(key=end_of, reverse=True)
-    full = [one for one in takes if one.result is not None]
-    return (
-        _from_nowhere(violation, full, put)
-        or _taken_twice(violation, full, put)
-        or _found_empty(violation, [one for one in takes if one.result is None], put)
-        or _wrong_turn(violation, full, put)
-        or _wrong_order(violation, "first in, first out" if is_queue else "last in, first out")
-    )
+class QueueExplainer(ModelExplainer[QueueOrStack]):
+    """Explains the violations of a queue. `StackExplainer` inherits most of it."""
+
+    write_function = "enqueue"
+    is_container = True
+    names_all_operations = True
+
+    def explain(self, violation: Violation) -> Explanation:
+        """Explain a violation of a queue or a stack."""
+        put, take = self.model.put, self.model.take
+        takes = [one for one in violation.core if one.f == take and one.type == "ok"]
+        takes.sort(key=end_of, reverse=True)
+        full = [one for one in takes if one.result is not None]
+        return (
+            _from_nowhere(violation, full, put)
+            or _taken_twice(violation, full, put)
+            or _found_empty(violation, [one for one in takes if one.result is None], put)
+            or _wrong_turn(violation, full, put)
+            or _wrong_order(violation, "first in, first out" if self.model.is_fifo else "last in, first out")
+        )
+
+    def values_written(self, operation: HistoryOperation) -> Iterable[Hashable]:
+        return (canonical(operation.value),) if operation.f == self.model.put else ()
+
+    def values_seen(self, operation: HistoryOperation) -> Iterable[Hashable]:
+        return self.values_touched(operation) if operation.type == "ok" and operation.f != self.model.put else ()
+
+    def values_touched(self, operation: HistoryOperation) -> list[Hashable]:
+        if operation.f == self.model.put:
+            return [canonical(operation.value)]
+        return [] if operation.result is None else [canonical(operation.result)]
+
+    def operations_around(
+        self, named: Sequence[HistoryOperation], operations: Sequence[HistoryOperation]
+    ) -> Sequence[HistoryOperation] | None:
+        since, until = interval_of(named)
+        near = [operation for operation in operations if operation.began < until and end_of(operation) > since]
+        return project(operations, self.model, set(values_of(near, self.model) or []))
 
 
 def _from_nowhere(violation: Violation, takes: Sequence[HistoryOperation], put: str) -> Explanation | None:

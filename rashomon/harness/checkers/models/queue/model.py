@@ -7,6 +7,7 @@ ignored.
 from __future__ import annotations
 
 from rashomon.harness.checkers.models.shared.queue_or_stack import QueueOrStack
+from rashomon.harness.checkers.models.traits import ModelTraits
 
 
 class Queue(QueueOrStack):
@@ -16,3 +17,9 @@ class Queue(QueueOrStack):
         "enqueue": "value, never null, is put behind all others",
         "dequeue": "the result is the value that was put in first of all that are there; null if there is none",
     }
+    traits = ModelTraits(
+        algorithms="rashomon.harness.checkers.models.queue.algorithms:QueueAlgorithms",
+        explainer="rashomon.harness.checkers.models.queue.explain:QueueExplainer",
+        gone_rule="rashomon.harness.checkers.models.queue.gone:count_gone",
+        is_faster_with_unique_values=True,
+    )

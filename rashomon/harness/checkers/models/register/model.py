@@ -11,6 +11,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from rashomon.harness.checkers.models.model import Model, State
+from rashomon.harness.checkers.models.traits import ModelTraits
 from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import canonical, describe_unexpected_value, json_value, show
 
@@ -40,6 +41,15 @@ class Register(OneValue):
         "write": "value is what is held from now on",
         "cas": "value is [from, to]; the result is true if `from` was held and `to` is now, else false",
     }
+    traits = ModelTraits(
+        algorithms="rashomon.harness.checkers.models.register.algorithms:RegisterAlgorithms",
+        explainer="rashomon.harness.checkers.models.register.explain:RegisterExplainer",
+        gone_rule="rashomon.harness.checkers.models.register.gone:count_gone",
+        is_preferred_guess=True,
+        has_initial_value=True,
+        supports_causal_check=True,
+        is_faster_with_unique_values=True,
+    )
 
     def step(self, state: State, operation: HistoryOperation) -> Sequence[State] | str:
         if operation.f == "write":

@@ -8,28 +8,44 @@ from __future__ import annotations
 from collections.abc import Hashable, Sequence
 from itertools import permutations
 
+from msgspec.structs import replace
+
 from rashomon.harness.checkers.anomalies import Anomaly
 from rashomon.harness.checkers.describe import called, returned, span, via, who
+from rashomon.harness.checkers.linearizable.explain.explainer import ModelExplainer
 from rashomon.harness.checkers.linearizable.explain.sentences.missing_value import are_enough
 from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation
+from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.revisions.fast import claim, written
 from rashomon.harness.checkers.models.revisions.model import Revisions, is_change, revision_of
 from rashomon.harness.history.operations import HistoryOperation, end_of, precedes
 from rashomon.harness.history.values import canonical, show
 
 
-def explain(violation: Violation) -> Explanation:
-    """Explain a violation of a store with revisions."""
-    return (
-        _too_low(violation)
-        or _missing_revision(violation)
-        or _given_twice(violation)
-        or _went_back(violation)
-        or _unwritten_value(violation)
-        or _disagreement(violation)
-        or _too_few_changes(violation)
-        or _no_order(violation)
-    )
+class RevisionsExplainer(ModelExplainer[Revisions]):
+    def explain(self, violation: Violation) -> Explanation:
+        """Explain a violation of a store with revisions."""
+        return (
+            _too_low(violation)
+            or _missing_revision(violation)
+            or _given_twice(violation)
+            or _went_back(violation)
+            or _unwritten_value(violation)
+            or _disagreement(violation)
+            or _too_few_changes(violation)
+            or _no_order(violation)
+        )
+
+    def weaken(self, failing: HistoryOperation, after_end: int) -> HistoryOperation:
+        weakened = super().weaken(failing, after_end)
+        if failing.f != "txn":
+            return weakened
+        _, f, *new = failing.value
+        return replace(weakened, f=f, value=new[0] if new else None)  # whatever was there before
+
+    def model_after_violation(self) -> Model:
+        """Allow gaps: a revision that is missing would be found again in every later answer."""
+        return Revisions(self.model.first_revision, gaps=True)
 
 
 def _too_low(violation: Violation) -> Explanation | None:

@@ -26,6 +26,7 @@ from collections.abc import Hashable, Sequence
 from typing import Any, NamedTuple
 
 from rashomon.harness.checkers.models.model import Model, State
+from rashomon.harness.checkers.models.traits import ModelTraits
 from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import canonical, describe_unexpected_value, show
 
@@ -65,6 +66,10 @@ class Revisions(Model):
         "txn": 'value is [expected, "put", value] or [expected, "delete"]; the result is [true, revision] if modified was '
         "expected, else [false, value, modified, revision]",
     }
+    traits = ModelTraits(
+        algorithms="rashomon.harness.checkers.models.revisions.algorithms:RevisionsAlgorithms",
+        explainer="rashomon.harness.checkers.models.revisions.explain:RevisionsExplainer",
+    )
 
     def __init__(self, initial: int | None = None, gaps: bool = False) -> None:
         """`initial`: the revision at first, 1 by default. `gaps`: whether revisions may jump; then it is 0 by default."""

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Hashable, Iterable, Iterator, Sequence
 from itertools import islice
 
 from rashomon.harness.checkers.anomalies import Anomaly
 from rashomon.harness.checkers.describe import called, returned, span, via, who
 from rashomon.harness.checkers.linearizable.explain.core import is_contradiction
+from rashomon.harness.checkers.linearizable.explain.explainer import ModelExplainer
 from rashomon.harness.checkers.linearizable.explain.sentences import any_model
 from rashomon.harness.checkers.linearizable.explain.sentences.missing_value import has_newer_value, lost_or_stale
 from rashomon.harness.checkers.linearizable.explain.sentences.unwritten_value import (
@@ -21,6 +22,7 @@ from rashomon.harness.checkers.linearizable.explain.sentences.violation import (
     did_during,
 )
 from rashomon.harness.checkers.linearizable.explain.values import project
+from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.history.operations import NEVER, HistoryOperation, end_of, precedes
 from rashomon.harness.history.values import canonical, show
 
@@ -28,17 +30,39 @@ _MAX_TRIED = 20
 """Of the elements in which two reads differ."""
 
 
-def explain(violation: Violation) -> Explanation:
-    """Explain a violation of a set."""
-    latest_first = sorted((one for one in violation.core if one.type == "ok"), key=end_of, reverse=True)
-    return (
-        _from_nowhere(violation, latest_first)
-        or _two_that_differ(violation, latest_first)
-        or _one_element(violation, latest_first)
-        or _skipped(violation, latest_first)
-        or _two_reads(violation, latest_first)
-        or any_model.explain(violation)
-    )
+class SetExplainer(ModelExplainer[Model]):
+    write_function = "add"
+    is_container = True
+
+    def explain(self, violation: Violation) -> Explanation:
+        """Explain a violation of a set."""
+        latest_first = sorted((one for one in violation.core if one.type == "ok"), key=end_of, reverse=True)
+        return (
+            _from_nowhere(violation, latest_first)
+            or _two_that_differ(violation, latest_first)
+            or _one_element(violation, latest_first)
+            or _skipped(violation, latest_first)
+            or _two_reads(violation, latest_first)
+            or any_model.explain(violation)
+        )
+
+    def values_written(self, operation: HistoryOperation) -> Iterable[Hashable]:
+        return (canonical(operation.value),) if operation.f == "add" else ()
+
+    def values_seen(self, operation: HistoryOperation) -> Iterable[Hashable]:
+        if operation.type != "ok":
+            return ()
+        if operation.f == "read":
+            return map(canonical, operation.result)
+        was_there = operation.result is False if operation.f == "add" else operation.result
+        return (canonical(operation.value),) if was_there else ()
+
+    def unwritten_values(self, failing: HistoryOperation, operations: Sequence[HistoryOperation]) -> set[Hashable]:
+        if failing.f != "read":
+            return set()
+        return set(map(canonical, failing.result)) - {
+            canonical(other.value) for other in operations if other.f != "read"
+        }
 
 
 def _from_nowhere(violation: Violation, latest_first: Sequence[HistoryOperation]) -> Explanation | None:

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from rashomon.harness.checkers.models.model import Model, State
+from rashomon.harness.checkers.models.traits import ModelTraits
 from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import canonical, describe_unexpected_value, is_boolean_or_null, show
 
@@ -21,6 +22,12 @@ class Set(Model):
         "contains": "the result is whether value is in the set",
         "read": "the result is an array of all elements, in any order",
     }
+    traits = ModelTraits(
+        algorithms="rashomon.harness.checkers.models.set.algorithms:SetAlgorithms",
+        explainer="rashomon.harness.checkers.models.set.explain:SetExplainer",
+        gone_rule="rashomon.harness.checkers.models.set.gone:count_gone",
+        is_faster_with_unique_values=True,
+    )
 
     def initial(self) -> State:
         return frozenset()

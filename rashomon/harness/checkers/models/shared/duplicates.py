@@ -34,11 +34,10 @@ from dataclasses import dataclass, field
 from msgspec.structs import replace
 
 from rashomon.harness.checkers.limits import Budget
+from rashomon.harness.checkers.linearizable.algorithms import algorithms_of
 from rashomon.harness.checkers.linearizable.decision import Contradiction, Undecided
-from rashomon.harness.checkers.linearizable.fast import FAST_ALGORITHMS
 from rashomon.harness.checkers.linearizable.search import SearchResult, Turns
-from rashomon.harness.checkers.models.model import Model
-from rashomon.harness.checkers.models.queue.model import Queue
+from rashomon.harness.checkers.models.shared.queue_or_stack import QueueOrStack
 from rashomon.harness.history.operations import HistoryOperation, end_of, precedes
 from rashomon.harness.history.values import canonical
 
@@ -62,7 +61,7 @@ class _Reason:
     """The values that the reason is about."""
 
 
-def match_duplicates(operations: Sequence[HistoryOperation], model: Model, budget: Budget) -> Turns:
+def match_duplicates(operations: Sequence[HistoryOperation], model: QueueOrStack, budget: Budget) -> Turns:
     """Look for a matching that explains a queue or a stack, empty at first.
 
     If there is none, the proof is all that was done with a few values. Gives up if there are too many ways to match equal
@@ -97,7 +96,7 @@ class _TakerMatching:
     """Which taker took what. Places are those in `operations`, numbers those in `takers`."""
 
     def __init__(
-        self, operations: Sequence[HistoryOperation], model: Model, budget: Budget, with_unknown: bool
+        self, operations: Sequence[HistoryOperation], model: QueueOrStack, budget: Budget, with_unknown: bool
     ) -> None:
         """`with_unknown`: guess also what operations of unknown outcome took."""
         self.operations = operations
@@ -105,9 +104,11 @@ class _TakerMatching:
         self.effort = 0
         """In this turn."""
         self.with_unknown = with_unknown
-        self.decide, self.linearize = FAST_ALGORITHMS[type(model)]
-        self.is_queue = type(model) is Queue
-        self.put = "enqueue" if self.is_queue else "push"
+        fast = algorithms_of(model).fast
+        assert fast is not None
+        self.decide, self.linearize = fast
+        self.is_queue = model.is_fifo
+        self.put = model.put
         self.end = 1 + max((max(one.began, one.ended or 0) for one in operations), default=0)
         self.takers: list[_Taker] = []
         """In the order of their returns. An option is ruled out by the choices of earlier takers only."""

@@ -21,8 +21,9 @@ from collections.abc import Collection, Sequence
 from msgspec.structs import replace
 
 from rashomon.harness.checkers.limits import Budget
+from rashomon.harness.checkers.linearizable.abstraction import NEVER_READ
 from rashomon.harness.checkers.linearizable.search import SearchProgress, SearchResult, Turns, search_any
-from rashomon.harness.checkers.models.kv.merged_states import NEVER_READ, StateAbstraction, with_values_read
+from rashomon.harness.checkers.models.kv.merged_states import StateAbstraction, with_values_read
 from rashomon.harness.checkers.models.model import Model, State
 from rashomon.harness.history.operations import HistoryOperation, end_of
 from rashomon.harness.history.values import canonical

@@ -18,6 +18,11 @@ class QueueOrStack(Model):
     end: ClassVar[int]
     """The index of the value that is taken next: 0 is the oldest, -1 the newest."""
 
+    @property
+    def is_fifo(self) -> bool:
+        """Whether the oldest value is taken first."""
+        return self.end == 0
+
     def initial(self) -> State:
         return ()
 

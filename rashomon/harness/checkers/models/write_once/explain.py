@@ -7,20 +7,23 @@ from rashomon.harness.checkers.linearizable.explain.sentences import any_model
 from rashomon.harness.checkers.linearizable.explain.sentences.missing_value import lost_or_stale
 from rashomon.harness.checkers.linearizable.explain.sentences.unwritten_value import explain_unwritten_value
 from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation, did_by
+from rashomon.harness.checkers.models.model import Model
+from rashomon.harness.checkers.models.shared.one_value import OneValueExplainer
 from rashomon.harness.history.operations import HistoryOperation, end_of, precedes
 from rashomon.harness.history.values import canonical, show
 
 
-def explain(violation: Violation) -> Explanation:
-    """Explain a violation of a register that is written once."""
-    return (
-        _written_twice(violation)
-        or _never_written(violation)
-        or _found_too_early(violation)
-        or _changed(violation)
-        or _forgotten(violation)
-        or any_model.explain(violation)
-    )
+class WriteOnceExplainer(OneValueExplainer[Model]):
+    def explain(self, violation: Violation) -> Explanation:
+        """Explain a violation of a register that is written once."""
+        return (
+            _written_twice(violation)
+            or _never_written(violation)
+            or _found_too_early(violation)
+            or _changed(violation)
+            or _forgotten(violation)
+            or any_model.explain(violation)
+        )
 
 
 def _written_twice(violation: Violation) -> Explanation | None:

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from rashomon.harness.checkers.models.model import Model, State
+from rashomon.harness.checkers.models.traits import ModelTraits
 from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import canonical, describe_unexpected_value, is_boolean_or_null, show
 
@@ -18,6 +19,12 @@ class WriteOnce(Model):
         "read": "the result is the value held, null if none was written yet",
         "write": "value, never null, is held for ever; the result is true or null, or false if one was held already",
     }
+    traits = ModelTraits(
+        algorithms="rashomon.harness.checkers.models.write_once.algorithms:WriteOnceAlgorithms",
+        explainer="rashomon.harness.checkers.models.write_once.explain:WriteOnceExplainer",
+        gone_rule="rashomon.harness.checkers.models.register.gone:count_gone",
+        write_may_be_rejected=True,
+    )
 
     def initial(self) -> State:
         return None

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from rashomon.harness.checkers.linearizable.abstraction import NEVER_READ
 from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation, did_during
-from rashomon.harness.checkers.models.kv.merged_states import NEVER_READ
 
 _MAX_LISTED = 6
 _MAX_REASONS = 2

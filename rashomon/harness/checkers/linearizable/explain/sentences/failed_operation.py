@@ -11,17 +11,11 @@ from msgspec.structs import replace
 
 from rashomon.harness.checkers.describe import doubt_failures, what
 from rashomon.harness.checkers.linearizable.explain.core import is_contradiction
+from rashomon.harness.checkers.linearizable.explain.explainer import explainer_of
 from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation
 from rashomon.harness.checkers.linearizable.explain.values import values_of
-from rashomon.harness.checkers.models.counter import Counter
-from rashomon.harness.checkers.models.log import Log
-from rashomon.harness.checkers.models.model import Model
-from rashomon.harness.checkers.models.queue import Queue, Stack
-from rashomon.harness.checkers.models.set import Set
 from rashomon.harness.history.operations import HistoryOperation
-from rashomon.harness.history.values import canonical
 
-_WRITES: dict[type[Model], str] = {Queue: "enqueue", Stack: "push", Set: "add", Log: "append", Counter: "add"}
 _EXPLAINED_ALREADY = ("value from nowhere", "value from the future", "failed write seen")
 _COUNTING = ("no such place", "no such sum", "counter too high")
 """Anomalies whose sentences count operations. They name the failed ones, even if these would not explain everything."""
@@ -46,15 +40,13 @@ def add_failed_operations(violation: Violation, explanation: Explanation) -> Exp
 
 def _related(violation: Violation, are_counted: bool) -> list[HistoryOperation]:
     """Return the failed writes that were called in time: of any value if operations are counted, else of values in the core."""
-    kind = type(violation.model)
+    explainer = explainer_of(violation.model)
     end = violation.last.ended or 0
-    failed = [one for one in violation.failed if one.f == _WRITES.get(kind) and one.began < end]
-    if kind is Counter:
-        return [one for one in failed if one.value]
-    if are_counted:
-        return failed
-    values = set(values_of(violation.core, violation.model) or [])
-    return [one for one in failed if canonical(one.value) in values]
+    failed = [
+        operation for operation in violation.failed if operation.f == explainer.write_function and operation.began < end
+    ]
+    values = None if are_counted else set(values_of(violation.core, violation.model) or [])
+    return explainer.failed_writes_to_suspect(failed, values)
 
 
 def find_explaining(violation: Violation, operations: Sequence[HistoryOperation]) -> list[HistoryOperation]:

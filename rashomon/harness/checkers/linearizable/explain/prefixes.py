@@ -1,0 +1,31 @@
+"""A history as it was known at an earlier event, when some of its operations had not returned yet."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from msgspec.structs import replace
+
+from rashomon.harness.checkers.models.model import Model
+from rashomon.harness.history.operations import HistoryOperation, end_of
+
+
+def prefix_until(operations: Sequence[HistoryOperation], end: int, model: Model) -> list[HistoryOperation]:
+    """Return the operations that were called before `end`. Those that returned later have no outcome yet."""
+    known = [
+        one if end_of(one) < end or one.ended is None else unfinished(one) for one in operations if one.began < end
+    ]
+    return [one for one in known if one.type == "ok" or not model.pure(one)]
+
+
+def unfinished(operation: HistoryOperation) -> HistoryOperation:
+    return replace(operation, type="info", result=None, return_ns=None, ended=None)
+
+
+def return_of(operation: HistoryOperation) -> int:
+    return -1 if operation.ended is None else operation.ended
+
+
+def interval_of(operations: Sequence[HistoryOperation]) -> tuple[int, int]:
+    """Return the positions of the first call and the last return."""
+    return min(operation.began for operation in operations), max(map(return_of, operations))

@@ -1,0 +1,11 @@
+"""Decides the history of a counter: the fast algorithm, else the generic search."""
+
+from __future__ import annotations
+
+from rashomon.harness.checkers.linearizable.algorithms import FastAlgorithm, ModelAlgorithms
+from rashomon.harness.checkers.models.counter.fast import decide, linearize
+from rashomon.harness.checkers.models.model import Model
+
+
+class CounterAlgorithms(ModelAlgorithms[Model]):
+    fast = FastAlgorithm(decide, linearize)

@@ -1,0 +1,30 @@
+"""Counts the acknowledged operations of a counter that are lost, according to the final reads."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from rashomon.harness.checkers.linearizable.explain.gone import Found
+from rashomon.harness.checkers.models.model import Model
+from rashomon.harness.history.operations import HistoryOperation
+
+
+def count_gone(
+    operations: Sequence[HistoryOperation],
+    changes: Sequence[HistoryOperation],
+    last_reads: Sequence[HistoryOperation],
+    model: Model,
+) -> Found:
+    """The fewest additions that make up what the sum lacks. Nothing if there are amounts of both signs."""
+    sign = -1 if any(change.value < 0 for change in changes) else 1
+    if any(change.value * sign < 0 for change in changes):
+        return 0, []
+    added = [change for change in changes if change.type == "ok" and change.value]
+    lacking = sum(change.value * sign for change in added) - max(read.result * sign for read in last_reads)
+    count = 0
+    for amount in sorted((change.value * sign for change in added), reverse=True):
+        if lacking <= 0:
+            break
+        lacking -= amount
+        count += 1
+    return count, added

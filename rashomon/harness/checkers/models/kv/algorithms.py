@@ -1,0 +1,67 @@
+"""Decides the history of a key: as a register if it can be translated to one, else with a search on merged states."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from rashomon.harness.checkers.limits import Budget
+from rashomon.harness.checkers.linearizable.algorithms import ModelAlgorithms, search_both_ways
+from rashomon.harness.checkers.linearizable.decision import Contradiction, PartitionResult, Undecided, as_result
+from rashomon.harness.checkers.linearizable.search import SearchProgress, SearchResult
+from rashomon.harness.checkers.models.kv.as_register import KeyAsRegister, as_register
+from rashomon.harness.checkers.models.kv.merged_states import with_lookahead
+from rashomon.harness.checkers.models.kv.model import KeyValue
+from rashomon.harness.checkers.models.register import fast as register
+from rashomon.harness.checkers.models.register.algorithms import decide_windows, prove_stale_value
+from rashomon.harness.checkers.models.shared.last_operations import search_last_operations
+from rashomon.harness.history.garbage import garbage_collection_paused
+from rashomon.harness.history.operations import HistoryOperation
+
+
+@dataclass(kw_only=True)
+class ViolationOfRegister(PartitionResult):
+    """The result for a key that was checked as a register and is not linearizable. The explanation reuses the register."""
+
+    register: KeyAsRegister
+
+
+class KeyValueAlgorithms(ModelAlgorithms[KeyValue]):
+    def decide_fast(self, operations: Sequence[HistoryOperation], budget: Budget) -> PartitionResult | None:
+        return self._decide_as_register(operations, budget) or prove_stale_value(
+            operations, self.model.initial(), budget
+        )
+
+    def linearize_fast(self, operations: Sequence[HistoryOperation], budget: Budget) -> list[HistoryOperation]:
+        key = as_register(operations, self.model.initial(), budget)
+        order = register.linearize(key.operations, self.model.initial(), budget)
+        return [key.original[operation.index] for operation in order]
+
+    def search(self, operations: Sequence[HistoryOperation], budget: Budget, progress: SearchProgress) -> SearchResult:
+        last_operations = search_last_operations(operations, self.model, budget, progress)
+        return search_both_ways(operations, with_lookahead(self.model, operations), budget, progress, last_operations)
+
+    def decide_by_search(
+        self, operations: Sequence[HistoryOperation], budget: Budget, progress: SearchProgress
+    ) -> PartitionResult:
+        try:
+            key = as_register(operations, self.model.initial(), budget)
+        except (Contradiction, Undecided):
+            key = None
+        if key is None:
+            return super().decide_by_search(operations, budget, progress)
+        return decide_windows(key.operations, key.original, self.model.initial(), budget, progress)
+
+    def _decide_as_register(self, operations: Sequence[HistoryOperation], budget: Budget) -> PartitionResult | None:
+        with garbage_collection_paused():
+            try:
+                key = as_register(operations, self.model.initial(), budget)
+            except Contradiction as contradiction:
+                return as_result(contradiction.decision())
+            except Undecided:
+                return None
+            result = as_result(register.decide(key.operations, self.model.initial(), budget))
+        if result is None or result.linearizable:
+            return result
+        proof = key.original_proof(result.proof)
+        return ViolationOfRegister(False, result.algorithm, proof, is_minimal=result.is_minimal, register=key)

@@ -1,0 +1,22 @@
+"""Counts the acknowledged operations of a log that are lost, according to the final reads."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+
+from rashomon.harness.checkers.linearizable.explain.gone import Found, count_missing
+from rashomon.harness.checkers.models.model import Model
+from rashomon.harness.history.operations import HistoryOperation
+from rashomon.harness.history.values import canonical
+
+
+def count_gone(
+    operations: Sequence[HistoryOperation],
+    changes: Sequence[HistoryOperation],
+    last_reads: Sequence[HistoryOperation],
+    model: Model,
+) -> Found:
+    """Values that no last read has, or less often than they were appended."""
+    contents = [Counter(map(canonical, read.result)) for read in last_reads]
+    return count_missing(changes, lambda value: max(content[value] for content in contents))

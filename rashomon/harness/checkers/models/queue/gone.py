@@ -1,0 +1,28 @@
+"""Counts the acknowledged operations of a queue or stack that are lost, according to the final reads."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+
+from rashomon.harness.checkers.linearizable.explain.gone import FEWEST_FINAL_READS, READ_FUNCTIONS, Found, count_missing
+from rashomon.harness.checkers.models.model import Model
+from rashomon.harness.history.operations import HistoryOperation, end_of
+from rashomon.harness.history.values import canonical
+
+
+def count_gone(
+    operations: Sequence[HistoryOperation],
+    changes: Sequence[HistoryOperation],
+    last_reads: Sequence[HistoryOperation],
+    model: Model,
+) -> Found:
+    """Values that never came out, though the queue was empty in the end. One of unknown outcome may have taken one value."""
+    takes = [operation for operation in operations if operation.f in READ_FUNCTIONS]
+    taken = [take for take in takes if take.type == "ok" and take.result is not None]
+    last_taken = max(map(end_of, taken), default=-1.0)
+    if sum(take.result is None and take.began > last_taken for take in last_reads) < FEWEST_FINAL_READS:
+        return 0, []
+    came_out = Counter(canonical(take.result) for take in taken)
+    count, candidates = count_missing(changes, came_out.__getitem__)
+    return max(0, count - sum(take.type == "info" for take in takes)), candidates

@@ -1,0 +1,62 @@
+"""Decides the history of a register: the fast algorithm, else a stale value, else a search in each ambiguous window."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+from rashomon.harness.checkers.limits import Budget
+from rashomon.harness.checkers.linearizable.algorithms import ModelAlgorithms, search_both_ways
+from rashomon.harness.checkers.linearizable.decision import PartitionResult, as_result
+from rashomon.harness.checkers.linearizable.search import SearchProgress
+from rashomon.harness.checkers.models.model import State
+from rashomon.harness.checkers.models.register.fast import decide, linearize
+from rashomon.harness.checkers.models.register.model import Register
+from rashomon.harness.checkers.models.register.windows import WithInitialState, split_into_windows
+from rashomon.harness.checkers.models.shared.last_operations import search_last_operations
+from rashomon.harness.checkers.models.shared.stale_value import find_stale_value
+from rashomon.harness.history.operations import HistoryOperation
+
+
+class RegisterAlgorithms(ModelAlgorithms[Register]):
+    def decide_fast(self, operations: Sequence[HistoryOperation], budget: Budget) -> PartitionResult | None:
+        initial = self.model.initial()
+        return as_result(decide(operations, initial, budget)) or prove_stale_value(operations, initial, budget)
+
+    def linearize_fast(self, operations: Sequence[HistoryOperation], budget: Budget) -> list[HistoryOperation]:
+        return linearize(operations, self.model.initial(), budget)
+
+    def decide_by_search(
+        self, operations: Sequence[HistoryOperation], budget: Budget, progress: SearchProgress
+    ) -> PartitionResult:
+        originals = {operation.index: operation for operation in operations}
+        return decide_windows(operations, originals, self.model.initial(), budget, progress)
+
+
+def prove_stale_value(operations: Sequence[HistoryOperation], initial: State, budget: Budget) -> PartitionResult | None:
+    """Return the violation if an operation of a register or key saw a value that was certainly gone, else None."""
+    proof = find_stale_value(operations, initial, budget)
+    return PartitionResult(False, "near-linear", proof, proof[-1], is_minimal=True) if proof else None
+
+
+def decide_windows(
+    operations: Sequence[HistoryOperation],
+    originals: Mapping[int, HistoryOperation],
+    initial: State,
+    budget: Budget,
+    progress: SearchProgress,
+) -> PartitionResult:
+    """Decide window by window, and search only those with ambiguous values. Returns the first violation.
+
+    `originals` maps the index of each operation to the operation that is reported if it fails.
+    """
+    for window in split_into_windows(operations, initial):
+        budget.check()
+        if decide(window.operations, window.initial, budget).linearizable:
+            continue
+        model = WithInitialState(Register(), window.initial)
+        last_operations = search_last_operations(window.operations, model, budget, progress)
+        found = search_both_ways(window.operations, model, budget, progress, last_operations)
+        if not found.linearizable:
+            failing = None if found.failing_operation is None else originals[found.failing_operation.index]
+            return PartitionResult(False, "search", found.proof, failing)
+    return PartitionResult(True, "search")

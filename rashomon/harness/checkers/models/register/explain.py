@@ -1,0 +1,107 @@
+"""Explains the violations of a register. This file finds small proofs; `sentences.py` describes them."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Hashable, Sequence
+
+from msgspec.structs import replace
+
+from rashomon.harness.checkers.limits import Budget
+from rashomon.harness.checkers.linearizable.abstraction import NEVER_READ
+from rashomon.harness.checkers.linearizable.explain.core import Core, find_core
+from rashomon.harness.checkers.linearizable.explain.prefixes import interval_of
+from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation
+from rashomon.harness.checkers.models.model import Model, State
+from rashomon.harness.checkers.models.register import sentences
+from rashomon.harness.checkers.models.register.clusters import is_failed_cas, is_writer, observed_values, written_value
+from rashomon.harness.checkers.models.register.model import Register
+from rashomon.harness.checkers.models.shared.one_value import OneValueExplainer
+from rashomon.harness.history.operations import HistoryOperation, end_of
+
+_FIRST_WIDTH = 200
+"""Of a register, the core is looked for among the last so many operations first, then among ten times as many."""
+
+
+class RegisterExplainer(OneValueExplainer[Register]):
+    names_all_operations = True
+
+    def explain(self, violation: Violation) -> Explanation:
+        return sentences.explain(violation)
+
+    def rank_candidate(
+        self, operation: HistoryOperation, failing: HistoryOperation, is_named: bool
+    ) -> tuple[float, ...]:
+        if not is_named:
+            return super().rank_candidate(operation, failing, is_named)
+        # The first write that replaced a value is the plainest, and needs no other operation to be understood.
+        return operation is not failing, bool(observed_values(operation)), end_of(operation)
+
+    def find_core(
+        self, operations: Sequence[HistoryOperation], certain: Sequence[HistoryOperation], end: int, budget: Budget
+    ) -> tuple[Core | None, bool]:
+        if len(certain) > _FIRST_WIDTH:
+            return _find_core_of_register(operations, certain, self.model, budget), False
+        return super().find_core(operations, certain, end, budget)
+
+    def operations_around(
+        self, named: Sequence[HistoryOperation], operations: Sequence[HistoryOperation]
+    ) -> Sequence[HistoryOperation] | None:
+        """Requires that every value was written once."""
+        since, until = interval_of(named)
+        near = [operation for operation in operations if operation.began < until and end_of(operation) > since]
+        written = {written_value(operation) for operation in near if is_writer(operation) and operation.began >= since}
+        # A failed cas may have met any value since that of the cas was written.
+        near = [
+            operation
+            for operation in near
+            if not is_failed_cas(operation)
+            or (end_of(operation) <= until and written.issuperset(observed_values(operation)))
+        ]
+        seen = {value for operation in near for value in observed_values(operation)}
+        others = [
+            other for other in operations if (other.began >= until or end_of(other) <= since) and is_writer(other)
+        ]
+        writers = [writer for writer in others if written_value(writer) in seen]
+        writes = [
+            writer if writer.f == "write" else replace(writer, f="write", value=writer.value[1]) for writer in writers
+        ]
+        return sorted([*writes, *near], key=lambda operation: operation.began)
+
+    def weaken(self, failing: HistoryOperation, after_end: int) -> HistoryOperation:
+        weakened = super().weaken(failing, after_end)
+        if failing.f != "cas":
+            return weakened
+        return replace(weakened, f="write", value=failing.value[1])  # it may replace any value
+
+
+class _AbstractRegister(Register):
+    """A register for which all values that are not `mentioned` are one state."""
+
+    def __init__(self, mentioned: Collection[Hashable]) -> None:
+        super().__init__()
+        self._mentioned = mentioned
+
+    def step(self, state: State, operation: HistoryOperation) -> Sequence[State] | str:
+        answer = super().step(state, operation)
+        if isinstance(answer, str):
+            return answer
+        return [after if after in self._mentioned else NEVER_READ for after in answer]
+
+
+def _find_core_of_register(
+    operations: Sequence[HistoryOperation], certain: Sequence[HistoryOperation], model: Model, budget: Budget
+) -> Core | None:
+    """Look for the core among the last operations. Before these, the register may hold any value that was written by then."""
+    width = _FIRST_WIDTH
+    calls = sorted(one.began for one in certain)
+    while True:
+        since = calls[-width] if width < len(calls) else 0
+        recent = [one for one in operations if end_of(one) > since]
+        mentioned = {value for one in recent for value in observed_values(one)}
+        earlier = {model.initial(), *(written_value(one) for one in operations if one.began < since and is_writer(one))}
+        before = [*(earlier & mentioned), *([] if earlier <= mentioned else [NEVER_READ])]
+        last = [one for one in certain if one.began >= since]
+        core = find_core(recent, last, _AbstractRegister(mentioned), budget, before)
+        if core is not None or not since:
+            return core
+        width *= 10

@@ -1,0 +1,58 @@
+"""Counts the acknowledged operations of a register, write-once register or key that are lost, according to the final reads."""
+
+from __future__ import annotations
+
+from collections.abc import Hashable, Sequence
+from typing import Any
+
+from rashomon.harness.checkers.linearizable.explain.gone import READ_FUNCTIONS, Found
+from rashomon.harness.checkers.models.model import Model
+from rashomon.harness.history.operations import NEVER, HistoryOperation, end_of
+from rashomon.harness.history.values import canonical
+
+
+def count_gone(
+    operations: Sequence[HistoryOperation],
+    changes: Sequence[HistoryOperation],
+    last_reads: Sequence[HistoryOperation],
+    model: Model,
+) -> Found:
+    """What was written after the value that is read in the end. Nothing if it isn't known who wrote that value."""
+    if any(change.f == "append" for change in changes):
+        return 0, []
+    writers: dict[Hashable, list[HistoryOperation]] = {}
+    for change in changes:
+        writers.setdefault(_written(change, model), []).append(change)
+    seen_by: dict[Hashable, float] = {}
+    for operation in operations:
+        if operation.type == "ok" and (value := _seen(operation)) is not _NOTHING:
+            seen_by[value] = min(seen_by.get(value, NEVER), end_of(operation))
+    cutoff = -1.0
+    """By this position the value that is read in the end had certainly been written."""
+    for value in {canonical(read.result) for read in last_reads}:
+        written = writers.get(value, [])
+        is_initial = value == model.initial()
+        if not written and not is_initial:
+            return 0, []
+        written_by = max(map(end_of, written), default=-1.0)
+        if len(written) == 1 and not is_initial:
+            written_by = min(written_by, seen_by[value])
+        cutoff = max(cutoff, written_by)
+    gone = [change for change in changes if change.type == "ok" and change.began > cutoff]
+    return len(gone), gone
+
+
+_NOTHING = object()
+
+
+def _written(change: HistoryOperation, model: Model) -> Hashable:
+    if change.f == "delete":
+        return model.initial()
+    return canonical(change.value[1] if change.f == "cas" else change.value)
+
+
+def _seen(operation: HistoryOperation) -> Any:
+    """Return the value that an operation found in the register, or `_NOTHING`."""
+    if operation.f in READ_FUNCTIONS:
+        return canonical(operation.result)
+    return canonical(operation.value[0]) if operation.f == "cas" and operation.result is True else _NOTHING

@@ -1,0 +1,36 @@
+"""Counts the acknowledged operations of a set that are lost, according to the final reads."""
+
+from __future__ import annotations
+
+from collections.abc import Hashable, Sequence
+
+from rashomon.harness.checkers.linearizable.explain.gone import Found
+from rashomon.harness.checkers.models.model import Model
+from rashomon.harness.history.operations import HistoryOperation, end_of
+from rashomon.harness.history.values import canonical
+
+
+def count_gone(
+    operations: Sequence[HistoryOperation],
+    changes: Sequence[HistoryOperation],
+    last_reads: Sequence[HistoryOperation],
+    model: Model,
+) -> Found:
+    """Elements that no last read has, unless they may have been removed again; and removals of elements that all have."""
+    contents = [frozenset(map(canonical, read.result)) for read in last_reads]
+    found_by_any, found_by_all = frozenset().union(*contents), contents[0].intersection(*contents)
+    last_end: dict[tuple[str, Hashable], float] = {}
+    for change in changes:
+        place = (change.f, canonical(change.value))
+        last_end[place] = max(last_end.get(place, -1.0), end_of(change))
+
+    def is_gone(change: HistoryOperation) -> bool:
+        element = canonical(change.value)
+        if change.f == "add":
+            undone_by, is_missing = "remove", element not in found_by_any
+        else:
+            undone_by, is_missing = "add", element in found_by_all
+        return is_missing and last_end.get((undone_by, element), -1.0) < change.began
+
+    gone = [change for change in changes if change.type == "ok" and is_gone(change)]
+    return len(gone), gone
