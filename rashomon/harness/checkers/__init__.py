@@ -15,7 +15,7 @@ CHECKERS = Registry(
         "convergent": "rashomon.harness.checkers.causal:Convergent",
         "counter": "rashomon.harness.checkers.models.counter.single_pass:CounterChecker",
         "faults": "rashomon.harness.checkers.fault_evidence:FaultsChecker",
-        "invariants": "rashomon.harness.checkers.invariants:Invariants",
+        "invariants": "rashomon.harness.checkers.invariants:ReportedViolations",
         "isolation": "rashomon.harness.checkers.isolation.of_runs:Isolation",
         "linearizable": "rashomon.harness.checkers.linearizable:Linearizable",
         "liveness": "rashomon.harness.checkers.liveness:Liveness",

@@ -19,6 +19,7 @@ import requests
 import rashomon
 from rashomon.faults.cluster import ClockReading, ClusterError, Link, Ping, WipeResult
 from rashomon.faults.parallel import in_parallel
+from rashomon.harness.invariants.declaration import invariants_of
 from rashomon.harness.systems.client import Client, Connect
 from rashomon.harness.systems.shipped_client import HttpClient, OnceAdapter
 from rashomon.harness.systems.system import PING_SECONDS, Place, System, http_ping
@@ -87,6 +88,7 @@ class ShippedReplicas(System):
         return self.name
 
     def enable_action_log(self) -> None:
+        invariants_of(self.protocol)  # rejects a wrong declaration now instead of after the run
         self.writes_acts = True
 
     def unsupported_reason(self, machine: type[Machine], functions: Iterable[str] = ()) -> str | None:
