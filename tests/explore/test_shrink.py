@@ -29,7 +29,7 @@ from rashomon.harness.explore.shrink.shrink import NotReproduced, RunSize, Shrin
 from rashomon.harness.explore.shrink.to_scenario import as_scenario
 from rashomon.harness.explore.simulate_and_check import FindingKind, check_run
 from rashomon.harness.history.events import read_history
-from rashomon.harness.report.narrative import narrate
+from rashomon.harness.report.narration.details import narrate_details
 from rashomon.harness.runs.replay import read_spec
 from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec import (
@@ -274,7 +274,7 @@ def test_timeouts_become_the_defaults() -> None:
 
 def narrative(*steps: dict[str, object]) -> list[str]:
     usual = {"time": 1, "replica": "n1"}
-    return [line.text for line in narrate([{**usual, **step} for step in steps], [], MultiPaxos)]
+    return [line.text for line in narrate_details([{**usual, **step} for step in steps], [], MultiPaxos)]
 
 
 PREPARE = {"type": "prepare", "ballot": [3, 1]}

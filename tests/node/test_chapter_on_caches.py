@@ -8,7 +8,7 @@ from collections import Counter
 import pytest
 
 from rashomon.harness.campaign.load import load_campaign, shipped_campaigns
-from rashomon.harness.report import narrative
+from rashomon.harness.report.narration import details
 from rashomon.harness.simulator.run import simulate
 from rashomon.node.protocols import PROTOCOLS
 from tests.node.test_partitioned import X, Y, leader_of, network, transact
@@ -21,12 +21,12 @@ STORIES = re.findall(r"^```\n(\w+): (.*?)\n(.*?)^```", PAGE, re.DOTALL | re.MULT
 @pytest.mark.slow
 @pytest.mark.parametrize(("campaign", "name", "story"), STORIES, ids=[name for _, name, _ in STORIES])
 def test_the_simulator_plays_the_story(campaign: str, name: str, story: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(narrative, "MAX_LINES", 10_000)
+    monkeypatch.setattr(details, "MAX_LINES", 10_000)
     (case,) = [
         one for one in load_campaign(shipped_campaigns()[campaign]) if one.scenario and one.scenario.name == name
     ]
     result = simulate(case, trace=True)
-    lines = narrative.narrate(result.trace or [], result.events, PROTOCOLS[campaign])
+    lines = details.narrate_details(result.trace or [], result.events, PROTOCOLS[campaign])
     played = [re.sub(r" \[\d+ times\]$", "", str(line).strip()) for line in lines]
     assert [line for line in story.splitlines() if line not in played] == []
 

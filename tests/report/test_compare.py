@@ -10,23 +10,23 @@ from inline_snapshot import snapshot
 
 from rashomon.harness.cli.main import main
 from rashomon.harness.report.compare import ComparedStep, align, find_parting
-from rashomon.harness.report.story import Moment
+from rashomon.harness.report.narration.narrator import Line
 from tests.support.snapshots import wording
 
-ASKED = Moment(1, "request", "client asks n1: read x", "n1")
-KILLED = Moment(0, "fault", "n1 is killed", "n1")
+ASKED = Line(1, "request", "client asks n1: read x", "n1")
+KILLED = Line(0, "fault", "n1 is killed", "n1")
 
 
 def answered(result, time=9):
-    return Moment(time, "answer", f"n2 answers: {result}", "n2")
+    return Line(time, "answer", f"n2 answers: {result}", "n2")
 
 
 def leads(replica, time=5):
-    return Moment(time, "role", f"{replica} becomes leader", replica)
+    return Line(time, "role", f"{replica} becomes leader", replica)
 
 
 def test_what_both_runs_have_stands_in_one_row():
-    message = Moment(2, "message", "n1 -> n2: accept", "n1")
+    message = Line(2, "message", "n1 -> n2: accept", "n1")
     rows = align([ASKED, answered(1)], [ASKED, message, answered(2)])
     assert rows == [ComparedStep(ASKED, ASKED), ComparedStep(None, message), ComparedStep(answered(1), answered(2))]
 
@@ -48,7 +48,7 @@ def test_without_a_takeover_runs_part_at_the_answer():
 
 
 def test_runs_with_the_same_answers_part_at_the_first_event_that_one_lacks():
-    message = Moment(2, "message", "n1 -> n2: accept", "n1")
+    message = Line(2, "message", "n1 -> n2: accept", "n1")
     assert find_parting(align([ASKED, answered(1)], [ASKED, message, answered(1)])) is None
     rows = align([ASKED, answered(1)], [ASKED, KILLED, answered(1)])
     assert rows[find_parting(rows)] == ComparedStep(None, KILLED)

@@ -31,7 +31,8 @@ from rashomon.harness.explore.executor import RemoteExecutor
 from rashomon.harness.explore.shrink.passes import EXTRA_SECONDS, RunSize, ShrinkBudget
 from rashomon.harness.explore.shrink.shrink import ShrinkResult, shrink, shrink_in_parallel, time_is_up
 from rashomon.harness.explore.simulate_and_check import FindingKind, RunFinding, check_run
-from rashomon.harness.report.narrative import Line, narrate
+from rashomon.harness.report.narration.details import narrate_details
+from rashomon.harness.report.narration.narrator import Line
 from rashomon.harness.report.run_folder import read_results
 from rashomon.harness.runs.directories import check_results_writable, make_run_folder
 from rashomon.harness.runs.replay import check_replayable, read_spec
@@ -220,7 +221,7 @@ def story_of(shrunk: ShrinkResult) -> list[Line]:
     """What happens in the shrunk run, step by step."""
     simulated = shrunk.simulated
     protocol = PROTOCOLS[shrunk.spec.system.name]
-    return narrate(simulated.trace or [], simulated.events, protocol, shrunk.finding.time_ns)
+    return narrate_details(simulated.trace or [], simulated.events, protocol, shrunk.finding.time_ns)
 
 
 def _save(shrunk: ShrinkResult, results: Path) -> Path:

@@ -23,10 +23,11 @@ from typing import NamedTuple
 from urllib.parse import quote
 
 from rashomon.harness.report.headline import headline, read_causes, why_lost
+from rashomon.harness.report.narration.narrator import Line
+from rashomon.harness.report.narration.overview import narrate_overview
 from rashomon.harness.report.render import policy, render, style
 from rashomon.harness.report.run_folder import read_run_folder
 from rashomon.harness.report.sequence_diagram import find_protocol, read_steps
-from rashomon.harness.report.story import Moment, tell_story
 from rashomon.harness.report.summary import as_dictionary, summarize
 
 _MOST_MOMENTS = 500
@@ -43,18 +44,18 @@ class ComparedRun:
     verdict: str
     headline: str
     reason: str
-    moments: Sequence[Moment]
+    moments: Sequence[Line]
     """At most the first 500."""
 
 
 class ComparedStep(NamedTuple):
     """What happened in both runs at this place of the story; None where one of them has nothing like it."""
 
-    first: Moment | None
-    second: Moment | None
+    first: Line | None
+    second: Line | None
 
     @property
-    def moments(self) -> tuple[Moment, ...]:
+    def moments(self) -> tuple[Line, ...]:
         return tuple(moment for moment in self if moment is not None)
 
     @property
@@ -75,7 +76,7 @@ def read_lane(folder: Path) -> ComparedRun:
     causes = read_causes(run)
     protocol = find_protocol(str(as_dictionary(run.spec.get("system")).get("name")))
     steps = read_steps(folder) or ()
-    moments = tell_story(steps, run.events, run.statuses, protocol)
+    moments = narrate_overview(steps, run.events, run.statuses, protocol)
     return ComparedRun(
         folder=folder,
         case=summary.case,
@@ -94,7 +95,7 @@ def _system(case: str, workload: str) -> str:
     )
 
 
-def align(first: Sequence[Moment], second: Sequence[Moment]) -> list[ComparedStep]:
+def align(first: Sequence[Line], second: Sequence[Line]) -> list[ComparedStep]:
     """Return the moments of both runs in rows: what both have stands in one row, everything else in one of its own."""
     rows: list[ComparedStep] = []
     matcher = SequenceMatcher(None, [_event(moment) for moment in first], [_event(moment) for moment in second], False)
@@ -111,7 +112,7 @@ def align(first: Sequence[Moment], second: Sequence[Moment]) -> list[ComparedSte
     return rows
 
 
-def _event(moment: Moment) -> tuple[str, str]:
+def _event(moment: Line) -> tuple[str, str]:
     """Return what makes two moments the same event, whatever came of it: an answer may differ, and a new leader too."""
     if moment.kind == "answer":
         return moment.kind, moment.replica

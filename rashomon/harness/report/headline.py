@@ -21,8 +21,8 @@ from rashomon.harness.history.faults import RecordedInjection, find_injections
 from rashomon.harness.report.fault_timeline import RoleInterval, read_roles
 from rashomon.harness.report.finding_picture import FindingView, read_findings
 from rashomon.harness.report.operations import DisplayedOperation, last_time, read_operations
+from rashomon.harness.report.persisted_write import stored_before_answer
 from rashomon.harness.report.run_folder import RunFolder
-from rashomon.harness.report.story import stored_before_answer
 from rashomon.harness.report.summary import Summary, as_dictionary, checks
 from rashomon.harness.report.text import as_integer
 

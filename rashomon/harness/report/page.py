@@ -17,6 +17,7 @@ from rashomon.harness.report.finding_picture import FindingView, read_findings
 from rashomon.harness.report.headline import headline, read_causes, why_lost
 from rashomon.harness.report.log_lines import Entry, chronicle, read_log_lines
 from rashomon.harness.report.log_summary import warning_sentences
+from rashomon.harness.report.narration.narrator import VIOLATION_PREFIX
 from rashomon.harness.report.operations import DisplayedOperation, read_operations
 from rashomon.harness.report.page_data import page_data, script_json
 from rashomon.harness.report.render import policy, render, scripts, style
@@ -46,7 +47,6 @@ from rashomon.harness.systems.described import SHIPPED_SYSTEMS, BadDescription, 
 _MOST_FINDINGS_IN_LOG = 5
 _TIME_LETTERS = 8
 """The width of the time at the beginning of a line of `story.txt`."""
-_VIOLATED = "  INVARIANT VIOLATED: "
 
 MOST_OPERATIONS = 200_000
 """A browser becomes slow beyond that. The page then shows a part of the run, and says so."""
@@ -181,7 +181,9 @@ def _narrative(run: RunFolder) -> list[str]:
     except OSError:
         return []
     at_one_time = groupby(lines, key=lambda line: line[:_TIME_LETTERS])
-    return [line for _, steps in at_one_time for line in sorted(steps, key=lambda line: _VIOLATED in line)]
+    return [
+        line for _, steps in at_one_time for line in sorted(steps, key=lambda line: f"  {VIOLATION_PREFIX}" in line)
+    ]
 
 
 def _events(faults: Sequence[RecordedInjection], findings: Sequence[FindingView]) -> Iterator[Entry]:

@@ -20,8 +20,9 @@ from typing import Any
 
 from rashomon.harness.fault_catalogue import recorded_fault_traits
 from rashomon.harness.history.faults import RecordedInjection
+from rashomon.harness.report.narration.narrator import CLIENT, REPLICA_PHRASES, Narrator
+from rashomon.harness.report.narration.relevance import is_background, is_replica_event
 from rashomon.harness.report.text import plain_text
-from rashomon.node.describe import describe_message, describe_operation
 from rashomon.node.protocol import Protocol, replica_number
 from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.registry import imported_class
@@ -29,7 +30,6 @@ from rashomon.node.registry import imported_class
 MOST_ARROWS = 70
 """If there are more messages, the last ones before the finding are drawn."""
 _MOST_STEPS = 6_000
-_CLIENTS = "client"
 _TOP, _ROW, _GAP = 44, 17, 22
 _FIRST_LANE, _LAST_LANE = 150, 160
 _WIDTH = 1120  # of the diagram, unless its lanes would then be closer or further apart than this:
@@ -38,14 +38,6 @@ _NAMES_AT = 20.0
 _LONG = 900  # more than a screen
 _LONG_PAUSE_NS = 100_000_000
 _LETTER_PX = 7.1
-_MARKS = {
-    "kill": "killed",
-    "die": "crashed",
-    "start": "restarted",
-    "pause": "paused",
-    "resume": "resumed",
-    "wipe": "lost its disk",
-}
 
 Step = dict[str, Any]
 
@@ -157,12 +149,13 @@ def _is_step(step: Any) -> bool:
 
 def _fault_steps(faults: Iterable[RecordedInjection]) -> Iterator[Step]:
     """The beginning and the end of each fault, in the form of steps of the trace."""
+    narrator = Narrator(None, detailed=True)
     for fault in faults:
         if recorded_fault_traits(fault.fault).target_state is not None:  # shown on the lane of its target instead
             continue
-        for time_ns, what in ((fault.began, "begins"), (fault.ended, "ends")):
+        for time_ns, phrase in ((fault.began, narrator.fault_begins), (fault.ended, narrator.fault_ends)):
             if time_ns is not None:
-                yield {"time": time_ns, "what": "fault", "text": f"{fault.fault} {what}: {fault.description}"}
+                yield {"time": time_ns, "what": "fault", "text": phrase(time_ns, fault.fault, fault.description).text}
 
 
 def find_protocol(name: str) -> type[Protocol] | None:
@@ -178,17 +171,18 @@ class _Drawer:
 
     def __init__(self, steps: list[Step], protocol: type[Protocol] | None, replicas: list[str]) -> None:
         self.protocol = protocol
+        self.narrator = Narrator(protocol, detailed=True)
         self.lane_distance = min(
             _MOST_LANE_DISTANCE, max(_LEAST_LANE_DISTANCE, (_WIDTH - _FIRST_LANE - _LAST_LANE) // max(1, len(replicas)))
         )
         self.lane = {
-            name: _FIRST_LANE + self.lane_distance * position for position, name in enumerate([_CLIENTS, *replicas])
+            name: _FIRST_LANE + self.lane_distance * position for position, name in enumerate([CLIENT, *replicas])
         }
         relevant = [step for step in steps if self._is_relevant(step)]
         self.queries = {
             _request_name(step)
             for step in relevant
-            if step["what"] == "send" and step["replica"] == _CLIENTS and step["message"].get("value") is None
+            if step["what"] == "send" and step["replica"] == CLIENT and step["message"].get("value") is None
         }
         """Requests without a value, such as reads: the answer `null` is a result then."""
         sent = [position for position, step in enumerate(relevant) if step["what"] == "send"]
@@ -200,15 +194,12 @@ class _Drawer:
     def _is_relevant(self, step: Step) -> bool:
         what = step["what"]
         if what in ("send", "deliver"):
-            background = self.protocol.background_messages if self.protocol else frozenset({"heartbeat"})
             known = step["replica"] in self.lane and step["peer"] in self.lane
-            return known and step["message"].get("type") not in background
-        if what == "start" and step.get("incarnation") == 1:
-            return False
-        return what in ("lost", "broken", "fault") or (what in _MARKS and step["replica"] in self.lane)
+            return known and not is_background(step["message"], self.protocol)
+        return what in ("lost", "broken", "fault") or (is_replica_event(step) and step["replica"] in self.lane)
 
     def draw(self) -> Diagram:
-        lanes = [(float(x), "clients" if name == _CLIENTS else name) for name, x in self.lane.items()]
+        lanes = [(float(x), "clients" if name == CLIENT else name) for name, x in self.lane.items()]
         width = _FIRST_LANE + self.lane_distance * (len(lanes) - 1) + _LAST_LANE
         self.diagram = Diagram(width, 0, lanes, [_NAMES_AT], left_out=self.left_out)
         self.y = float(_TOP)
@@ -260,11 +251,11 @@ class _Drawer:
         elif what == "fault":
             self.diagram.marks.append(Mark(_FIRST_LANE, self.y, "fault", plain_text(step["text"], 120)))
         elif what == "broken":
-            replica = step["replica"] if step["replica"] in self.lane else _CLIENTS
+            replica = step["replica"] if step["replica"] in self.lane else CLIENT
             text = plain_text(f"{step.get('invariant', '')}: {step.get('text', '')}", 400)
             self.diagram.marks.append(Mark(self.lane[replica], self.y, "broken", text))
         else:
-            self.diagram.marks.append(Mark(self.lane[step["replica"]], self.y, what, _MARKS[what]))
+            self.diagram.marks.append(Mark(self.lane[step["replica"]], self.y, what, REPLICA_PHRASES[what].label))
             self._change_state(step, self.y)
 
     def _change_state(self, step: Step, y: float) -> None:
@@ -284,7 +275,8 @@ class _Drawer:
 
     def _add_arrow(self, key: str, y1: float, step: Step, delivery: str, y2: float | None) -> None:
         x1, x2 = float(self.lane[step["replica"]]), float(self.lane[step["peer"]])
-        text, longest = self._describe(step), int(abs(x2 - x1) / _LETTER_PX) - 1
+        text = self.narrator.label_arrow(step["message"], step["peer"], _request_name(step) in self.queries)
+        longest = int(abs(x2 - x1) / _LETTER_PX) - 1
         if y2 is None:
             x2, y2 = x1 + (x2 - x1) * 0.45, y1 + 8
         label = text if len(text) <= longest else text[: longest - 1] + "…"
@@ -293,19 +285,6 @@ class _Drawer:
         self.diagram.arrows.append(
             MessageArrow(x1, y1, x2, y2, delivery.replace(" ", "-"), plain_text(label, 200), title)
         )
-
-    def _describe(self, step: Step) -> str:
-        message = step["message"]
-        if "f" in message:
-            return describe_operation(message)
-        if step["peer"] == _CLIENTS:
-            answer = message.get("result", message.get("error"))
-            is_told = answer is not None or (message.get("type") == "ok" and _request_name(step) in self.queries)
-            return f"{message.get('type')}" + (f" {json.dumps(answer, ensure_ascii=False)}" if is_told else "")
-        try:
-            return self.protocol.describe(message) if self.protocol else describe_message(message)
-        except (KeyError, TypeError, ValueError):  # the trace was written by another version of the protocol
-            return describe_message(message)
 
 
 def _request_name(step: Step) -> str:

@@ -22,7 +22,7 @@ from rashomon.harness.history.events import Event
 from rashomon.harness.history.faults import RecordedInjection, find_injections
 from rashomon.harness.history.operations import HistoryOperation, pair_events
 from rashomon.harness.history.values import canonical
-from rashomon.harness.report.story import stored_before_answer
+from rashomon.harness.report.persisted_write import stored_before_answer
 from rashomon.harness.report.text import value_text
 from rashomon.harness.simulator.run import simulate
 from rashomon.harness.simulator.trace import Step

@@ -1,0 +1,130 @@
+"""Selects the events for a step-by-step account of a small simulated run.
+
+    1.931  n2 -> n1 n3: prepare ballot 2.2
+    1.932  n3 persists: promise ballot 2.2
+    3.600  n3 is paused
+
+The protocol's `background_messages` are left out, and repeated lines are counted.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import groupby
+from typing import NamedTuple
+
+from rashomon.harness.history.events import Event
+from rashomon.harness.history.faults import find_injections
+from rashomon.harness.report.narration.narrator import REPLICA_PHRASES, Delivery, Fields, Line, Narrator
+from rashomon.harness.report.narration.relevance import is_background, is_replica_event, is_send_between_replicas
+from rashomon.node.protocol import Protocol
+
+MAX_LINES = 80  # of a longer account the beginning is left out
+
+_MILESTONES = ("request", "answer", "fault", "violation")
+"""Equal lines are merged only if no line of these kinds lies between them."""
+
+
+class _Append(NamedTuple):
+    """A record that a replica writes. It becomes a line together with equal records of other replicas."""
+
+    time_ns: int
+    replica: str
+    description: str
+
+
+def narrate_details(
+    trace: Iterable[Fields], events: Sequence[Event], protocol: type[Protocol], until_ns: int | None = None
+) -> list[Line]:
+    """Describe the run from its trace and its history, up to `until_ns` if given."""
+    narrator = Narrator(protocol, detailed=True)
+    entries = [*_select_steps(list(trace), protocol, narrator), *_select_faults(events, narrator)]
+    entries = [entry for entry in entries if until_ns is None or entry.time_ns <= until_ns]
+    entries.sort(key=lambda entry: entry.time_ns)
+    lines = _count_repeated_lines(_join_appends(entries, narrator), narrator)
+    if len(lines) <= MAX_LINES:
+        return lines
+    left_out = len(lines) - MAX_LINES
+    return [narrator.omission(lines[left_out].time_ns, left_out), *lines[left_out:]]
+
+
+def _select_faults(events: Sequence[Event], narrator: Narrator) -> Iterator[Line]:
+    """Yield the faults of links, disks and clocks. Kills, pauses and wipes are steps in the trace."""
+    for injection in find_injections(events):
+        if injection.fault in REPLICA_PHRASES or injection.applied_at is None:
+            continue
+        yield narrator.fault_begins(injection.applied_at, injection.fault, injection.description)
+        if injection.healed_at is not None:
+            yield narrator.fault_ends(injection.healed_at, injection.fault, injection.description)
+
+
+def _select_steps(steps: Sequence[Fields], protocol: type[Protocol], narrator: Narrator) -> Iterator[Line | _Append]:
+    """Yield an entry for each step worth showing. Equal messages that are sent at the same time share a line."""
+    lost = {(step["key"], step["time"]) for step in steps if step["what"] == "lost"}
+    open_requests: dict[tuple[str, str, int], Fields] = {}
+    deliveries_by_broadcast: dict[tuple[int, str, str], list[Delivery]] = {}
+
+    def finish_broadcasts() -> Iterator[Line]:
+        for (time_ns, source, description), deliveries in deliveries_by_broadcast.items():
+            yield narrator.broadcast(time_ns, source, description, deliveries)
+        deliveries_by_broadcast.clear()
+
+    for time_ns, simultaneous_steps in groupby(steps, key=lambda step: step["time"]):
+        for step in simultaneous_steps:
+            if is_send_between_replicas(step) and not is_background(step["message"], protocol):
+                fate = "lost" if (step["key"], time_ns) in lost else step.get("fate", "on time")
+                broadcast = time_ns, step["replica"], narrator.describe_message(step["message"])
+                delivery = Delivery(step["peer"], fate, step.get("late_ns", 0))
+                deliveries_by_broadcast.setdefault(broadcast, []).append(delivery)
+            elif (entry := _select_step(step, open_requests, narrator)) is not None:
+                yield from finish_broadcasts()
+                yield entry
+        yield from finish_broadcasts()
+
+
+def _select_step(
+    step: Fields, open_requests: dict[tuple[str, str, int], Fields], narrator: Narrator
+) -> Line | _Append | None:
+    """Return the entry for a step that is no message, if it is worth showing. `open_requests` has unanswered operations."""
+    time_ns, what, replica = step["time"], step["what"], step["replica"]
+    if is_replica_event(step):
+        return narrator.replica_event(time_ns, replica, what, step.get("why", ""))
+    if what == "append":
+        return _Append(time_ns, replica, narrator.describe_record(step["record"]))
+    if what == "log" and not step["text"].startswith("starts"):
+        return narrator.log(time_ns, replica, step["text"])
+    if what == "request":
+        open_requests[replica, step["client"], step["sequence"]] = step["operation"]
+        return narrator.request(time_ns, replica, step["client"], step["operation"])
+    if what == "reply" and (operation := open_requests.pop((replica, step["client"], step["sequence"]), None)):
+        return narrator.reply(time_ns, replica, step["client"], operation, step["outcome"])
+    if what == "broken":
+        return narrator.violation(time_ns, step["invariant"], step["text"])
+    return None
+
+
+def _join_appends(entries: Iterable[Line | _Append], narrator: Narrator) -> Iterator[Line]:
+    """Turn consecutive appends of the same record into a single line."""
+    for description, group in groupby(entries, lambda entry: entry.description if isinstance(entry, _Append) else None):
+        run = list(group)
+        if description is None:
+            yield from (entry for entry in run if isinstance(entry, Line))
+        else:
+            yield narrator.persist(run[0].time_ns, list(dict.fromkeys(entry.replica for entry in run)), description)
+
+
+def _count_repeated_lines(lines: Iterable[Line], narrator: Narrator) -> list[Line]:
+    """Show each text once between two milestones, with the number of its repetitions."""
+    shown: list[Line] = []
+    indexes: dict[str, int] = {}
+    counts: Counter[int] = Counter()
+    for line in lines:
+        is_milestone = line.kind in _MILESTONES
+        if is_milestone:
+            indexes.clear()
+        index = len(shown) if is_milestone else indexes.setdefault(line.text, len(shown))
+        counts[index] += 1
+        if index == len(shown):
+            shown.append(line)
+    return [narrator.repeated(line, counts[index]) for index, line in enumerate(shown)]

@@ -1,0 +1,168 @@
+"""The wording of the events of a run. Which events are shown is decided by the callers.
+
+Each event has one phrase, which a detailed narrator extends:
+
+    brief                       detailed
+    client asks n1: read x      p0 asks n1: read x
+    n1 -> n2 n3: accept         n1 -> n2 n3: accept: slot 7 is p3's write x 17 (ballot 3.1); lost on the way to n3
+    n2 n3 persist: promise      n2 n3 persist: promise ballot 3.1
+    n1 is killed                n1 is killed, and loses what it had not synced
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping, Sequence
+from typing import Any, Literal, NamedTuple
+
+from rashomon.harness.history.values import show
+from rashomon.node.describe import describe_message, describe_operation
+from rashomon.node.protocol import Protocol
+
+Fields = Mapping[str, Any]
+"""A JSON object: a message, a record, an operation or an outcome."""
+
+CLIENT = "client"
+"""The name that stands for any client in a trace."""
+VIOLATION_PREFIX = "INVARIANT VIOLATED: "
+
+
+class ReplicaPhrase(NamedTuple):
+    """The wording of something that happens to a replica."""
+
+    label: str
+    """For the replica's lane in a diagram."""
+    predicate: str
+    detail: str = ""
+
+
+REPLICA_PHRASES = {
+    "kill": ReplicaPhrase("killed", "is killed", ", and loses what it had not synced"),
+    "die": ReplicaPhrase("crashed", "crashes", ": {why}"),
+    "start": ReplicaPhrase("restarted", "restarts", " with what is on its disk"),
+    "pause": ReplicaPhrase("paused", "is paused"),
+    "resume": ReplicaPhrase("resumed", "is resumed"),
+    "wipe": ReplicaPhrase("lost its disk", "loses its disk"),
+}
+"""By the `what` of a step in the trace."""
+
+
+class Line(NamedTuple):
+    """An event in words."""
+
+    time_ns: int
+    """On the clock of the history; negative before the clients start."""
+    kind: Literal["request", "answer", "message", "store", "fault", "role", "log", "violation", "note"]
+    text: str
+    replica: str = ""
+    """The replica that acted or was affected, if there is exactly one."""
+
+    def __str__(self) -> str:
+        return f"{self.time_ns / 1e9:8.3f}  {self.text}"
+
+
+class Delivery(NamedTuple):
+    """What became of a message to one peer."""
+
+    peer: str
+    fate: str = "on time"
+    """`on time`, `lost`, `late` or `duplicated`, as in the trace."""
+    late_ns: int = 0
+
+
+class Narrator:
+    """Puts events into words. `protocol` describes its own messages and records; it is None for other systems."""
+
+    def __init__(self, protocol: type[Protocol] | None, detailed: bool) -> None:
+        self._protocol = protocol
+        self._detailed = detailed
+
+    # ---- the contents of messages and records
+
+    def describe_message(self, message: Fields) -> str:
+        return self._describe(message) if self._detailed else str(message.get("type", "message"))
+
+    def describe_record(self, record: Fields) -> str:
+        return self._describe(record) if self._detailed else str(record.get("type", "record"))
+
+    def _describe(self, fields: Fields) -> str:
+        try:
+            return self._protocol.describe(fields) if self._protocol else describe_message(fields)
+        except (KeyError, TypeError, ValueError):  # the trace was written by another version of the protocol
+            return describe_message(fields)
+
+    def label_arrow(self, message: Fields, peer: str, answers_query: bool) -> str:
+        """Return the label of a request, a reply or a message between replicas in a diagram."""
+        if "f" in message:
+            return describe_operation(message)
+        if peer != CLIENT:
+            return self.describe_message(message)
+        content = message.get("result", message.get("error"))
+        has_content = content is not None or (message.get("type") == "ok" and answers_query)
+        return f"{message.get('type')}" + (f" {json.dumps(content, ensure_ascii=False)}" if has_content else "")
+
+    # ---- clients
+
+    def request(self, time_ns: int, replica: str, client: str, operation: Fields) -> Line:
+        text = f"{client if self._detailed else CLIENT} asks {replica}: {describe_operation(operation)}"
+        return Line(time_ns, "request", text, replica)
+
+    def reply(self, time_ns: int, replica: str, client: str, operation: Fields, outcome: Fields) -> Line:
+        status, result = outcome["type"], outcome.get("result")
+        if status != "ok":
+            content = outcome.get("error")
+        else:  # null is a result only of an operation without a value, such as a read
+            content = None if result is None and operation.get("value") is not None else show(result)
+        if not self._detailed:
+            return Line(time_ns, "answer", f"{replica} answers: {content or status}", replica)
+        text = f"{replica} answers {client}'s {describe_operation(operation)}: {status}"
+        return Line(time_ns, "answer", f"{text}, {content}" if content else text, replica)
+
+    # ---- replicas
+
+    def broadcast(self, time_ns: int, source: str, description: str, deliveries: Sequence[Delivery]) -> Line:
+        """A replica sends equal messages to one or more peers. `description` comes from `describe_message`."""
+        parts = [f"{source} -> {' '.join(delivery.peer for delivery in deliveries)}: {description}"]
+        if lost_to := [delivery.peer for delivery in deliveries if delivery.fate == "lost"]:
+            parts.append(f"lost on the way to {' and '.join(lost_to)}")
+        for peer, fate, late_ns in deliveries:
+            delay = f"{late_ns / 1e6:.3g} ms"
+            if fate == "late":
+                parts.append(f"{delay} late at {peer}")
+            elif fate == "duplicated":
+                parts.append(f"again at {peer} {delay} later")
+        return Line(time_ns, "message", "; ".join(parts), source)
+
+    def persist(self, time_ns: int, replicas: Sequence[str], description: str) -> Line:
+        """One or more replicas write equal records. `description` comes from `describe_record`."""
+        verb = "persists" if len(replicas) == 1 else "persist"
+        return Line(time_ns, "store", f"{' '.join(replicas)} {verb}: {description}")
+
+    def replica_event(self, time_ns: int, replica: str, what: str, why: str = "") -> Line:
+        """A replica is killed, restarted, and so on. `what` is a key of `REPLICA_PHRASES`."""
+        phrase = REPLICA_PHRASES[what]
+        detail = phrase.detail.format(why=why) if self._detailed else ""
+        return Line(time_ns, "fault", f"{replica} {phrase.predicate}{detail}", replica)
+
+    def new_leader(self, time_ns: int, replica: str, role: str | None) -> Line:
+        return Line(time_ns, "role", f"{replica} becomes {role or 'leader'}", replica)
+
+    def log(self, time_ns: int, replica: str, text: str) -> Line:
+        return Line(time_ns, "log", f"{replica}: {text}", replica)
+
+    # ---- the harness
+
+    def fault_begins(self, time_ns: int, fault: str, description: str) -> Line:
+        return Line(time_ns, "fault", f"{fault} begins: {description}")
+
+    def fault_ends(self, time_ns: int, fault: str, description: str) -> Line:
+        return Line(time_ns, "fault", f"{fault} ends ({description})" if self._detailed else f"{fault} ends")
+
+    def violation(self, time_ns: int, invariant: str, sentence: str) -> Line:
+        return Line(time_ns, "violation", f"{VIOLATION_PREFIX}{invariant}. {sentence}")
+
+    def repeated(self, line: Line, count: int) -> Line:
+        return line if count == 1 else line._replace(text=f"{line.text} [{count} times]")
+
+    def omission(self, time_ns: int, count: int) -> Line:
+        return Line(time_ns, "note", f"({count} earlier lines are left out)")

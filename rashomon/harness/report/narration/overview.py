@@ -1,0 +1,130 @@
+"""Selects the events for an overview of a short run that a beginner can read.
+
+    0.100  client asks n1: write x 1
+    0.102  n1 -> n2 n3: accept
+    0.102  n2 n3 persist: accepted
+    0.103  n1 answers: ok
+    0.200  n1 is killed
+    1.182  n2 becomes leader
+
+Messages and records are shown only while an operation that changes something is open, and without heartbeats.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from typing import NamedTuple
+
+from rashomon.harness.history.events import HARNESS, NEMESIS, Event
+from rashomon.harness.history.faults import find_injections
+from rashomon.harness.report.narration.narrator import Delivery, Fields, Line, Narrator
+from rashomon.harness.report.narration.relevance import is_background, is_replica_event, is_send_between_replicas
+from rashomon.node.protocol import Protocol, replica_number
+
+_MAX_EVENTS = 200
+_HEALING_STEPS = {"kill": "start", "wipe": "start", "pause": "resume"}
+"""The steps of a replica that faults cause, each with the step that follows when the fault is healed."""
+
+
+def narrate_overview(
+    steps: Sequence[Fields], events: Sequence[Event], statuses: Iterable[Fields], protocol: type[Protocol] | None
+) -> list[Line]:
+    """Describe a run from its trace, its history and the samples of its replicas' statuses.
+
+    A run on real replicas has no trace, so its overview has no messages, and operations only if there are few.
+    """
+    narrator = Narrator(protocol, detailed=False)
+    lines = [*(_select_steps(steps, protocol, narrator) if steps else _select_operations(events, narrator))]
+    lines += _select_faults(events, narrator, has_trace=bool(steps))
+    lines += _select_new_leaders(statuses, narrator)
+    return sorted(lines, key=lambda line: line.time_ns)
+
+
+class _SharedAction(NamedTuple):
+    """A message that several replicas are sent, or a record that they sync, within the same millisecond."""
+
+    description: str
+    sender: str | None = None
+    """None for a record."""
+
+    def line(self, time_ns: int, replicas: Iterable[str], narrator: Narrator) -> Line:
+        names = sorted(replicas, key=replica_number)
+        if self.sender is None:
+            return narrator.persist(time_ns, names, self.description)
+        return narrator.broadcast(time_ns, self.sender, self.description, [Delivery(name) for name in names])
+
+
+def _select_steps(steps: Iterable[Fields], protocol: type[Protocol] | None, narrator: Narrator) -> Iterator[Line]:
+    open_requests: dict[tuple[str, str, int], Fields] = {}
+    last_unsynced_by_replica: dict[str, str] = {}
+    replicas_by_action: dict[_SharedAction, set[str]] = {}
+    time_ns = 0
+    for step in steps:
+        what, replica, client = step["what"], step["replica"], str(step.get("client"))
+        line: Line | None = None
+        shared: tuple[_SharedAction, str] | None = None
+        request = (replica, client, step.get("sequence", -1))
+        if is_replica_event(step):
+            line = narrator.replica_event(step["time"], replica, what)
+        elif what == "request":
+            open_requests[request] = step["operation"]
+            line = narrator.request(step["time"], replica, client, step["operation"])
+        elif what == "reply" and request in open_requests:
+            line = narrator.reply(step["time"], replica, client, open_requests.pop(request), step["outcome"])
+        elif all(operation.get("value") is None for operation in open_requests.values()):
+            continue
+        elif what == "append":
+            last_unsynced_by_replica[replica] = narrator.describe_record(step["record"])
+        elif what == "sync" and replica in last_unsynced_by_replica:
+            shared = _SharedAction(last_unsynced_by_replica.pop(replica)), replica
+        elif is_send_between_replicas(step) and not is_background(step["message"], protocol):
+            shared = _SharedAction(narrator.describe_message(step["message"]), replica), step["peer"]
+        if line or step["time"] // 1_000_000 != time_ns // 1_000_000:
+            yield from (action.line(time_ns, replicas, narrator) for action, replicas in replicas_by_action.items())
+            replicas_by_action.clear()
+        time_ns = step["time"]
+        if line:
+            yield line
+        if shared:
+            replicas_by_action.setdefault(shared[0], set()).add(shared[1])
+    yield from (action.line(time_ns, replicas, narrator) for action, replicas in replicas_by_action.items())
+
+
+def _select_operations(events: Sequence[Event], narrator: Narrator) -> Iterator[Line]:
+    if len(events) > _MAX_EVENTS:
+        return
+    for event in events:
+        if event.get("process") in (NEMESIS, HARNESS):
+            continue
+        replica, client = str(event.get("replica")), str(event.get("process"))
+        if event["type"] == "invoke":
+            yield narrator.request(event["time"], replica, client, event)
+        else:
+            yield narrator.reply(event["time"], replica, client, event, event)
+
+
+def _select_faults(events: Sequence[Event], narrator: Narrator, has_trace: bool) -> Iterator[Line]:
+    """Yield the faults of the history, except kills, pauses and wipes if the trace has them as steps."""
+    for injection in find_injections(events):
+        fault, applied_at, healed_at = injection.fault, injection.applied_at, injection.healed_at
+        if applied_at is None:
+            continue
+        if fault not in _HEALING_STEPS:
+            yield narrator.fault_begins(applied_at, fault, injection.description)
+            if healed_at is not None:
+                yield narrator.fault_ends(healed_at, fault, injection.description)
+        elif not has_trace:
+            for replica in injection.targets:
+                yield narrator.replica_event(applied_at, replica, fault)
+                if healed_at is not None:
+                    yield narrator.replica_event(healed_at, replica, _HEALING_STEPS[fault])
+
+
+def _select_new_leaders(statuses: Iterable[Fields], narrator: Narrator) -> Iterator[Line]:
+    """Yield a line whenever a replica becomes leader after its first sample."""
+    leads: dict[str, bool] = {}
+    for sample in statuses:
+        replica, is_leader = sample["replica"], sample.get("leader") == sample["replica"]
+        if is_leader and not leads.get(replica, True):
+            yield narrator.new_leader(sample["time"], replica, sample.get("role"))
+        leads[replica] = is_leader

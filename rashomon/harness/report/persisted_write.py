@@ -1,0 +1,32 @@
+"""Finds the replicas that had persisted a write before it was acknowledged."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import Any
+
+from rashomon.harness.report.text import value_text
+
+
+def stored_before_answer(steps: Iterable[Mapping[str, Any]], f: str, key: str | None, value: str) -> tuple[str, ...]:
+    """Return who had synced a record between the request of an operation and its answer; `value` is JSON.
+
+    Nobody, if another operation was open meanwhile: the record may then be of that one.
+    """
+    stored: list[str] = []
+    unsynced: set[str] = set()
+    requested = False
+    for step in steps:
+        if step["what"] == "request":
+            if requested:
+                return ()
+            operation = step["operation"]
+            asked = (operation["f"], operation["key"], value_text(operation.get("value")))
+            requested = asked == (f, key, value)
+        elif requested and step["what"] == "append":
+            unsynced.add(step["replica"])
+        elif requested and step["what"] == "sync" and step["replica"] in unsynced:
+            stored.append(step["replica"])
+        elif requested and step["what"] == "reply":
+            return tuple(dict.fromkeys(stored))
+    return ()
