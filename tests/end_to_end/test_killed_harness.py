@@ -19,6 +19,7 @@ import pytest
 
 from rashomon.harness.clusters.hosts.docker.compose import PROJECT
 from rashomon.harness.clusters.process_ids import is_stopped
+from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_UNKNOWN, EXIT_VIOLATION
 from tests.support.trial import LIMIT_SECONDS, Trial, ended, read_until
 from tests.support.waiting import wait_for
 
@@ -41,6 +42,8 @@ CONTAINERS = f"""
     duration_seconds: 60
     clients: {CLIENTS}
 """
+UNREPLICATED = "a program that ignores its standard input"
+"""The only campaign whose history may have a violation: its three replicas share no data."""
 CAMPAIGNS = {
     "all paused": f"""
         systems: multi-paxos
@@ -60,7 +63,7 @@ CAMPAIGNS = {
         duration_seconds: 60
         clients: {CLIENTS}
     """,
-    "a program that ignores its standard input": f"""
+    UNREPLICATED: f"""
         systems: tests.support.dictionary:Dictionary
         replicas: 3
         workloads: {{register: {{cas: 0}}}}
@@ -81,7 +84,7 @@ def kill_a_run(trial: Trial, campaign: str, phase: str | None, moment: float) ->
         process.wait(LIMIT_SECONDS)
 
 
-def check_history(trial: Trial, is_replicated: bool = True) -> int:
+def check_history(trial: Trial, may_violate: bool = False) -> int:
     """Return the number of events of the run. All are whole, and `check` judges them; like any command it cleans up first.
 
     A history that was cut short may prove nothing, but it must not show a violation of a correct protocol.
@@ -90,7 +93,10 @@ def check_history(trial: Trial, is_replicated: bool = True) -> int:
     events = [json.loads(line) for line in history.read_text().splitlines()] if history.exists() else []
     was_asked = any(isinstance(event["process"], int) for event in events)
     code, output = trial.run(*(["check", str(trial.run_folder())] if was_asked else ["list", "checkers"]))
-    assert code in (0, 1, 2), output
+    allowed = {EXIT_AS_EXPECTED, EXIT_UNKNOWN} if was_asked else {EXIT_AS_EXPECTED}
+    if may_violate and was_asked:
+        allowed.add(EXIT_VIOLATION)
+    assert code in allowed, output
     assert "Traceback" not in output
     return len(events)
 
@@ -106,7 +112,7 @@ def test_no_process_outlives_a_killed_harness(tmp_path: Path, number: int) -> No
     paused = sum(is_stopped(process.pid) for process in left)
     wait_for(lambda: not trial.running())
     seconds = time.monotonic() - killed
-    events = check_history(trial)
+    events = check_history(trial, may_violate=name == UNREPLICATED)
     trial.assert_nothing_left({})
     print(
         f"seed {SEED}, {number}: {name}, {moment:.1f} s after {phase or 'the start'}; {len(left)} processes, {paused} "

@@ -164,8 +164,20 @@ def test_a_replica_with_the_same_role_counts_as_the_same_target(tmp_path: Path) 
 
 @pytest.mark.slow
 def test_a_bug_shows_on_local_replicas(tmp_path: Path) -> None:
-    folder = saved(spec(), tmp_path / "run")
+    """The order of events decides everything but one race: the second write must reach the isolated leader before it steps
+    down. A failure timeout of several seconds leaves enough time for that on a busy machine."""
+    writes, reads = SCRIPT["operations"][:2], SCRIPT["operations"][2:]
+    patient = spec(
+        system={"name": "multi-paxos", "bugs": ["replies-before-commit"], "options": {"failure_timeout_seconds": 3}},
+        clients={"concurrency": 2, "attempts": 5, "timeout_seconds": 5},
+        duration_seconds=8.5,
+        scenario={
+            "operations": [*writes, *({**read, "at_seconds": read["at_seconds"] + 4.5} for read in reads)],
+            "faults": [{**SCRIPT["faults"][0], "until_seconds": 8.0}],
+        },
+    )
+    folder = saved(patient, tmp_path / "run")
     command = ["replay", str(folder), "--cluster", "local", "--times", "1", "--results", str(tmp_path)]
     ended = CliRunner().invoke(main, command)
-    assert ended.exit_code in (0, 2), ended.output
-    assert snapshot("of 1 runs on local replicas ended in a violation") in wording(ended.output)
+    assert ended.exit_code == 0, ended.output
+    assert "1 of 1 runs on local replicas ended in a violation: lost write 1" in ended.output
