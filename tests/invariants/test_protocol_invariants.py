@@ -627,6 +627,7 @@ def test_a_lease_that_is_too_long_shows_without_any_fault(name: str) -> None:
     assert violated_in_simulation(name, 3, {}, cas=1, delay_ms=20) == expected
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["causal", f"{__name__}:ForgetsAKey"])
 def test_a_new_journal_gives_the_state_that_the_replica_has(name: str) -> None:
     violated = violated_in_simulation(name, replicas=2, options={"compact_every": 5}, cas=0)
@@ -640,6 +641,7 @@ class TellsNothing(MultiPaxos):
         pass
 
 
+@pytest.mark.slow
 def test_a_replica_that_is_reachable_catches_up() -> None:
     """In every run some replicas are killed at the end, while the others go on."""
     assert not violated_in_simulation("multi-paxos", replicas=3, options={}, cas=1)
