@@ -12,7 +12,7 @@ from pydantic import BaseModel, ValidationError
 from pydantic_core import InitErrorDetails, PydanticCustomError
 
 from rashomon.harness.errors import BadInput
-from rashomon.node.registry import renamed, unknown_name
+from rashomon.node.registry import UnknownName, renamed, unknown_name
 
 _MAX_REPEATED_VALUES = 10_000
 """Values that aliases (`*name`) may add to a file: a few lines of them can stand for more than fits into memory."""
@@ -31,6 +31,21 @@ KeyPath = tuple[str | int, ...]
 """Keys and indexes that lead to a value, such as `("cases", 0, "faults")`."""
 
 
+Problem = str | UnknownName
+"""What is wrong with a value. An `UnknownName` is passed on as it is, so that a caller can replace a `RenamedWord`."""
+
+
+class DocumentError(BadInput):
+    """A problem in a YAML file: `campaigns/x.yaml:7: problem`. `line` is None if it is unknown."""
+
+    def __init__(self, path: Path, line: int | None, problem: Problem) -> None:
+        super().__init__(path, line, problem)
+        self.path, self.line, self.problem = path, line, problem
+
+    def __str__(self) -> str:
+        return f"{self.path}{'' if self.line is None else f':{self.line}'}: {self.problem}"
+
+
 class _Loader(yaml.SafeLoader):
     path: Path
     most_items: int | None
@@ -39,8 +54,8 @@ class _Loader(yaml.SafeLoader):
         is_item = type(index) is int and self.check_event(yaml.ScalarEvent)
         if is_item and self.most_items is not None and index >= self.most_items:
             line = self.peek_event().start_mark.line + 1  # type: ignore[no-untyped-call]
-            raise BadInput(
-                f"{self.path}:{line}: the list is too long: it can't have more than {self.most_items:,} values"
+            raise DocumentError(
+                self.path, line, f"the list is too long: it can't have more than {self.most_items:,} values"
             )
         return super().compose_node(parent, index)
 
@@ -62,20 +77,19 @@ class Document:
             self.data: Any = self._parse(text)
         except yaml.MarkedYAMLError as error:
             mark = error.problem_mark or error.context_mark
-            where = f"{path}:{mark.line + 1}" if mark else str(path)
             problem = str(error.problem or error.context)
             hint = next((hint for part, hint in _HINTS.items() if part in problem), "")
             if found := re.search(rf"^[ -]*[\w-]+{_NO_BREAK}", text, re.MULTILINE):
                 line = text.count("\n", 0, found.end()) + 1
-                raise BadInput(f"{path}:{line}: {_NO_BREAK_SENTENCE}") from error
-            raise BadInput(f"{where}: not valid YAML: {problem}{hint}") from error
+                raise DocumentError(path, line, _NO_BREAK_SENTENCE) from error
+            raise DocumentError(path, mark.line + 1 if mark else None, f"not valid YAML: {problem}{hint}") from error
         except yaml.reader.ReaderError as error:
             line = text.count("\n", 0, error.position) + 1
-            raise BadInput(f"{path}:{line}: not valid YAML: {error.reason} (U+{error.character:04X})") from error
+            raise DocumentError(path, line, f"not valid YAML: {error.reason} (U+{error.character:04X})") from error
         except yaml.YAMLError as error:
-            raise BadInput(f"{path}: not valid YAML: {' '.join(str(error).split())}") from error
+            raise DocumentError(path, None, f"not valid YAML: {' '.join(str(error).split())}") from error
         except RecursionError as error:
-            raise BadInput(f"{path}: not valid YAML for a campaign: it is nested too deeply") from error
+            raise DocumentError(path, None, "not valid YAML for a campaign: it is nested too deeply") from error
 
     def _parse(self, text: str) -> Any:
         loader = _Loader(text)
@@ -153,9 +167,9 @@ class Document:
             value = value[step]
         return value
 
-    def error(self, sentence: str, place: Iterable[str | int] = ()) -> BadInput:
-        """Return an error to raise: `campaigns/x.yaml:7: sentence`."""
-        return BadInput(f"{self.path}:{self.line(place)}: {sentence}")
+    def error(self, problem: Problem, place: Iterable[str | int] = ()) -> DocumentError:
+        """Return an error to raise for the value at `place`."""
+        return DocumentError(self.path, self.line(place), problem)
 
 
 def read_document(path: Path, number_keys: Sequence[str] = (), most_items: int | None = None) -> Document:
@@ -180,11 +194,12 @@ def read_document(path: Path, number_keys: Sequence[str] = (), most_items: int |
 
 def validation_error(sentence: object, *place: str | int) -> ValidationError:
     """Return an error to raise in a validator. `place` is the path to the mistake, inside the validated value."""
-    error = PydanticCustomError("problem", "{sentence}", {"sentence": str(sentence)})
+    problem = sentence if isinstance(sentence, UnknownName) else str(sentence)
+    error = PydanticCustomError("problem", "{sentence}", {"sentence": problem})
     return ValidationError.from_exception_data("problem", [InitErrorDetails(type=error, loc=place, input=None)])
 
 
-def explain(error: ValidationError, model: type[BaseModel]) -> tuple[str, KeyPath]:
+def explain(error: ValidationError, model: type[BaseModel]) -> tuple[Problem, KeyPath]:
     """Return one sentence that says what is wrong with the data for `model`, and the place."""
     first = min(
         error.errors(), key=lambda one: one["type"] != "extra_forbidden"
@@ -192,13 +207,13 @@ def explain(error: ValidationError, model: type[BaseModel]) -> tuple[str, KeyPat
     place, given, message = first["loc"], first["input"], first["msg"]
     name = place[-1] if place else "?"
     if first["type"] == "problem":
-        return message, place
+        return first.get("ctx", {}).get("sentence", message), place
     if first["type"] == "extra_forbidden":
-        return str(unknown_name("key", str(name), _keys_at(model, place[:-1]))), place
+        return unknown_name("key", str(name), _keys_at(model, place[:-1])), place
     if first["type"] == "missing":
         return f"{name!r} is missing", place
-    if isinstance(given, str) and (sentence := renamed(given, re.findall(r"[\w-]+", message))):
-        return sentence, place
+    if isinstance(given, str) and (old_word := renamed(given, re.findall(r"[\w-]+", message))):
+        return old_word, place  # pydantic's message lists the values that are allowed
     if (
         first["type"] == "value_error" and not place
     ):  # about several keys together: the whole input would only hide the cause

@@ -21,6 +21,17 @@ class UnknownName(ValueError):
     """A name that isn't registered, or can't be imported; the message is one sentence."""
 
 
+class RenamedWord(UnknownName):
+    """An old word of campaigns, commands or options that has a new name."""
+
+    def __init__(self, old: str, new: str) -> None:
+        super().__init__(old, new)
+        self.old, self.new = old, new
+
+    def __str__(self) -> str:
+        return f"`{self.old}` is now `{self.new}`"
+
+
 RENAMED: Mapping[str, str] = {
     "protocol": "system",
     "protocols": "systems",
@@ -59,17 +70,17 @@ RENAMED: Mapping[str, str] = {
 """Old words of campaigns, commands and options, and the new ones. To be removed after the next release."""
 
 
-def renamed(name: str, known: Iterable[str]) -> str | None:
-    """The sentence for an old word whose new name is one of `known`; None for any other word."""
+def renamed(name: str, known: Iterable[str]) -> RenamedWord | None:
+    """The error for an old word whose new name is one of `known`; None for any other word."""
     new = RENAMED.get(name)
-    return f"`{name}` is now `{new}`" if new is not None and new in known else None
+    return RenamedWord(name, new) if new is not None and new in known else None
 
 
 def unknown_name(kind: str, name: str, known: Iterable[str]) -> UnknownName:
     """The error for a name that isn't among `known`: `unknown protocol 'paxso': did you mean 'paxos'?`"""
     names = sorted(known)
-    if sentence := renamed(str(name), names):
-        return UnknownName(sentence)
+    if error := renamed(str(name), names):
+        return error
     near = [known for known in names if name and known.startswith(f"{name}_")]
     near = near or difflib.get_close_matches(str(name), names, n=1, cutoff=0.5)
     hint = f"did you mean {near[0]!r}?" if near else f"known are {', '.join(names)}"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pickle
 import re
 import textwrap
 import time
@@ -18,6 +19,7 @@ from rashomon.harness.errors import BadInput
 from rashomon.harness.runs.replay import read_spec
 from rashomon.harness.spec import RunSpec
 from rashomon.harness.systems.by_name import make_system
+from rashomon.node.registry import RenamedWord
 from tests.support import ROOT
 from tests.support.snapshots import message_contains, message_matches, wording
 
@@ -217,6 +219,18 @@ def test_an_old_word_is_taken_for_the_new_one_which_is_named(tmp_path: Path, cap
         return
     assert load(tmp_path, text) == load(tmp_path, text.replace(old, new))
     assert f".yaml:{line}: {sentence}" in caplog.text
+
+
+def test_an_old_word_is_replaced_whatever_the_message_says(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(RenamedWord, "__str__", lambda self: "reworded")
+    old = load(tmp_path, "protocols:\n  - raft: {flaws: [sync-skipped]}\nclients: {processes: 3}")
+    assert old == load(tmp_path, "systems:\n  - raft: {bugs: [sync-skipped]}\nclients: {concurrency: 3}")
+
+
+def test_an_error_with_a_line_can_be_sent_to_another_process(tmp_path: Path) -> None:
+    with pytest.raises(BadInput) as caught:
+        load(tmp_path, "{name: once, systems: paxos, workloads: [once]}")
+    assert str(pickle.loads(pickle.dumps(caught.value))) == str(caught.value)
 
 
 def test_an_old_word_that_may_mean_two_things_is_refused(tmp_path: Path) -> None:

@@ -95,12 +95,12 @@ from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.described import SHIPPED_SYSTEMS
 from rashomon.harness.systems.system import System
 from rashomon.harness.workloads import WORKLOADS
-from rashomon.harness.yaml_document import Document, explain, read_document, validation_error
+from rashomon.harness.yaml_document import Document, DocumentError, explain, read_document, validation_error
 from rashomon.node.machine import Machine
 from rashomon.node.machines import MACHINES
 from rashomon.node.protocol import SERVER, SPARE
 from rashomon.node.protocols import PROTOCOLS
-from rashomon.node.registry import renamed, unknown_name
+from rashomon.node.registry import RenamedWord, renamed, unknown_name
 
 _log = logging.getLogger(__name__)
 
@@ -355,8 +355,8 @@ def find_campaign(path: Path) -> Path:
     if path.exists():
         return path
     campaigns = shipped_campaigns()
-    if sentence := renamed(path.stem, campaigns):
-        raise BadInput(sentence)
+    if old_name := renamed(path.stem, campaigns):
+        raise BadInput(str(old_name))
     if path.suffix or len(path.parts) != 1:
         return path
     if path.name not in campaigns:
@@ -440,26 +440,26 @@ def _load(document: Document, overrides: Overrides | None) -> tuple[Document, li
     while True:
         try:
             return document, _cases_of(document, path, overrides)
-        except BadInput as error:
-            text = _with_new_word(document.text, str(error))
+        except DocumentError as error:
+            text = _with_new_word(document.text, error)
             if text is None:
                 raise
             _log.warning("%s", error)
             document = Document(path, text, most_items=MOST_CASES)
 
 
-def _with_new_word(text: str, error: str) -> str | None:
+def _with_new_word(text: str, error: DocumentError) -> str | None:
     """Return the text of a campaign with a new word in place of the old one that the error names.
 
     Returns None if the error names none, or if it isn't clear what is meant: the line has the word twice, or its values have
     changed as well.
     """
-    found = re.search(r":(\d+): `([\w-]+)` is now `([\w-]+)`$", error)
-    if found is None or found[2] == "acknowledge":
+    word = error.problem
+    if not isinstance(word, RenamedWord) or error.line is None or word.old == "acknowledge":
         return None
     lines = text.split("\n")
-    line = int(found[1]) - 1
-    lines[line], count = re.subn(rf"(?<![\w-]){re.escape(found[2])}(?![\w-])", found[3], lines[line])
+    line = error.line - 1
+    lines[line], count = re.subn(rf"(?<![\w-]){re.escape(word.old)}(?![\w-])", word.new, lines[line])
     return "\n".join(lines) if count == 1 else None
 
 
@@ -474,9 +474,7 @@ def _cases_of(document: Document, path: Path, overrides: Overrides | None) -> li
             raise document.error(sentence, (key,))
     for key in top:
         if key not in _CampaignEntry.model_fields:
-            raise document.error(
-                str(unknown_name("key", key, [*_File.model_fields, *_CampaignEntry.model_fields])), (key,)
-            )
+            raise document.error(unknown_name("key", key, [*_File.model_fields, *_CampaignEntry.model_fields]), (key,))
     try:
         file = _File.model_validate(own)
     except ValidationError as error:
@@ -493,11 +491,11 @@ def _cases_of(document: Document, path: Path, overrides: Overrides | None) -> li
                 merged, parts = _split_parts(merged)
                 specs += _make_cases(name, _CampaignEntry.model_validate(merged), entry, parts, MOST_CASES - len(specs))
             except ValidationError as error:
-                sentence, place = explain(error, _CampaignEntry)
+                problem, place = explain(error, _CampaignEntry)
                 if place[:2] == ("systems", 0):
                     place = ("systems", system_number, *place[2:])
                 inside = file.cases and place and place[0] in entry
-                raise document.error(sentence, ("cases", number, *place) if inside else place) from error
+                raise document.error(problem, ("cases", number, *place) if inside else place) from error
     for system in leaderless_systems(specs):
         _log.warning(
             "%s: `mode: leader` can't be kept, since %s has no `leader_role`: its clients change the replica when it fails; "

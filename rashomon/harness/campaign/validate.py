@@ -221,7 +221,7 @@ def check_options(
         if first["type"] == "extra_forbidden" and not model.model_fields:
             sentence = f"{kind} {name!r} takes no options: remove {option!r}"
         elif first["type"] == "extra_forbidden":
-            sentence = str(unknown_name(f"option of {kind} {name!r}:", option, [*model.model_fields, *more]))
+            sentence = unknown_name(f"option of {kind} {name!r}:", option, [*model.model_fields, *more])
         else:
             sentence = f"{kind} {name!r}, {sentence}"
         raise validation_error(sentence, *place, *first["loc"]) from error

@@ -97,7 +97,7 @@ class _Group(click.Group):
     ) -> tuple[str | None, click.Command | None, list[str]]:
         if args and args[0] not in COMMANDS and not args[0].startswith("-"):
             unknown = f"{unknown_name('command', args[0], COMMANDS)}; `rashomon --help` lists them"
-            _fail(renamed(args[0], COMMANDS) or unknown, EXIT_BAD_INPUT)
+            _fail(str(renamed(args[0], COMMANDS) or unknown), EXIT_BAD_INPUT)
         return super().resolve_command(context, args)
 
 
@@ -111,8 +111,8 @@ def _fail_usage(error: click.UsageError) -> NoReturn:
     """Exit with 3 for a wrong command line. click would exit with 2, which means `unknown` here."""
     if isinstance(error, click.NoSuchOption) and error.ctx:
         options = [option for parameter in error.ctx.command.params for option in parameter.opts]
-        if sentence := renamed(error.option_name, options):
-            _fail(sentence, EXIT_BAD_INPUT)
+        if old_option := renamed(error.option_name, options):
+            _fail(str(old_option), EXIT_BAD_INPUT)
     command = error.ctx.command_path if error.ctx else "rashomon"
     problem = " ".join(error.format_message().split()).rstrip(".")
     _fail(f"{problem[0].lower()}{problem[1:]}: see `{command} --help`", EXIT_BAD_INPUT)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import re
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from functools import lru_cache
@@ -16,6 +15,7 @@ from rashomon.harness.clusters.power import why_no_tracing
 from rashomon.harness.errors import BadInput
 from rashomon.harness.spec import ExploreSpec, FaultChoice, FaultStream, RunSpec
 from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.yaml_document import DocumentError
 
 Entry = dict[str, Any]
 """A campaign as its YAML file has it."""
@@ -109,8 +109,8 @@ def load_entry(entry: Entry) -> list[RunSpec]:
 def _load(entry: str) -> list[RunSpec]:
     try:
         return parse_campaign(json.loads(entry), Path("entry"))
-    except BadInput as error:
-        raise BadInput(re.sub(r"^entry(:\d+)?: ", "", str(error))) from error
+    except DocumentError as error:
+        raise BadInput(str(error.problem)) from error
 
 
 def why_impossible(entry: Entry) -> str | None:
