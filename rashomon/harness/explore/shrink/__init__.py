@@ -1,4 +1,4 @@
-"""Shrinking: makes the run of a finding as small as possible, and tells it step by step.
+"""Shrinking: makes the run of a finding as small as possible. `report/narration/details.py` describes the result.
 
 The parts:
 
@@ -7,5 +7,4 @@ The parts:
     passes            leaves out one thing after the other, as long as the run has the finding
     scenario_edits    the changes that the passes try. `ddmin` finds the needed items of a list
     variations        draws similar runs, and changes times at random
-    narrative         describes the run step by step
 """
