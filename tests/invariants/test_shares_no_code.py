@@ -28,7 +28,7 @@ JUDGED = ("rashomon.node.protocols", "rashomon.node.machines", "rashomon.node.bu
 def judging_modules() -> Iterator[ModuleType]:
     for package in (invariants, models):
         yield package
-        for module in pkgutil.iter_modules(package.__path__, f"{package.__name__}."):
+        for module in pkgutil.walk_packages(package.__path__, f"{package.__name__}."):
             yield importlib.import_module(module.name)
 
 

@@ -3,8 +3,8 @@
 - All adds add the same amount: the sum tells how many adds were done, and `monotonic.Steps` decides. An add that returns the
   sum knows which step it was. An add of 0 that returns the sum is a read.
 - Different amounts, all above 0 or all below: each add is a compare-and-set from the sum before it to the sum that it
-  returned, and no sum comes back. So `register` decides. This needs the results of all completed adds. A crashed add may fill
-  a gap between two sums: if there are gaps, the algorithm is `Undecided`.
+  returned, and no sum comes back. So `register.fast` decides. This needs the results of all completed adds. A crashed add may
+  fill a gap between two sums: if there are gaps, the algorithm is `Undecided`.
 """
 
 from __future__ import annotations

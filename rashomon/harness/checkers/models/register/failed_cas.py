@@ -1,6 +1,6 @@
 """Failed compare-and-sets of a register: at some moment of its interval, each found another value than it expected.
 
-`register_clusters` has shown that the chains of clusters can be ordered. Now the order must also suit each failed cas: the
+`clusters` has shown that the chains of clusters can be ordered. Now the order must also suit each failed cas: the
 cluster of the value that it expected must not cover its whole interval.
 
     write 1              |==|

@@ -1,4 +1,4 @@
-"""Registers whose values are written once: see `register_clusters`, and `failed_cas` for failed compare-and-sets."""
+"""Registers whose values are written once: see `clusters`, and `failed_cas` for failed compare-and-sets."""
 
 from __future__ import annotations
 
