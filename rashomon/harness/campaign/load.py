@@ -483,20 +483,23 @@ def _cases_of(document: Document, path: Path, overrides: Overrides | None) -> li
     if name == LATEST:
         raise document.error(f"results/{LATEST} points to the newest run: give the campaign another `name`", ("name",))
     specs: list[RunSpec] = []
+    systems_by_name: dict[str, System] = {}
     for number, entry in enumerate(file.cases or [top]):
         overrides = overrides or Overrides()
         located = _locate_systems(overrides.apply({**top, **entry}), path.parent)
         for system_number, merged in overrides.by_system(located):
             try:
                 merged, parts = _split_parts(merged)
-                specs += _make_cases(name, _CampaignEntry.model_validate(merged), entry, parts, MOST_CASES - len(specs))
+                checked = _CampaignEntry.model_validate(merged)
+                systems_by_name |= {named.name: system for named, system in checked.systems}
+                specs += _make_cases(name, checked, entry, parts, MOST_CASES - len(specs))
             except ValidationError as error:
                 problem, place = explain(error, _CampaignEntry)
                 if place[:2] == ("systems", 0):
                     place = ("systems", system_number, *place[2:])
                 inside = file.cases and place and place[0] in entry
                 raise document.error(problem, ("cases", number, *place) if inside else place) from error
-    for system in leaderless_systems(specs):
+    for system in leaderless_systems(specs, systems_by_name):
         _log.warning(
             "%s: `mode: leader` can't be kept, since %s has no `leader_role`: its clients change the replica when it fails; "
             "`mode: n1` sends all to n1",

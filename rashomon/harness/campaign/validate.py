@@ -268,10 +268,14 @@ def _enumerate(names: Sequence[str]) -> str:
     return " and ".join(filter(None, [", ".join(names[:-1]), *names[-1:]]))
 
 
-def leaderless_systems(cases: Sequence[RunSpec]) -> list[str]:
-    """Return the described systems whose clients are to use the leader, though nothing tells who leads."""
-    names = {case.system.name for case in cases if case.clients.mode == "leader" and is_described(case.system.name)}
-    return [short_name(name) for name in sorted(names) if make_system(name).leader_role is None]
+def leaderless_systems(cases: Sequence[RunSpec], systems_by_name: Mapping[str, System]) -> list[str]:
+    """Return the systems whose clients are to use the leader, though nothing tells who leads."""
+    names = {case.system.name for case in cases if case.clients.mode == "leader"}
+    return [
+        short_name(name)
+        for name in sorted(names)
+        if not systems_by_name[name].redirects_to_leader and systems_by_name[name].leader_role is None
+    ]
 
 
 def _check_clients(case: RunSpec, *place: str | int) -> None:
