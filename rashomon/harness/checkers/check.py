@@ -199,7 +199,7 @@ def _suggest_initial_value(result: Result, record: PairedOperations, model: type
     early = [
         finding for finding in result.findings if finding.anomaly in ("value from the future", "failed write seen")
     ]
-    if not early or "--initial" in early[0].sentence:
+    if not early or early[0].suggests_initial_value:
         return
     observers = [
         shown for shown in early[0].operations if shown["f"] in ("read", "get", "cas") and shown["type"] == "ok"

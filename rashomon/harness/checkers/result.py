@@ -41,6 +41,8 @@ class Finding:
     minimal: bool = True
     """Whether these operations are known to have no order whatever else happened, and each of them to be needed, if only as the
     write of a value that another one saw. If False, a limit was reached before that, and the operations are only a hint."""
+    suggests_initial_value: bool = field(default=False, repr=False, compare=False, kw_only=True)
+    """Whether the sentence suggests the option `--initial`, so that `check` does not repeat that advice. Not stored."""
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "sentence", round_times(self.sentence))
@@ -111,6 +113,8 @@ class CheckResult:
         """Return the result as JSON values; `linearization` only if there is one."""
         result = asdict(replace(self, linearization=None))
         del result["linearization"]
+        for finding in (*result["findings"], *result["allowed"]):
+            del finding["suggests_initial_value"]
         if self.linearization is not None:
             result["linearization"] = {
                 key: [operation.as_json() for operation in order] for key, order in self.linearization.items()

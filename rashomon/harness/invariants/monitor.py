@@ -15,6 +15,7 @@ from rashomon.harness.invariants.observations import InvariantChecker
 from rashomon.harness.invariants.replicated_log import LogInvariants
 from rashomon.harness.invariants.service import ModelJudge
 from rashomon.node.codec import copy, decode
+from rashomon.node.consistency import ConsistencyLevel
 from rashomon.node.describe import describe_value
 from rashomon.node.machine import Machine
 from rashomon.node.observations import Agreed
@@ -82,7 +83,11 @@ class InvariantMonitor:
         self.catches_up = declared.catches_up
         self.executions: Executions | None = None
         """Watches what the copies of the state machine execute, unless the invariants know it from the log."""
-        if not issubclass(declared, LogInvariants) and protocol.consistency.startswith(("linearizable", "causal")):
+        level = ConsistencyLevel.parse(protocol.consistency)
+        if not issubclass(declared, LogInvariants) and level in (
+            ConsistencyLevel.LINEARIZABLE,
+            ConsistencyLevel.CAUSAL,
+        ):
             self.executions = Executions(machine, self._add_violation)
         self.unreadable = 0
         """How many records and messages had another form than those of the protocol."""

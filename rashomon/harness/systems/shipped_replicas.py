@@ -23,6 +23,7 @@ from rashomon.harness.invariants.declaration import invariants_of
 from rashomon.harness.systems.client import Client, Connect
 from rashomon.harness.systems.shipped_client import HttpClient, OnceAdapter
 from rashomon.harness.systems.system import PING_SECONDS, Place, System, http_ping
+from rashomon.node.consistency import ConsistencyLevel
 from rashomon.node.links import TOKEN_HEADER
 from rashomon.node.machine import Machine
 from rashomon.node.protocol import Outcome, Protocol
@@ -95,7 +96,8 @@ class ShippedReplicas(System):
         return self.protocol.unsupported_reason(machine, functions)
 
     def isolation_level(self, options: Mapping[str, Any]) -> str:
-        is_strict = self.protocol.consistency.startswith(("linearizable", "strictly serializable"))
+        level = ConsistencyLevel.parse(self.protocol.consistency)
+        is_strict = level in (ConsistencyLevel.LINEARIZABLE, ConsistencyLevel.STRICTLY_SERIALIZABLE)
         return "strict-serializable" if is_strict else ""
 
     def command(self, place: Place) -> Sequence[str]:

@@ -220,6 +220,7 @@ def _finding(view: _View, counterexample: Counterexample, budget: Budget) -> Fin
         operations=[one.as_json() for one in sorted(by_index.values(), key=lambda one: one.began)],
         prefix_end=_end(view, counterexample),
         minimal=proof.is_minimal,
+        suggests_initial_value=explanation.suggests_initial_value,
     )
 
 

@@ -185,7 +185,7 @@ class _Explainer:
             hint = "" if has_begun else f" (if new keys hold it: {at_first})"
             if observer.f == "cas" and not has_begun and self.original(observer).f == "cas":
                 hint = f": {IGNORED_ON_MISSING_KEY} (if new keys do hold it: `rashomon check --initial {shown}`)"
-            return Explanation("value from nowhere", f"{nobody}{hint}")
+            return Explanation("value from nowhere", f"{nobody}{hint}", suggests_initial_value=bool(hint))
         (first, *others) = map(self.original, attempts)
         more = f", and so {'was' if len(others) == 1 else 'were'} {len(others)} more" if others else ""
         refused = f"{what(first)} was refused ({span(first)}){more}"
@@ -205,7 +205,10 @@ class _Explainer:
                 if reader is not None:
                     return self._appended_too_early(observer, shown_by, first, reader)
                 sentence = f"{self._did_by(observer)}, but {self._what(first)} began only at {called(first)}"
-                return Explanation("value from the future", sentence + self._default_value_hint(observer), (first,))
+                hint = self._default_value_hint(observer)
+                return Explanation(
+                    "value from the future", sentence + hint, (first,), suggests_initial_value=bool(hint)
+                )
         return None
 
     def _default_value_hint(self, observer: HistoryOperation) -> str:

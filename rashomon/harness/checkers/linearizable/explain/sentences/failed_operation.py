@@ -5,6 +5,7 @@ An operation that was answered with a failure must never take effect. If it woul
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Sequence
 
 from msgspec.structs import replace
@@ -31,11 +32,15 @@ def add_failed_operations(violation: Violation, explanation: Explanation) -> Exp
     needed = find_explaining(violation, failed)
     if needed:
         sentence = f"{explanation.sentence}, {_not_counting(needed)}"
-        return Explanation("failed write seen", sentence, (*explanation.also_named, *needed))
+        return dataclasses.replace(
+            explanation, anomaly="failed write seen", sentence=sentence, also_named=(*explanation.also_named, *needed)
+        )
     if explanation.anomaly not in _COUNTING:
         return explanation
     also_named = (*explanation.also_named, *failed[:_MAX_NAMED])
-    return Explanation(explanation.anomaly, f"{explanation.sentence}, {_not_counting(failed)}", also_named)
+    return dataclasses.replace(
+        explanation, sentence=f"{explanation.sentence}, {_not_counting(failed)}", also_named=also_named
+    )
 
 
 def _related(violation: Violation, are_counted: bool) -> list[HistoryOperation]:

@@ -56,6 +56,8 @@ class Explanation:
     sentence: str
     also_named: tuple[HistoryOperation, ...] = field(default=())
     """Operations outside of the core that the sentence names, and that are shown too."""
+    suggests_initial_value: bool = False
+    """Whether the sentence suggests the option `--initial`."""
 
 
 def did_by(one: HistoryOperation) -> str:
