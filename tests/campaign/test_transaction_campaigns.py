@@ -66,6 +66,7 @@ def test_the_system_is_held_to_the_level_at_which_it_runs(
     assert level(read_spec(tmp_path)) == demanded
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("description", "campaign", "demand"),
     [

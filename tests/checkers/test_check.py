@@ -604,6 +604,7 @@ def test_files_that_hold_nothing_to_judge_are_refused(tmp_path: Path, name: str,
         check(tmp_path / name, "register")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shape", ["log", "events.csv", "operations.csv", "edn", "porcupine"])
 def test_a_file_cut_in_its_last_line_gives_no_false_violation(tmp_path: Path, shape: str) -> None:
     """Cut everywhere: within a number it still looks like one."""

@@ -91,6 +91,7 @@ def test_too_many_unordered_writes_stop_the_check_before_the_memory_is_used(seri
     assert judge.fits(MODEL_OF["strong-session-read-committed"])
 
 
+@pytest.mark.slow
 def test_read_committed_is_decided_after_the_time_is_up(serial: History) -> None:
     verdicts = judge_all(LevelChecker(read_list(serial), Budget(Limits(time_seconds=1e-9))))
     assert verdicts[MODEL_OF["strong-read-committed"]] is True

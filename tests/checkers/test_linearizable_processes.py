@@ -90,6 +90,7 @@ def test_a_hard_key_leaves_time_for_the_others(monkeypatch: pytest.MonkeyPatch) 
     assert told["configurations"] > 0
 
 
+@pytest.mark.slow
 def test_a_key_without_enough_memory_is_tried_again(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(scheduler, "_FIRST_SEARCHES_SECONDS", 0.0)
     shares: list[int] = []
@@ -163,6 +164,7 @@ def test_a_step_that_asks_for_too_much_memory(monkeypatch: pytest.MonkeyPatch) -
     assert rounds == [1], "it had all the memory, so another search would end in the same way"
 
 
+@pytest.mark.slow
 def test_a_process_that_is_killed_makes_its_key_unknown() -> None:
     result = check([*bids(1, 13, key="a"), *bids(1, 2, key="b"), *bids(5, 3, key="c")], models.Dies(), jobs=1)
     assert result.verdict == "violation"

@@ -82,6 +82,7 @@ def test_runs_of_the_last_selftest_have_the_same_findings_again(protocol: str) -
             )
 
 
+@pytest.mark.slow
 def test_what_was_not_as_expected_stands_out() -> None:
     rows = (
         SelftestRow("raft", "raft", "bug", "votes-twice", "valid", 1000, 81.0),

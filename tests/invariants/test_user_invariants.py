@@ -85,6 +85,7 @@ def test_invariants_cannot_change_the_run() -> None:
     assert digest(simulate_with(Destructive)) == digest(simulate_with(None))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("error", [KeyError("term"), AssertionError(), SystemExit(1)], ids=repr)
 @pytest.mark.parametrize(
     "method", ["setup", "on_start", "on_record", "on_message", "on_receive", "on_request", "on_reply", "executed"]

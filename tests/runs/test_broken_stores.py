@@ -76,6 +76,7 @@ def test_a_lost_write_is_a_violation_at_every_level(tmp_path, workload, store, l
     assert result.sentence.endswith(f"demanded: {level} and no lost write, because the campaign names that level")
 
 
+@pytest.mark.slow
 def test_registers_that_are_all_overwritten_after_the_restart_do_not_hide_the_loss(tmp_path):
     results = check_store(tmp_path, ForgetsOnRestart, "{rw-register: {keys: 2, writes_per_key: 10000}}", rate=40)
     assert [result.findings[0].anomaly for result in results if result.findings] == ["lost write"]

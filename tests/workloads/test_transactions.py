@@ -124,6 +124,7 @@ def test_transactions_that_only_read_may_go_to_any_replica() -> None:
     assert not any(make("list-append", read_replicas=False).asks_any_replica(plan) for plan in plans)
 
 
+@pytest.mark.slow
 def test_refused_transactions_are_followed_by_new_ones_and_reads_go_everywhere() -> None:
     chance = random.Random(3)
 
