@@ -19,7 +19,7 @@ from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import Checker
 from rashomon.harness.checkers.options import CheckerOptions
 from rashomon.harness.clusters.abilities import has_networks
-from rashomon.harness.fault_catalogue import FAULTS
+from rashomon.harness.fault_catalogue import FAULTS, trigger_problem
 from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.history.values import show
 from rashomon.harness.spec import (
@@ -98,6 +98,10 @@ def check_fit(case: RunSpec, system: System, system_number: int, nemesis_number:
         for value in values:
             changed = {**case.system.options, option: value}
             check_options(system.Options, "system", case.system.name, changed, "explore", "options")
+    for name, events in ((case.explore and case.explore.triggers) or {}).items():
+        _find_fault(name, "explore", "triggers")  # imports a user's fault, which `ExploreSpec` could not check
+        if problem := trigger_problem(name, events):
+            raise validation_error(problem, "explore", "triggers")
 
 
 def _check_parts(case: RunSpec, system: System) -> None:

@@ -43,7 +43,7 @@ from typing import Any, NamedTuple
 
 from rashomon.harness.checkers.anomalies import Anomaly
 from rashomon.harness.checkers.causal_durability import find_missing_writes
-from rashomon.harness.checkers.checker import Checker, CheckOptions, Limits
+from rashomon.harness.checkers.checker import Checker, CheckerTraits, CheckOptions, Limits
 from rashomon.harness.checkers.describe import called, returned, via, who
 from rashomon.harness.checkers.final_reads import (
     FOUND_AGAIN,
@@ -227,6 +227,7 @@ class Causal(Checker):
     name = "causal"
     question = "Was an effect ever seen without its cause?"
     valid_sentence = "every read is explained by its causes"
+    traits = CheckerTraits(needs_distinct_values=True)
 
     def __init__(self, minimize: bool = True) -> None:
         """`minimize`: whether to leave out operations that a finding doesn't need."""
@@ -356,6 +357,7 @@ class Convergent(Causal):
     name = "convergent"
     question = "Do all clients agree on the order of concurrent writes?"
     valid_sentence = "one order of all writes explains every read"
+    traits = CheckerTraits(shown_by_final_reads=("lost write",))
 
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
         result = super().check(history, options)

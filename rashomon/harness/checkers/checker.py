@@ -122,6 +122,16 @@ class CheckOptions:
     """For `client`: how long the run waited for a success after healing. None: the wait began with the last healing."""
 
 
+class CheckerTraits(NamedTuple):
+    """What an exploration and the shrinker have to preserve for a checker. Subclasses of a checker do not inherit it."""
+
+    needs_distinct_values: bool = False
+    """Whether the checker skips keys on which a value is written twice. An exploration then generates no such values."""
+    shown_by_final_reads: tuple[str, ...] = ()
+    """The anomalies that only repeated final reads reveal: a checker that allows stale reads cannot otherwise tell a lost
+    write from a late one. The shrinker finds the checker by the name in a finding, so that name must be registered."""
+
+
 class Checker(ABC):
     """A checker, which answers one question about a history. An object is used for one check."""
 
@@ -130,6 +140,7 @@ class Checker(ABC):
     """What the checker asks of a history, in one sentence, for `rashomon list checkers`."""
     Options: ClassVar[type[CheckerOptions] | None] = None
     """What a campaign can set for this checker alone, under `checks.options`."""
+    traits: ClassVar[CheckerTraits] = CheckerTraits()
 
     @cached_property
     def options(self) -> Any:

@@ -37,7 +37,7 @@ from dataclasses import dataclass
 from itertools import accumulate
 from typing import Any, NamedTuple
 
-from rashomon.harness.checkers.checker import CheckOptions
+from rashomon.harness.checkers.checker import CheckerTraits, CheckOptions
 from rashomon.harness.checkers.describe import called, returned, seconds, who
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.checkers.single_pass.base import KeyHistory, SinglePassChecker
@@ -118,6 +118,7 @@ class _Seen(NamedTuple):
 class Staleness(SinglePassChecker):
     name = "staleness"
     question = "How many milliseconds old were the values that were read, and did they keep the limit, if there is one?"
+    traits = CheckerTraits(needs_distinct_values=True)
 
     def __init__(self) -> None:
         super().__init__()

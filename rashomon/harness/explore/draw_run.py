@@ -33,6 +33,8 @@ from pydantic import BaseModel, ValidationError
 from rashomon.faults.fault import RunContext
 from rashomon.faults.schedule import max_concurrent, plan_injections
 from rashomon.harness.campaign.checks import checker_names
+from rashomon.harness.checkers import CHECKERS
+from rashomon.harness.checkers.checker import CheckerTraits
 from rashomon.harness.engine.nemesis import MAX_ACTIVE_FAULTS
 from rashomon.harness.explore.option_values import (
     draw_options,
@@ -82,7 +84,6 @@ _NETWORK_SHARES = (
     0.55,
 )  # of the runs, for each problem of the network: some runs have few of them, some have many
 _DRIFT_SHARE_WITH_TWO_LEADERS = 0.75
-_NEED_DISTINCT_VALUES = frozenset({"causal", "staleness"})  # checkers
 _OLD_ANSWERS_SHARE = 0.5  # of the runs in which old messages come once more
 _OLD_OPTION_NAMES = {"replication_interval_seconds": "ship_seconds", "failure_timeout_seconds": "suspect_seconds"}
 """The names that `run_rng` gets for renamed options, so that the same seeds draw the same runs."""
@@ -267,7 +268,8 @@ def _draw_workload(case: RunSpec, has_bursts: bool, seed: int) -> Named:
     drawn = draw_options(workload, model, traits.option_values, run_rng(seed, "workload"))
     drawn = draw_options(drawn, model, traits.more_option_values, run_rng(seed, "near values"))
     # Bursts leave many unknown outcomes: with equal values their check could take too long. Some checkers skip such keys.
-    needs_distinct_values = has_bursts or not _NEED_DISTINCT_VALUES.isdisjoint(checker_names(case))
+    checkers = [declared_traits(CHECKERS.trusted(name), CheckerTraits) for name in checker_names(case)]
+    needs_distinct_values = has_bursts or any(checker.needs_distinct_values for checker in checkers)
     if needs_distinct_values and "near_values" not in workload.options:
         drawn.options.pop("near_values", None)
     return drawn

@@ -29,6 +29,7 @@ from rashomon.harness.engine.monitor import (
 from rashomon.harness.engine.ordering import step_order
 from rashomon.harness.engine.phases import Phases, ProgressDisplay, show_phase
 from rashomon.harness.engine.runtime import ThreadRuntime
+from rashomon.harness.fault_catalogue import fault_traits
 from rashomon.harness.history.events import HARNESS, HistoryWriter
 from rashomon.harness.invariants.recorded_actions import check_recorded_actions
 from rashomon.harness.report.log_summary import line_of_stall
@@ -210,7 +211,8 @@ class RealRun:
             return
         streams, scenario = self.spec.nemesis.streams, self.spec.scenario
         faults = {choice.fault for stream in streams for choice in stream.choices}
-        wipes = "wipe" in faults | {fault.fault for fault in (scenario.faults if scenario else ())}
+        faults |= {fault.fault for fault in (scenario.faults if scenario else ())}
+        wipes = any(fault_traits(name).loses_data for name in faults)
         if wipes and not PROTOCOLS[self.spec.system.name].changes_members:
             self._record.note("the replicas' invariants were not judged: no protocol keeps them when a disk is lost")
             return

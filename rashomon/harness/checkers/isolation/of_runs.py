@@ -11,7 +11,7 @@ from msgspec import structs
 from pydantic import Field, field_validator
 from pydantic_core import PydanticCustomError
 
-from rashomon.harness.checkers.checker import Checker, CheckOptions
+from rashomon.harness.checkers.checker import Checker, CheckerTraits, CheckOptions
 from rashomon.harness.checkers.describe import called, round_times, seen, who
 from rashomon.harness.checkers.final_reads import describe_doubt
 from rashomon.harness.checkers.isolation.checker import STRONGEST, check_list
@@ -60,6 +60,7 @@ class Isolation(Checker):
     name = "isolation"
     question = "Which isolation level do the transactions fit, and was an acknowledged write lost?"
     Options: ClassVar[type[LevelOptions]] = IsolationOptions
+    traits = CheckerTraits(shown_by_final_reads=("lost write",))
 
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
         level = self.options.level

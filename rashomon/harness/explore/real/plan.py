@@ -1,6 +1,6 @@
 """Draws runs of real replicas: a shape of faults, or a fault that waits for a moment. Each is a campaign of one case.
 
-Each shape of `shapes.yaml` comes at two paces, which find different bugs:
+Each shape of `playbook.yaml` comes at two paces, which find different bugs:
 
     light    10 clients     ..====....====....       short faults, twice
     heavy    100 clients    ....================.... one long fault: the others write snapshots and drop old logs meanwhile
@@ -27,12 +27,12 @@ _LONG_SECONDS = (20, 26)
 _QUIET_SECONDS = 4  # before, between and after faults
 _FIRST_SHAPE_EVERY = 4  # of the runs: a leader that returns has shown more bugs than any other shape
 
-_RESTART = {"for_seconds": 0.5}
+_PLAYBOOK = yaml.safe_load(Path(__file__).with_name("playbook.yaml").read_text("utf-8"))
 
 Faults = Mapping[str, Mapping[str, Any]]
 """Maps the names of faults to their options."""
 
-SHAPES: dict[str, Faults] = yaml.safe_load(Path(__file__).with_name("shapes.yaml").read_text("utf-8"))
+SHAPES: dict[str, Faults] = _PLAYBOOK["shapes"]
 
 
 class Draw(NamedTuple):
@@ -54,19 +54,7 @@ class Reaction(NamedTuple):
     """Whether there is a single replica, so that no other one has what it forgets."""
 
 
-_KILL = Reaction("killed", "kill", _RESTART, keeps_faults=True)
-_KILL_ALL = Reaction("all are killed", "kill", {"target": "all", **_RESTART}, keeps_faults=True)
-_PAUSE = Reaction("paused", "pause", {"for_seconds": 5}, keeps_faults=True)
-REACTIONS = {
-    "file": (
-        Reaction("the only replica is killed", "kill", _RESTART, keeps_faults=False, is_alone=True),
-        _KILL,
-        Reaction("all lose power", "kill", {"target": "all", "power": True, **_RESTART}, keeps_faults=False),
-        _KILL_ALL,
-        _PAUSE,
-    ),
-    "log": (_KILL, Reaction("isolated", "partition", {"shape": "isolate", "for_seconds": 5}, True), _PAUSE, _KILL_ALL),
-}
+REACTIONS = {sort: [Reaction(**fields) for fields in listed] for sort, listed in _PLAYBOOK["reactions"].items()}
 """For each sort of moment, in the order in which they are tried."""
 
 

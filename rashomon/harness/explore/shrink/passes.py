@@ -470,10 +470,9 @@ class Shrinker:
     def _default_sizes(self) -> None:
         """Set sizes of the protocol, such as how often it makes a snapshot, to their defaults."""
         defaults = PROTOCOLS[self.smallest.system.name].Options().model_dump(mode="json")
-        sizes = protocol_traits(self.smallest.system.name).explored_values
+        sizes = protocol_traits(self.smallest.system.name).explored_values.keys() - self.smallest.system.stated
         for name, value in self.smallest.system.options.items():
-            is_size = name in sizes and name not in self.smallest.system.stated
-            if is_size and value != defaults.get(name, value):
+            if name in sizes and value != defaults.get(name, value):
                 self._try(system=with_option(self.smallest, name, defaults[name]).system)
 
     def _default_clients(self) -> None:

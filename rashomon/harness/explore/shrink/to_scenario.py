@@ -11,6 +11,8 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
+from rashomon.harness.checkers import CHECKERS
+from rashomon.harness.checkers.checker import CheckerTraits
 from rashomon.harness.checkers.final_reads import LAST_ROUND, final_reads_begin, harness_events
 from rashomon.harness.explore.simulate_and_check import FindingKind
 from rashomon.harness.fault_catalogue import FAULTS, fault_traits
@@ -26,10 +28,9 @@ from rashomon.harness.spec import (
     ScenarioOperation,
     ScenarioSpec,
 )
+from rashomon.node.registry import declared_traits
 
 _RELIABLE_NETWORK = {"lost": 0.0, "duplicated": 0.0, "late": 0.0, "old_copies": 0.0, "old_answers": False}
-_SHOWN_BY_FINAL_READS = (FindingKind("isolation", "lost write"), FindingKind("convergent", "lost write"))
-"""These checkers allow stale reads, so only repeated final reads tell a lost write from a late one."""
 _EXTRA_SECONDS = 0.25  # a client that pauses after a failure may do its final reads later than in the run
 
 
@@ -43,7 +44,7 @@ def as_scenario(spec: RunSpec, simulated: SimulationResult, kind: FindingKind | 
     keeps_check = simulated.stalled is not None or spec.simulation.minority != "killed"
     begin = final_reads_begin(simulated.events)
     was_repeated = begin is not None and LAST_ROUND in harness_events(simulated.events, begin)
-    keeps_final_reads = kind in _SHOWN_BY_FINAL_READS and was_repeated
+    keeps_final_reads = was_repeated and kind is not None and _needs_final_reads(kind)
     scenario = ScenarioSpec(
         operations=_operations(spec, simulated.events[: begin if keeps_final_reads else None]),
         faults=_faults(simulated) + ([] if keeps_check else _kills_of_liveness_check(spec, simulated)),
@@ -66,6 +67,10 @@ def as_scenario(spec: RunSpec, simulated: SimulationResult, kind: FindingKind | 
     if spec.clients.replica is not None:  # each operation of the scenario has the name
         changes["clients"] = spec.clients.model_copy(update={"mode": "pinned"})
     return spec.model_copy(update=changes)
+
+
+def _needs_final_reads(kind: FindingKind) -> bool:
+    return kind.anomaly in declared_traits(CHECKERS.trusted(kind.checker), CheckerTraits).shown_by_final_reads
 
 
 def _operations(spec: RunSpec, events: Sequence[Event]) -> list[ScenarioOperation]:

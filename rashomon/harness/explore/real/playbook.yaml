@@ -1,0 +1,45 @@
+# What an exploration of real replicas tries, in order. Faults are written as in a campaign. `plan.py` reads this file.
+
+# A fault with `for_seconds` is injected halfway through the others. In a system without a leader, `target: leader` hits any
+# replica.
+shapes:
+  the leader is isolated:
+    partition: {shape: isolate, target: leader}
+  the leader is paused:
+    pause: {target: leader}
+  the leader is killed:
+    kill: {target: leader}
+  the leader is not heard:
+    partition: {shape: one-way, target: leader, direction: outgoing}
+  the leader hears nobody:
+    partition: {shape: one-way, target: leader, direction: incoming}
+  one replica connects two sides:
+    partition: {shape: bridge}
+  all are restarted:
+    kill: {target: all, for_seconds: 0.5}
+  all lose power:
+    kill: {target: all, power: true, for_seconds: 0.5}
+  the leader is isolated while all are restarted:
+    partition: {shape: isolate, target: leader}
+    kill: {target: all, for_seconds: 0.5}
+  the leader is killed while packets are lost:
+    packet-loss: {}
+    kill: {target: leader, for_seconds: 0.5}
+  the leader is replaced:
+    replace: {target: leader}
+  connections of clients are reset:
+    reset: {links: clients, target: leader}
+
+# The faults to inject when a replica changes a file or logs a line. The keys are the fields of `Reaction`.
+reactions:
+  file:
+    - {words: the only replica is killed, fault: kill, options: {for_seconds: 0.5}, keeps_faults: false, is_alone: true}
+    - &kill {words: killed, fault: kill, options: {for_seconds: 0.5}, keeps_faults: true}
+    - {words: all lose power, fault: kill, options: {target: all, power: true, for_seconds: 0.5}, keeps_faults: false}
+    - &kill-all {words: all are killed, fault: kill, options: {target: all, for_seconds: 0.5}, keeps_faults: true}
+    - &pause {words: paused, fault: pause, options: {for_seconds: 5}, keeps_faults: true}
+  log:
+    - *kill
+    - {words: isolated, fault: partition, options: {shape: isolate, for_seconds: 5}, keeps_faults: true}
+    - *pause
+    - *kill-all
