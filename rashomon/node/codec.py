@@ -12,16 +12,16 @@ from typing import Any
 
 import orjson
 
-_MANY_DIGITS = re.compile(rb"\d{19}")
+_LONG_NUMBER_OR_SURROGATE = re.compile(rb"\d{19}|\\ud[89a-f]")
 
 
-class _LongNumbers(bytes):
-    """JSON text with whole numbers of more than 64 bits, of which `orjson` would make floating-point numbers."""
+class _UnusualText(bytes):
+    """JSON text that `orjson` can't read: it turns integers of more than 64 bits into floats, and rejects lone surrogates."""
 
 
 def decode(text: bytes | str) -> Any:
     """Return the value of a text that `encode` returned."""
-    return json.loads(text) if type(text) is _LongNumbers else orjson.loads(text)
+    return json.loads(text) if type(text) is _UnusualText else orjson.loads(text)
 
 
 def encode(value: Any) -> bytes:
@@ -30,7 +30,7 @@ def encode(value: Any) -> bytes:
         return orjson.dumps(value, default=_as_list)
     except TypeError:  # a number as a key, a long number: the encoder of real replicas takes these
         text = json.dumps(value, separators=(",", ":"), allow_nan=False).encode()
-        return _LongNumbers(text) if _MANY_DIGITS.search(text) else text
+        return _UnusualText(text) if _LONG_NUMBER_OR_SURROGATE.search(text) else text
 
 
 def encode_to_keep(value: Any) -> bytes:

@@ -281,5 +281,5 @@ def test_random_faults(seed: int) -> None:
     assert net.run_until(lambda: clients.outcomes["ok"] >= succeeded + 50, 10.0)
     clients.stop()
     assert net.run_until(lambda: clients.open == 0, 5.0)
-    assert (net.invariants.violations, net.judge.unreadable) == ([], 0)
+    assert (net.invariants.violations, net.world.judge.unreadable) == ([], 0)
     assert clients.check().verdict == "valid"

@@ -173,7 +173,7 @@ def test_journals_stay_short() -> None:
         result(net, append(net, version))
     net.run(1.0)
     result(net, seal(net, "n2"))
-    assert all(len(host.durable) < 300 for host in net.hosts.values())
+    assert all(len(host.disk.durable) < 300 for host in net.hosts.values())
     net.kill("n3", "n4")
     net.restart("n3", "n4")
     assert net["n3"].log.copies["n2"] == net["n4"].log.copies["n2"]

@@ -170,7 +170,7 @@ def test_the_journal_is_compacted_and_who_lacks_more_than_is_kept_is_given_the_s
     for number in range(60):
         write(net, "n1", f"k{number % 3}", number)
     net.run(1.0)
-    assert all(len(host.durable) <= 40 for host in net.hosts.values())
+    assert all(len(host.disk.durable) <= 40 for host in net.hosts.values())
     net.kill("n1", "n2")
     net.restart("n1", "n2")
     assert read(net, "n1", "k2") == 59

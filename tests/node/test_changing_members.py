@@ -1,4 +1,4 @@
-"""The fake host of `tests/support/fake_network.py` gives parts and members as the contract says."""
+"""The simulated host gives parts and members as the contract says."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from tests.support.fake_network import Answer, FakeNetwork
 
 def test_a_spare_replica_joins_and_a_wiped_one_is_new() -> None:
     net = FakeNetwork(ChangingMembers, replicas=5, seed=1, parts={"server": 3, "spare": 2})
-    assert net.hosts["n1"].parts == {"n1": "server", "n2": "server", "n3": "server", "n4": "spare", "n5": "spare"}
+    assert net["n1"].io.parts == {"n1": "server", "n2": "server", "n3": "server", "n4": "spare", "n5": "spare"}
     assert net["n5"].members == ["n1", "n2", "n3"]
     assert net.call("n1", "c1", 1, "write", "x", 5).type == "ok"
 

@@ -36,8 +36,8 @@ class Drifting(RandomFaults):
 
     def __init__(self, net: FakeNetwork) -> None:
         super().__init__(net)
-        for host in net.hosts.values():
-            host.rate = 1.0 + self.random.choice([-self.drift, 0.0, self.drift])
+        for name in net.replicas:
+            net.set_clock_rate(name, 1.0 + self.random.choice([-self.drift, 0.0, self.drift]))
 
     def step(self) -> None:
         if self.random.random() < 0.4:
@@ -67,12 +67,18 @@ def make_clients(net: FakeNetwork) -> Clients:
     return Clients(net, 6, keys=("x", "y"), pause_seconds=0.02, patience_seconds=0.3, duplicated=0.05)
 
 
+def make_pinned_clients(net: FakeNetwork) -> Clients:
+    """Clients that keep reading at a primary that is cut off, instead of moving on to the next one."""
+    return Clients(net, 6, keys=("x", "y"), pause_seconds=0.02, patience_seconds=0.1, attempts=1, homes=net.replicas)
+
+
 def run(
     seed: int, protocol: type[Protocol] = LeasedPrimary, random_faults: type[RandomFaults] = Drifting
 ) -> tuple[FakeNetwork, Clients]:
     replicas = 3 + 2 * (seed % 2)
     invariants = RaftInvariants if protocol is LeasedPrimary and random_faults is Drifting else None
-    return stress(protocol, seed, replicas, FAST, invariants, make_clients=make_clients, random_faults=random_faults)
+    clients = make_pinned_clients if random_faults is Racing else make_clients
+    return stress(protocol, seed, replicas, FAST, invariants, make_clients=clients, random_faults=random_faults)
 
 
 def network(replicas: int = 3, seed: int = 1, protocol: type[Protocol] = LeasedPrimary, **options: Any) -> FakeNetwork:
@@ -146,11 +152,8 @@ def stale_read(protocol: type[Protocol], granter: float, primary: float, *, amne
     net = network(3, protocol=protocol, max_drift=0.2, election_seconds=0.2)
     old = net.leaders()[0]
     net.call(old, "c", 1, "write", "x", "old")
-    for name, host in net.hosts.items():
-        shown = host.now()
-        host.rate = primary if name == old else granter
-        shift = shown - net.now * host.rate
-        host.now = lambda host=host, shift=shift: net.now * host.rate + shift  # type: ignore[method-assign,misc]
+    for name in net.replicas:
+        net.set_clock_rate(name, primary if name == old else granter)
     net.run(0.4)
     net.partition({old}, set(net.replicas) - {old})
     if amnesia:
@@ -203,7 +206,7 @@ def test_a_late_message_of_an_earlier_term_undoes_nothing(bugs: list[str]) -> No
     net.kill(new)
     net.message_observers.clear()
     message = [message for target, message in appends if target == backup][1]
-    net.hosts[backup].handle(lambda: net[backup].on_message(old, message))
+    net.run_handler(backup, lambda: net[backup].on_message(old, message))
     net.heal()
     assert net.run_until(lambda: net.leaders() != [] and net[net.leaders()[0]]._has_lease(), 9.0), net.log()
     result = net.call(net.leaders()[0], "e", 1, "read", "x").result

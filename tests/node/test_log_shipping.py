@@ -30,7 +30,7 @@ def ruled_by(net: FakeNetwork, primary: str) -> None:
     """Wait until this replica is primary and all that are up belong to it."""
 
     def settled() -> bool:
-        up = [name for name, host in net.hosts.items() if host.up]
+        up = [name for name, host in net.hosts.items() if host.state != "down"]
         return net.leaders() == [primary] and all(net[name].active and net[name].view.primary == primary for name in up)
 
     assert net.run_until(settled, 10.0), net.log()
@@ -60,7 +60,7 @@ def test_a_backup_has_on_disk_what_is_acknowledged_and_has_not_executed_it() -> 
     for backup in ("n2", "n3"):
         status = net[backup].status()
         assert (status["log_index"], status["commit_index"], to_replay(net, backup)) == (5, 0, 5)
-        assert sum('"entry"' in text for text in net.hosts[backup].durable) >= 5
+        assert sum(b'"entry"' in text for text in net.hosts[backup].disk.durable) >= 5
     assert not net.invariants.violations
 
 
@@ -149,7 +149,7 @@ def test_logs_are_cut_to_a_checkpoint_and_still_hold_everything(options: dict[st
     net = network(compact_every=20, **options)
     write(net, "n1", 200)
     net.run(0.5)
-    assert all(len(host.durable) <= 70 for host in net.hosts.values())
+    assert all(len(host.disk.durable) <= 70 for host in net.hosts.values())
     assert all(to_replay(net, name) <= 40 for name in net.replicas)
     net.kill("n1")
     ruled_by(net, "n2")

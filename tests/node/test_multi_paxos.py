@@ -79,7 +79,7 @@ def test_messages_leave_after_the_disk_write() -> None:
 
     def observer(source: str, target: str, message: Message) -> None:
         nonlocal checked
-        records = [json.loads(text) for text in net.hosts[source].durable]
+        records = net.hosts[source].disk.records()
         if message["type"] in ("promise", "prepare"):
             assert any(record["type"] == "promise" and record["ballot"] >= message["ballot"] for record in records)
         elif message["type"] in ("accepted", "accept"):
@@ -128,7 +128,7 @@ def test_the_proposer_dies_after_prepare() -> None:
     net = FakeNetwork(MultiPaxos, 3, 1)
     PaxosInvariants(net)
     on_first_message(net, "prepare", lambda source, target, message: net.after(0.02, lambda: net.kill(source)))
-    assert net.run_until(lambda: not net.hosts["n1"].up, 2.0)
+    assert net.run_until(lambda: net.hosts["n1"].state == "down", 2.0)
     assert net["n2"].promised == net["n3"].promised == (1, 1), "promised to a replica that is no more"
     led(net, "n2")
     assert net["n2"].ballot > (1, 1)
@@ -304,7 +304,7 @@ def test_a_promise_that_was_not_synced_was_never_given() -> None:
     seen: list[Message] = []
     net.message_observers.append(lambda source, target, message: seen.append(message) if source == "n3" else None)
     net.transmit("n2", "n3", json.dumps({"type": "prepare", "ballot": [50, 2]}))
-    assert net.run_until(lambda: not net.hosts["n3"].up, 0.1)
+    assert net.run_until(lambda: net.hosts["n3"].state == "down", 0.1)
     net.restart("n3")
     assert net["n3"].promised == (1, 1)
     assert not [message for message in seen if message["type"] == "promise"]
@@ -321,7 +321,7 @@ def test_the_same_proposal_twice_is_written_once_and_acknowledged_twice() -> Non
         net.transmit("n1", "n3", json.dumps(accept))
         net.run(0.05)
     assert [message["slots"] for message in seen if message["type"] == "accepted"] == [[1], [1]]
-    assert sum('"accepted"' in text for text in net.hosts["n3"].durable) == 1
+    assert sum(b'"accepted"' in text for text in net.hosts["n3"].disk.durable) == 1
 
 
 # ---- clients
@@ -483,7 +483,7 @@ def test_the_journal_and_the_log_are_bounded_and_still_hold_everything() -> None
     for sequence in range(1, 201):
         net.call("n1", "c", sequence, "write", f"k{sequence % 7}", sequence)
     wait_until_equal(net)
-    assert all(len(host.durable) <= 30 for host in net.hosts.values())
+    assert all(len(host.disk.durable) <= 30 for host in net.hosts.values())
     assert all(len(net[name].log) <= 20 for name in net.replicas)
     digest = net["n1"].status()["digest"]
     net.kill(*net.replicas)

@@ -173,7 +173,7 @@ def test_members_change_among_faults(seed):
     )
     net = network(parts, seed, snapshot_every=rng.choice([5, 30, 1000]))
     net.packet_faults = rng.choice([net.packet_faults, ROUGH])
-    clients, now = Clients(net, 4, keys=("x", "y")), set(net.hosts["n1"].first_members)
+    clients, now = Clients(net, 4, keys=("x", "y")), set(net["n1"].io.first_members)
     for _ in range(6):
         f = "join" if len(now) == 1 else rng.choice(["join", "leave"])
         if not (possible := sorted(set(net.replicas) - now if f == "join" else now)):

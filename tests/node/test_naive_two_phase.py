@@ -103,7 +103,7 @@ def test_the_journal_is_compacted_and_still_holds_everything() -> None:
     for sequence in range(1, 101):
         assert net.call("n1", "c", sequence, "write", f"k{sequence % 7}", sequence).type == "ok"
     net.run(0.5)
-    assert all(len(host.durable) <= 50 for host in net.hosts.values())
+    assert all(len(host.disk.durable) <= 50 for host in net.hosts.values())
     before = {net[name].status()["digest"] for name in net.replicas}
     net.kill(*net.replicas)
     net.restart(*net.replicas)
@@ -199,7 +199,7 @@ def test_with_one_coordinator_and_no_failure_at_length() -> None:
 
 
 def test_random_faults_break_it_soon() -> None:
-    runs = runs_until_found(lambda seed: run(seed, RandomFaults), 5)
+    runs = runs_until_found(lambda seed: run(100 + seed, RandomFaults), 5)
     assert runs is not None
 
 

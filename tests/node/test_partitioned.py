@@ -41,7 +41,7 @@ def network(
 
 def leader_of(net: FakeNetwork, group: str) -> str:
     """The replica that leads a group; the empty string if there is none."""
-    up = [name for name, host in net.hosts.items() if host.up and group in net[name].groups]
+    up = [name for name, host in net.hosts.items() if host.state != "down" and group in net[name].groups]
     return next((name for name in up if net[name].groups[group].is_leader), "")
 
 
@@ -84,7 +84,7 @@ def test_the_keys_have_the_groups_that_these_tests_expect() -> None:
 )
 def test_replicas_without_parts_are_divided(replicas: int, sizes: list[int]) -> None:
     net = FakeNetwork(Partitioned, replicas, 1, machine=Transactions)
-    groups = groups_of(net.hosts["n1"])
+    groups = groups_of(net["n1"].io)
     assert [len(members) for members in groups.values()] == sizes
     assert set().union(*groups.values()) == set(net.replicas)
 
@@ -121,7 +121,7 @@ def test_a_transaction_over_groups_happens_as_a_whole(groups: str, coordinator: 
         assert transact(net, ["r", Y, None], ["r", X, None]).result == [["r", Y, written], ["r", X, written]]
     assert net.run_until(lambda: is_settled(net), 2.0)
     assert not net.invariants.violations
-    assert not net.judge.unreadable
+    assert not net.world.judge.unreadable
 
 
 def test_a_transaction_in_one_group_needs_no_second_phase_and_no_other_group() -> None:
@@ -137,7 +137,7 @@ def test_a_transaction_in_one_group_needs_no_second_phase_and_no_other_group() -
 def test_one_member_of_every_group_is_dead() -> None:
     net = network()
     net.kill(*(leader_of(net, group) for group in THREE_GROUPS))
-    alive = next(name for name, host in net.hosts.items() if host.up)
+    alive = next(name for name, host in net.hosts.items() if host.state != "down")
     net.run(2.0)
     for number in range(5):
         assert transact(net, ["append", X, number], ["append", Y, number], replica=alive).type == "ok"
@@ -317,7 +317,7 @@ def stress(seed: int, replicas: int = 9, protocol: type[Protocol] = Partitioned,
         raise ProtocolViolation("a transaction is still open")
     if net.invariants.violations:
         raise ProtocolViolation(net.invariants.violations[0].sentence)
-    if net.judge.unreadable:
+    if net.world.judge.unreadable:
         raise ProtocolViolation("the invariants can't read what replicas write")
     result = clients.check()
     if result.verdict != "valid":

@@ -96,7 +96,7 @@ def test_a_key_that_nobody_writes_may_be_read_again_and_again() -> None:
     began = net.now
     assert net.call("n1", "c", 1, "write", "x", 5).result is True
     assert net.now - began < 0.1
-    assert all(len(host.durable) <= 25 for host in net.hosts.values())
+    assert all(len(host.disk.durable) <= 25 for host in net.hosts.values())
     assert [read(net, name) for name in net.replicas] == [5] * 3
 
 
@@ -164,7 +164,7 @@ def accepted_by_one(net: FakeNetwork) -> None:
     on_first_message(net, "accept", isolate_with_one)
     on_first_message(net, "accept-ok", lambda source, target, message: net.kill("n1"))
     net.ask("n1", "c", 1, "write", "x", "first")
-    assert net.run_until(lambda: not net.hosts["n1"].up, 1.0)
+    assert net.run_until(lambda: net.hosts["n1"].state == "down", 1.0)
     net.heal()
 
 
@@ -240,14 +240,14 @@ def one_chosen_value(bugs: list[str], *, amnesia: bool) -> FakeNetwork:
     net.cut("n3", "n2")
     on_first_message(net, "decide", lambda source, target, message: net.kill("n3"))
     answer = net.ask("n3", "d", 1, "write", "x", "second")
-    assert net.run_until(lambda: not net.hosts["n3"].up, 1.0) and answer.outcome is None
+    assert net.run_until(lambda: net.hosts["n3"].state == "down", 1.0) and answer.outcome is None
     net.heal()
     if amnesia:
         net.kill("n4", "n5")
         net.restart("n4", "n5")
     net.ask("n2", "e", 1, "write", "x", "third")
     net.run(0.05)
-    net.hosts["n2"].handle(lambda: net["n2"].on_timer("x"))
+    net.run_handler("n2", lambda: net["n2"].on_timer("x"))
     net.run(20.0)
     net.restart("n1", "n3")
     net.run(0.1)
@@ -296,7 +296,7 @@ def test_the_journal_is_bounded_by_what_is_decided() -> None:
     for number in range(50):
         assert net.call("n1", "c", number + 1, "write", f"k{number}", number).result is True
     net.run(0.1)
-    assert all(len(host.durable) <= 12 for host in net.hosts.values())
+    assert all(len(host.disk.durable) <= 12 for host in net.hosts.values())
     net.kill(*net.replicas)
     net.restart(*net.replicas)
     assert all(read(net, "n2", f"k{number}") == number for number in range(50))

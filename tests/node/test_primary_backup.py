@@ -56,8 +56,12 @@ def rules(net: FakeNetwork, primary: str, members: set[str]) -> bool:
 
 def settled(net: FakeNetwork, primary: str, *others: str) -> None:
     """Wait until the primary's set is whole: all replicas that are up, or those named."""
-    members = {primary, *others} if others else {name for name, host in net.hosts.items() if host.up}
+    members = {primary, *others} if others else {name for name, host in net.hosts.items() if host.state != "down"}
     assert net.run_until(lambda: rules(net, primary, members), 10.0), net.log()
+
+
+class NotRecovered(AssertionError):
+    """The replicas don't agree on a primary and a state, although everything was healed."""
 
 
 def recovered(net: FakeNetwork) -> None:
@@ -67,7 +71,8 @@ def recovered(net: FakeNetwork) -> None:
         leaders = net.leaders()
         return len(leaders) == 1 and rules(net, leaders[0], set(net.replicas)) and len(digests(net)) == 1
 
-    assert net.run_until(one_rules, 10.0), net.log()
+    if not net.run_until(one_rules, 10.0):
+        raise NotRecovered(net.log())
 
 
 def digests(net: FakeNetwork) -> set[str]:
@@ -94,7 +99,7 @@ def test_an_acknowledged_write_is_on_the_disk_of_every_replica() -> None:
     net = network(5)
     assert net.call("n1", "c", 1, "write", "x", 5).type == "ok"
     for host in net.hosts.values():
-        assert any('"entry"' in text for text in host.durable)
+        assert any(b'"entry"' in text for text in host.disk.durable)
     assert [value_at(net, name) for name in net.replicas] == [5] * 5
     assert net.call("n1", "c", 2, "cas", "x", [5, 6]).result is True
     assert net.call("n1", "c", 3, "cas", "x", [5, 7]).result is False
@@ -458,7 +463,7 @@ def lost_writes(seed: int, replication: str) -> list[str]:
     """The keys, each written once at a hundred writes a second, whose acknowledged value died with the primary."""
     net = network(3, seed, replication=replication)
     answers = {}
-    for number in range(net.random.randint(50, 150)):
+    for number in range(random.Random(f"writes/{seed}").randint(50, 150)):
         answers[f"k{number}"] = net.ask("n1", f"c{number}", 1, "write", f"k{number}", number)
         net.run(0.01)
     net.kill("n1")
@@ -598,6 +603,8 @@ def test_crashes_find_this_bug(protocol: type[PrimaryBackup], limit: int) -> Non
     for seed in range(limit):
         try:
             check_crashes(seed, 3, protocol)
+        except NotRecovered:
+            continue  # another symptom of the bug; this test wants a history that shows it
         except Unexplained:
             print(f"{protocol.__name__}: caught after {seed + 1} runs")
             return
@@ -635,7 +642,7 @@ def test_the_journal_is_compacted_and_still_holds_everything() -> None:
     for sequence in range(1, 101):
         assert net.call("n1", "c", sequence, "write", f"k{sequence % 7}", sequence).type == "ok"
     net.run(1.0)
-    assert all(len(host.durable) <= 50 for host in net.hosts.values())
+    assert all(len(host.disk.durable) <= 50 for host in net.hosts.values())
     before = digests(net)
     net.kill(*net.replicas)
     net.restart(*net.replicas)
@@ -702,17 +709,17 @@ class Late:
 
     def __init__(self, net: FakeNetwork, source: str, target: str, kind: str) -> None:
         self.kept: list[tuple[str, str, str]] = []
-        self._deliver, self._wanted = net._deliver, (source, target, kind)
-        net._deliver = self._hold  # type: ignore[method-assign]
+        self._net, self._wanted = net, (source, target, kind)
+        net.message_filter = self._passes
 
-    def _hold(self, source: str, target: str, text: str) -> None:
-        if (source, target, json.loads(text)["type"]) == self._wanted and not self.kept:
-            self.kept.append((source, target, text))
-        else:
-            self._deliver(source, target, text)
+    def _passes(self, source: str, target: str, message: Message) -> bool:
+        if (source, target, message["type"]) == self._wanted and not self.kept:
+            self.kept.append((source, target, json.dumps(message)))
+            return False
+        return True
 
     def arrive(self) -> None:
-        self._deliver(*self.kept[0])
+        self._net.transmit(*self.kept[0])
 
 
 @pytest.mark.parametrize("protocol", [PrimaryBackup, LogShipping])

@@ -142,7 +142,7 @@ def test_replicas_join_and_leave_among_crashes(seed):
     parts = rng.choice([{"server": 3, "spare": 2}, {"spare": 2, "server": 3}, {"server": 4, "spare": 1}])
     options = {"ship": rng.choice(["state", "operations"]), "compact_every": rng.choice([10, 2000])}
     net = network(parts, rng.choice([PrimaryBackup, LogShipping]), seed, **options)
-    clients, now = Clients(net, 4, keys=("x", "y")), set(net.hosts["n1"].first_members)
+    clients, now = Clients(net, 4, keys=("x", "y")), set(net["n1"].io.first_members)
     for _ in range(8):
         f = "join" if len(now) == 1 else rng.choice(["join", "leave"])
         if not (possible := sorted(set(net.replicas) - now if f == "join" else now)):

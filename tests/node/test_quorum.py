@@ -26,8 +26,8 @@ class Skewed(RandomFaults):
 
     def __init__(self, net: FakeNetwork) -> None:
         super().__init__(net)
-        for place, host in enumerate(net.hosts.values()):
-            host.rate = 1.0 + 0.2 * place
+        for place, name in enumerate(net.replicas):
+            net.set_clock_rate(name, 1.0 + 0.2 * place)
 
 
 def make_clients(net: FakeNetwork) -> Clients:
@@ -172,7 +172,7 @@ def test_the_journal_is_bounded_by_keys_and_clients() -> None:
     for sequence in range(1, 201):
         net.call("n1", "c", sequence, "write", f"k{sequence % 5}", sequence)
     net.run(0.5)
-    assert all(len(host.durable) < 60 for host in net.hosts.values())
+    assert all(len(host.disk.durable) < 60 for host in net.hosts.values())
     net.kill(*net.replicas)
     net.restart(*net.replicas)
     assert sorted(read(net, "n2", f"k{place}") for place in range(5)) == [196, 197, 198, 199, 200]

@@ -51,7 +51,7 @@ def stand(net: FakeNetwork, replica: str) -> None:
     for host in net.hosts.values():
         if isinstance(host.protocol, Raft):
             host.protocol.heard_leader_at = None
-    net.hosts[replica].handle(lambda: net[replica]._start_pre_vote())
+    net.run_handler(replica, lambda: net[replica]._start_pre_vote())
 
 
 def led(net: FakeNetwork, leader: str, limit: float = 5.0) -> None:
@@ -111,7 +111,7 @@ def test_messages_leave_after_the_disk_write() -> None:
 
     def observer(source: str, target: str, message: Message) -> None:
         nonlocal checked
-        records = [json.loads(text) for text in net.hosts[source].durable]
+        records = net.hosts[source].disk.records()
         written = {record["first"] + place for record in records for place in range(len(record.get("entries", ())))}
         if message["type"] == "vote" or (message["type"] == "voted" and message["granted"]):
             voted = source if message["type"] == "vote" else target
@@ -237,7 +237,7 @@ def test_a_vote_that_was_not_synced_was_never_given() -> None:
     votes = collect_messages(net, "voted", "n3")
     net.kill_in_sync("n3", "before sync")
     net.transmit("n2", "n3", json.dumps({"type": "vote", "term": 50, "last_index": 99, "last_term": 49}))
-    assert net.run_until(lambda: not net.hosts["n3"].up, 0.1)
+    assert net.run_until(lambda: net.hosts["n3"].state == "down", 0.1)
     net.restart("n3")
     assert net["n3"].term == 1 and not votes
 
@@ -357,7 +357,7 @@ def test_the_journal_and_the_log_are_bounded_and_still_hold_everything() -> None
     for sequence in range(1, 201):
         net.call("n1", "c", sequence, "write", f"k{sequence % 7}", sequence)
     wait_until_equal(net)
-    assert all(len(host.durable) <= 30 for host in net.hosts.values())
+    assert all(len(host.disk.durable) <= 30 for host in net.hosts.values())
     assert all(net[name].log.last_index - net[name].log.last_removed <= 20 for name in net.replicas)
     digest = net["n1"].status()["digest"]
     net.kill(*net.replicas)
@@ -502,8 +502,8 @@ def second_vote(protocol: type[Protocol]) -> FakeNetwork:
     net.kill("n3")
     net.restart("n3")
     net.run(0.02)
-    net.cuts.discard(("n3", "n2"))
-    net.hosts["n2"].handle(lambda: net["n2"]._start_election())
+    net.heal_link("n3", "n2")
+    net.run_handler("n2", lambda: net["n2"]._start_election())
     net.run(0.1)
     return net
 
@@ -589,8 +589,8 @@ FOUND_BY_FAULTS = {
     "majority-off-by-one": 5,
     "snapshot-without-clients": 10,
 }
-RARE = {"reads-before-its-first-commit": 60, "retries-applied-twice": 60, "cuts-what-matches": 150}
-RARE_BUT_IN_ELECTIONS = {"commits-by-counting": 100}
+RARE = {"reads-before-its-first-commit": 60, "cuts-what-matches": 150}
+RARE_BUT_IN_ELECTIONS = {"commits-by-counting": 100, "retries-applied-twice": 60}
 """Random faults find these too, but not quickly; the tests above play each of them."""
 PLAYED = ["votes-twice"]
 """Among random faults it takes a thousand runs and more."""

@@ -55,7 +55,7 @@ def followers(net: FakeNetwork) -> list[str]:
 
 def keeps_all_invariants(net: FakeNetwork) -> bool:
     assert not net.invariants.violations, net.invariants.violations[0].sentence
-    assert not net.judge.unreadable
+    assert not net.world.judge.unreadable
     return True
 
 
@@ -81,7 +81,7 @@ def test_a_newcomer_gets_a_snapshot_and_everybody_remembers_the_members() -> Non
     assert change(net, "join", "n4").type == "ok" and net.sent["snapshot"] == 1
     for sequence in range(50, 100):
         net.call(leader(net), "c", sequence, "write", "x", sequence)
-    assert all(len(host.durable) < 30 for host in net.hosts.values()), "the entry with the members is gone"
+    assert all(len(host.disk.durable) < 30 for host in net.hosts.values()), "the entry with the members is gone"
     net.kill(*net.replicas)
     net.restart(*net.replicas)
     assert net["n4"].status()["members"] == ["n1", "n2", "n3", "n4"]
@@ -164,7 +164,7 @@ def test_a_leader_that_has_left_cannot_join_while_it_still_leads() -> None:
     assert net[first].leading, "the others don't know yet that this is committed"
     refused = change(net, "join", first, asked=first)
     assert refused.type == "fail" and "has left" in str(refused.error)
-    assert net.run_until(lambda: bool(followers(net)) and first not in net.leaders(), 5.0)
+    assert net.run_until(lambda: bool(net.leaders()) and first not in net.leaders(), 5.0)
     net.run(1.0)
     assert change(net, "join", first).type == "ok"
     assert keeps_all_invariants(net)
@@ -227,7 +227,7 @@ def test_a_late_answer_of_the_lost_replica_does_not_count_for_the_new_one() -> N
     answer = net.change(first.id, "join", lost)
     assert net.run_until(lambda: net[first.id].change is not None, 1.0)
     for message in late:
-        first.handle(partial(net[first.id].on_message, lost, message))
+        net.run_handler(first.id, partial(net[first.id].on_message, lost, message))
     assert net.run_until(lambda: answer.outcome is not None, 1.0) and answer.outcome == Outcome.ok(None)
     assert net[first.id].members.disks[lost] == net[lost].disk != 0
 
@@ -301,7 +301,7 @@ class ChangingMembers(RandomFaults):
 
     def step(self) -> None:
         if self.random.random() < 0.5:
-            self.random.choice([self.change, self.change, self.change, self.replace])()
+            self.random.choice([self.change, self.change, self.change_after_election, self.replace])()
         else:
             super().step()
 
@@ -322,9 +322,17 @@ class ChangingMembers(RandomFaults):
         else:
             self.ask(self.random.choice(["join", "join", "leave"]), self.random.choice(self.net.replicas))
 
+    def change_after_election(self) -> None:
+        """Restart the leaders, and ask the next one for a change the moment it has won."""
+        leaders = self.net.leaders()
+        self.net.kill(*leaders)
+        self.net.restart(*leaders)
+        self.net.run_until(lambda: bool(self.net.leaders()), 0.4)
+        self.change()
+
     def replace(self) -> None:
         """Wipe a replica, unless that would leave no majority."""
-        if self.open or self.lost or not all(host.up for host in self.net.hosts.values()):
+        if self.open or self.lost or not all(host.state != "down" for host in self.net.hosts.values()):
             return
         if all(len(self.net[name].members.disks) not in (1, 2) for name in self.net.replicas):
             replica = self.random.choice(self.net.replicas)

@@ -122,10 +122,10 @@ def test_a_copy_keeps_what_it_has_on_disk_and_a_new_one_is_given_the_state() -> 
     for value in range(40):
         write(net, value, key=f"k{value % 3}")
     net.run(1.0)
-    assert all(len(host.durable) <= 20 for host in net.hosts.values())
+    assert all(len(host.disk.durable) <= 20 for host in net.hosts.values())
     net.kill("n1", "n2", "n3")
-    net.hosts["n3"].durable.clear()
-    net.invariants.wiped(net.now_ns, "n3")
+    net.hosts["n3"].disk.wipe()
+    net.invariants.wiped(net.world.time_ns, "n3")
     net.restart("n2", "n3")
     net.run(0.1)
     assert read(net, "n2", key="k0") == 39 and read(net, "n3", key="k0") is None

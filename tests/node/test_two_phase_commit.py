@@ -165,7 +165,7 @@ def test_when_the_leader_dies_after_the_votes_all_wait_and_nothing_wrong_is_said
     kill_at(net, "n1", "n2", "vote")
     write = net.ask("n1", "c", 2, "write", "x", "new")
     net.run(1.0)
-    assert not net.hosts["n1"].up and write.outcome is None
+    assert net.hosts["n1"].state == "down" and write.outcome is None
     assert [net[name].status()["details"]["in_doubt"] for name in ("n2", "n3")] == [2, 2]
     for name in ("n2", "n3"):
         refused = read(net, name)
@@ -236,7 +236,7 @@ def test_the_journal_is_compacted_and_still_holds_everything() -> None:
     for sequence in range(1, 101):
         assert net.call("n1", "c", sequence, "write", f"k{sequence % 7}", sequence).type == "ok"
     net.run(0.5)
-    assert all(len(host.durable) <= 40 for host in net.hosts.values())
+    assert all(len(host.disk.durable) <= 40 for host in net.hosts.values())
     before = [net[name].status()["digest"] for name in net.replicas]
     net.kill(*net.replicas)
     net.restart(*net.replicas)
@@ -251,7 +251,7 @@ def test_a_replica_that_lost_its_disk_is_given_the_state() -> None:
     for value in range(5):
         net.call("n1", "c", value, "write", "x", value)
     net.kill("n2")
-    net.hosts["n2"].durable.clear()
+    net.hosts["n2"].disk.wipe()
     net.restart("n2")
     assert net.call("n1", "c", 7, "write", "y", 7).type == "ok"
     net.run(0.2)

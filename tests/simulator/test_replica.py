@@ -11,6 +11,7 @@ from rashomon.faults.cluster import ClusterError, DiskState
 from rashomon.harness.invariants.observations import InvariantChecker
 from rashomon.harness.simulator.cluster import SimulatedCluster
 from rashomon.harness.simulator.event_loop import MILLISECOND
+from rashomon.harness.simulator.replica import Written
 from rashomon.harness.simulator.trace import Trace
 from rashomon.harness.simulator.world import World
 from rashomon.node.machine import Operation
@@ -157,6 +158,34 @@ def test_a_kill_during_a_sync_loses_the_output_and_tears_the_write(seed: int) ->
     assert lab["n2"].heard in ([], [("n1", "a")] if lab.durable else [])
     lab.cluster.restart("n1")
     assert [record["value"] for record in lab["n1"].records] == lab.durable
+
+
+@pytest.mark.parametrize(("written", "durable"), [("nothing", []), ("all", ["a"])])
+def test_a_kill_can_choose_what_the_sync_has_written(written: Written, durable: list[str]) -> None:
+    for seed in range(6):
+        lab = Lab()
+        lab.world.seed = seed
+        lab.ask("a")
+        lab.run(3)
+        lab.cluster.hosts["n1"].kill(written=written)
+        assert lab.durable == durable
+
+
+def test_a_filter_drops_single_messages() -> None:
+    lab = Lab()
+    lab.world.message_filter = lambda sender, receiver, kind, text: b"secret" not in text
+    lab.ask("secret")
+    lab.ask("public")
+    lab.run(100)
+    assert lab["n2"].heard == [("n1", "public")]
+
+
+def test_the_delay_can_change_during_a_run() -> None:
+    lab = Lab()
+    lab.world.network.set_delay(40.0, 0.0)
+    lab.ask("a")
+    lab.run(200)
+    assert [step["time"] for step in lab.steps("request")] == [40 * MILLISECOND]
 
 
 def test_a_torn_write_may_keep_nothing_or_everything() -> None:

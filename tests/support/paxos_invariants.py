@@ -30,7 +30,7 @@ class PaxosInvariants:
         self.applied: dict[tuple[str, int], int] = {}
         self.digests: dict[int, str] = {}
         net.message_observers.append(self.on_message)
-        net.handler_observers.append(self.after_handler)
+        net.turn_observers.append(self.after_turn)
 
     def on_message(self, source: str, target: str, message: Message) -> None:
         ballot = tuple(message.get("ballot", ()))
@@ -57,7 +57,7 @@ class PaxosInvariants:
             if self.chosen.setdefault(slot, decree) != decree:
                 raise ProtocolViolation(f"slot {slot}: {self.chosen[slot]} and {decree} are both chosen")
 
-    def after_handler(self, protocol: Protocol) -> None:
+    def after_turn(self, protocol: Protocol) -> None:
         assert isinstance(protocol, MultiPaxos)
         place = (protocol.io.id, self.net.hosts[protocol.io.id].incarnation)
         before = self.applied.get(place, 0)

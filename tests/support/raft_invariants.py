@@ -28,7 +28,7 @@ class RaftInvariants:
         self.applied: dict[tuple[str, int], int] = {}
         self.digests: dict[int, str] = {}
         net.message_observers.append(self.on_message)
-        net.handler_observers.append(self.after_handler)
+        net.turn_observers.append(self.after_turn)
 
     def on_message(self, source: str, target: str, message: Message) -> None:
         if message["type"] == "append":
@@ -39,7 +39,7 @@ class RaftInvariants:
                     raise ProtocolViolation(f"{source} has another entry {index} of term {term}, or another before it")
                 previous = term
 
-    def after_handler(self, protocol: Protocol) -> None:
+    def after_turn(self, protocol: Protocol) -> None:
         assert isinstance(protocol, Raft)
         place = (protocol.io.id, self.net.hosts[protocol.io.id].incarnation)
         if protocol.quorum == 1:  # a single member leads and applies before anything is on its disk

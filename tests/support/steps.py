@@ -20,7 +20,7 @@ def wait_for_answer(net: FakeNetwork, answer: Answer, limit: float = 5.0, invari
 
 def wait_until_equal(net: FakeNetwork) -> None:
     """Wait until all replicas that are up have applied the same number of operations, and check that they are equal."""
-    up = [name for name in net.replicas if net.hosts[name].up]
+    up = [name for name in net.replicas if net.hosts[name].state != "down"]
     assert net.run_until(lambda: len({net[name].applied for name in up}) == 1, 5.0), net.log()
     assert len({net[name].status()["digest"] for name in up}) == 1
     assert not net.invariants.violations

@@ -231,6 +231,13 @@ class VirtualNetwork:
         for link, packet_faults in changes.items():
             self._set_packet_faults(link, packet_faults)
 
+    def set_delay(self, delay_ms: float, jitter_ms: float) -> None:
+        """Replace `delay_ms` and `jitter_ms` of the settings, for the messages that are sent from now on."""
+        self._jitter_ns = round(jitter_ms * MILLISECOND)
+        for link, direction in self.requests.items():
+            delay_ns = round((delay_ms + self._settings.distance_ms(link.source, link.target)) * MILLISECOND)
+            direction.delay_ns = self.responses[link].delay_ns = delay_ns
+
     def lose_messages(self, share: float, *reason: str | int) -> None:
         """From now on, lose this share of the messages between replicas, until `stop_baseline_faults` is called.
 
@@ -493,7 +500,8 @@ class VirtualNetwork:
         message_type.draw = draw
 
     def _draw_of(self, direction: LinkDirection, kind: str) -> Callable[[], float]:
-        return rng_for(self._seed, "message", direction.name, kind, *self._seed_names).random
+        name = kind.encode(errors="backslashreplace").decode()  # JSON allows lone surrogates, but a seed doesn't
+        return rng_for(self._seed, "message", direction.name, name, *self._seed_names).random
 
     def _trace_loss(self, direction: LinkDirection, name: str, why: str) -> None:
         if self._trace is not None:

@@ -14,7 +14,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
-from typing import Any, NamedTuple
+from typing import Any, Literal, NamedTuple
 
 from rashomon.faults.cluster import CLIENT, Link, ReplicaState
 from rashomon.faults.randomness import random_share_for, rng_for
@@ -32,7 +32,7 @@ from rashomon.node.protocol import Io, Message, Outcome, Protocol, Record, Reque
 from rashomon.node.protocols.client_table import ClientTable
 from rashomon.node.runtime import ADMINISTRATOR, MAILBOX_LIMIT, TURN_LIMIT, is_change, rng_for_incarnation
 
-CLOSED = "connection closed before the answer"
+CONNECTION_CLOSED = Outcome.info("connection closed before the answer")
 
 _OK = encode({"type": "ok"})[:-1]  # how the text of such an outcome begins
 
@@ -42,6 +42,9 @@ _LAST_MESSAGES = 30
 _NEVER = float("inf")
 
 OnOutcome = Callable[[Outcome], None]
+
+Written = Literal["nothing", "some", "all"]
+"""The records that a sync has written when a kill interrupts it. With `all`, some of the turn's messages have left too."""
 
 
 class WaitingClient(NamedTuple):
@@ -230,15 +233,18 @@ class SimulatedReplica:
         self.world.network.deliver_old_copies(self.id)
         self._end_turn()
 
-    def kill(self, why: str | None = None) -> None:
-        """End the replica at once. `why` is given if it exits on its own."""
+    def kill(self, why: str | None = None, written: Written | None = None) -> None:
+        """End the replica at once. `why` is given if it exits on its own.
+
+        `written` applies if the replica is syncing. By default it follows from the seed.
+        """
         if self.protocol is None:
             return
         is_durable = not self._syncing and not self.disk.dirty and why is None
         status = self.protocol.status() if is_durable else None
         self.world.judge.stopped(self.id, status, partial(_clients_of, self.protocol))
         if self._syncing:
-            self._tear_sync()
+            self._tear_sync(written or self._choose_written())
         self.add_step("die" if why else "kill", incarnation=self.incarnation, **({"why": why} if why else {}))
         self.disk.tear(0.0)
         self.protocol = None
@@ -247,15 +253,20 @@ class SimulatedReplica:
             pending.clear()
         clients, self._waiting_clients = self._waiting_clients, {}
         for client in clients.values():
-            self.world.loop.call_later(MILLISECOND, client.on_outcome, Outcome.info(CLOSED))
+            self.world.loop.call_later(MILLISECOND, client.on_outcome, CONNECTION_CLOSED)
         self.world.invariants.killed(self.id)
 
-    def _tear_sync(self) -> None:
-        """Decide what a kill during a sync leaves on the disk: nothing, some records, or all and some of the output."""
+    def _choose_written(self) -> Written:
         share = random_share_for(self.world.seed, "torn write", self.id, self.incarnation)
         if share < 1 / 3:
+            return "nothing"
+        return "some" if share < 2 / 3 else "all"
+
+    def _tear_sync(self, written: Written) -> None:
+        """Leave on the disk what a sync has written when a kill interrupts it."""
+        if written == "nothing":
             return
-        if share < 2 / 3:
+        if written == "some":
             self.disk.tear(random_share_for(self.world.seed, "torn write at", self.id, self.incarnation))
             return
         self.disk.tear(1.0)
@@ -267,6 +278,7 @@ class SimulatedReplica:
 
     def _crash(self, error: Exception) -> None:
         """End the replica because a handler of the protocol raised an exception."""
+        self.world.on_crash(error)
         self._exit(Death(self.id, f"a handler of the protocol raised {type(error).__name__}: {error}"))
 
     def _exit(self, death: Death) -> None:
@@ -348,7 +360,7 @@ class SimulatedReplica:
     def receive_request(self, client: str, sequence: int, token: int, on_outcome: OnOutcome, text: bytes) -> None:
         """Take a request of a client. `token` identifies it."""
         if self.protocol is None:
-            self.world.loop.call_later(MILLISECOND // 2, on_outcome, Outcome.info(CLOSED))
+            self.world.loop.call_later(MILLISECOND // 2, on_outcome, CONNECTION_CLOSED)
             return
         request = Request(client, sequence, decode(text), token)
         if self.trace is not None:
@@ -369,7 +381,7 @@ class SimulatedReplica:
     def receive_change(self, token: int, operation: Operation, on_outcome: OnOutcome) -> None:
         """Take a request that a replica joins or leaves. `token`, below 0, identifies it."""
         if self.protocol is None or len(self._mailbox) >= MAILBOX_LIMIT:
-            on_outcome(Outcome.info(CLOSED))
+            on_outcome(CONNECTION_CLOSED)
             return
         self.add_step("change", operation=operation)
         self._waiting_clients[token] = WaitingClient(ADMINISTRATOR, on_outcome)
@@ -422,6 +434,17 @@ class SimulatedReplica:
 
     # ---- turns
 
+    @property
+    def is_syncing(self) -> bool:
+        return self._syncing
+
+    def run_handler(self, handler: Callable[[], object]) -> None:
+        """Run code of the protocol as one turn, to force a step of a scenario. The replica must be up and not syncing."""
+        assert self.state == "up" and not self._syncing
+        self._turn_began = self.elapsed_seconds()
+        handler()
+        self._end_turn()
+
     def _take_turn(self) -> None:
         """Handle the timers and messages that wait. An exception in a handler ends the replica."""
         protocol, mailbox = self.protocol, self._mailbox
@@ -473,6 +496,8 @@ class SimulatedReplica:
 
     def _end_turn(self) -> None:
         """Sync the journal if anything was appended, and only then send the output of the turn."""
+        if self.world.on_turn is not None and self.protocol is not None:
+            self.world.on_turn(self.protocol)
         if not self.disk.dirty:
             self._release_output()
             return
@@ -552,6 +577,8 @@ class SimulatedReplica:
         world = self.world
         send, replicas = world.network.send, self._hosts
         for peer, kind, text in outgoing:
+            if world.message_filter is not None and not world.message_filter(self.id, peer, kind, text):
+                continue
             receiver = replicas[peer]
             sent_at = receiver.elapsed_seconds() if kind in self._judged_answers else 0.0
             send(self._links[peer], kind, text, receiver.receive_message, self.id, sent_at)

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 from rashomon.faults.cluster import Mode
 from rashomon.harness.simulator.event_loop import MILLISECOND, SECOND
-from rashomon.harness.simulator.replica import CLOSED, OnOutcome, SimulatedReplica
+from rashomon.harness.simulator.replica import CONNECTION_CLOSED, OnOutcome, SimulatedReplica
 from rashomon.harness.simulator.world import World
 from rashomon.node.codec import encode
 from rashomon.node.machine import Operation
@@ -44,7 +44,7 @@ class RequestSender:
         if mode is Mode.REFUSE:
             world.loop.call_later(MILLISECOND // 2, request.finish, Outcome.fail(REFUSED))
         elif mode is Mode.RESET:
-            world.loop.call_later(MILLISECOND // 2, request.finish, Outcome.info(CLOSED))
+            world.loop.call_later(MILLISECOND // 2, request.finish, CONNECTION_CLOSED)
         elif timeout_seconds is None:
             world.loop.call_later(self._timeout_ns, request.finish, self._timed_out)
         else:

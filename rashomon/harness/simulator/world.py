@@ -77,6 +77,12 @@ class World:
         )
         self.on_violation: Callable[[InvariantViolation], None] = lambda violation: None
         self.on_replica_event: OnReplicaEvent | None = None
+        self.on_turn: Callable[[Protocol], None] | None = None
+        """Called when a protocol has run the handlers of a turn, before their records are synced."""
+        self.on_crash: Callable[[Exception], None] = lambda error: None
+        """Called with an exception that a handler raised, before the replica exits."""
+        self.message_filter: Callable[[str, str, str, bytes], bool] | None = None
+        """Called with sender, receiver, type and text of a message that leaves a replica. Returns whether to send it."""
         self.late_success_ns: int | None = None
         """When an `ok` last came after its client had given up, for a request since `watch_for_late_successes`."""
         self._unwatched_requests = 0
