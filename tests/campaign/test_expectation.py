@@ -22,7 +22,7 @@ from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.exploration import Exploration, ExplorationBudget
 from rashomon.harness.explore.real.search import RunOutcome, Search, SearchState
 from rashomon.harness.explore.real.subject import subjects_of
-from rashomon.harness.explore.simulate_and_check import FindingKind, RunFinding, RunResult, explore_run
+from rashomon.harness.explore.simulate_and_check import ExploredRun, FindingKind, RunFinding, explore_run
 from rashomon.harness.explore.summary import exit_code
 from rashomon.harness.report import make_report, write_index
 from rashomon.harness.runs.replay import read_spec
@@ -155,9 +155,9 @@ def test_until_violation_passes_over_what_is_only_tolerated(
     assert (run_command.run_campaign(cases, tmp_path, threading.Event()), len(seeds)) == (code, tried)
 
 
-def found_by_seed(case: RunSpec, seed: int) -> RunResult:
+def found_by_seed(case: RunSpec, seed: int) -> ExploredRun:
     kinds = [FindingKind(checker_of(name), name) for name in FOUND_BY_SEED[seed]]
-    return RunResult(
+    return ExploredRun(
         tuple(RunFinding(kind, "so") for kind in kinds), anomalies=tuple(anomaly_name(*kind) for kind in kinds)
     )
 

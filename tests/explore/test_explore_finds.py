@@ -10,7 +10,7 @@ import os
 import pytest
 
 from rashomon.harness.cli.explore import cases_of
-from rashomon.harness.explore.simulate_and_check import RunResult, explore_run
+from rashomon.harness.explore.simulate_and_check import ExploredRun, explore_run
 from rashomon.harness.spec import RunSpec
 from tests.support import ROOT
 
@@ -31,7 +31,7 @@ def _cases_with_bugs() -> list[RunSpec]:
     return cases_of(CAMPAIGNS / "explore-bugs.yaml")
 
 
-def _first_finding(case: RunSpec, runs: int) -> tuple[int, RunResult] | None:
+def _first_finding(case: RunSpec, runs: int) -> tuple[int, ExploredRun] | None:
     for seed in range(1, runs + 1):
         result = explore_run(case, seed)
         assert not result.undecided, f"seed {seed}"

@@ -14,7 +14,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any
 
 from rashomon.harness.explore.coverage import Coverage
-from rashomon.harness.explore.simulate_and_check import FindingKind, RunFinding, RunResult
+from rashomon.harness.explore.simulate_and_check import ExploredRun, FindingKind, RunFinding
 from rashomon.harness.spec import RunSpec
 
 STALE = FindingKind("linearizable", "stale read")
@@ -45,46 +45,46 @@ class ShuffledExecutor(ThreadPoolExecutor):
             future.set_exception(error)
 
 
-def no_finding(case: RunSpec, seed: int) -> RunResult:
+def no_finding(case: RunSpec, seed: int) -> ExploredRun:
     return _result()
 
 
-def stale_from_12_on(case: RunSpec, seed: int) -> RunResult:
+def stale_from_12_on(case: RunSpec, seed: int) -> ExploredRun:
     """Seed 12 takes longer than the following seeds, which have the same finding."""
     if seed == 12:
         time.sleep(0.1)
     return _result(*([STALE] if seed >= 12 else []), *([LOST] if seed % 7 == 0 and seed > 12 else []))
 
 
-def case_b_is_broken(case: RunSpec, seed: int) -> RunResult:
+def case_b_is_broken(case: RunSpec, seed: int) -> ExploredRun:
     return _result(*([LOST] if case.case == "b" and seed >= 3 else []))
 
 
-def few_operations_succeed(case: RunSpec, seed: int) -> RunResult:
+def few_operations_succeed(case: RunSpec, seed: int) -> ExploredRun:
     return _result(ok_operations=3)
 
 
-def third_is_undecided(case: RunSpec, seed: int) -> RunResult:
+def third_is_undecided(case: RunSpec, seed: int) -> ExploredRun:
     return _result(undecided=("linearizable: it took too long",) if seed == 3 else ())
 
 
-def third_raises(case: RunSpec, seed: int) -> RunResult:
+def third_raises(case: RunSpec, seed: int) -> ExploredRun:
     if seed == 3:
         raise ZeroDivisionError("a protocol divides by zero")
     return _result()
 
 
-def process_dies(case: RunSpec, seed: int) -> RunResult:
+def process_dies(case: RunSpec, seed: int) -> ExploredRun:
     os._exit(9)
 
 
-def slow(case: RunSpec, seed: int) -> RunResult:
+def slow(case: RunSpec, seed: int) -> ExploredRun:
     time.sleep(0.05)
     return _result()
 
 
-def _result(*kinds: FindingKind, ok_operations: int = 100, undecided: tuple[str, ...] = ()) -> RunResult:
+def _result(*kinds: FindingKind, ok_operations: int = 100, undecided: tuple[str, ...] = ()) -> ExploredRun:
     coverage = Coverage()
     coverage.count("operations", "read", "ok", ok_operations)
     findings = tuple(RunFinding(kind, f"there was a {kind.anomaly}.") for kind in kinds)
-    return RunResult(findings, undecided, coverage, virtual_seconds=2.0, ok_operations=ok_operations)
+    return ExploredRun(findings, undecided, coverage, virtual_seconds=2.0, ok_operations=ok_operations)

@@ -27,7 +27,7 @@ from rashomon.harness.explore.executor import (
     executor_or_local,
     is_time_over,
 )
-from rashomon.harness.explore.simulate_and_check import FindingKind, RunFinding, RunResult, explore_run
+from rashomon.harness.explore.simulate_and_check import FindingKind, RunFinding, ExploredRun, explore_run
 from rashomon.harness.invariants.declaration import InvariantsBug
 from rashomon.harness.spec import RunSpec
 
@@ -36,7 +36,7 @@ MAX_RESULTS_AHEAD = 500  # of one case, that wait for a slow run with a lower se
 MAX_SEEDS_LISTED = 20  # of runs that failed or could not be judged; all are counted
 MAX_DEATHS_IN_A_ROW = 3  # of worker processes: then something is wrong with the machine, not with a run
 
-RunFunction = Callable[[RunSpec, int], RunResult]
+RunFunction = Callable[[RunSpec, int], ExploredRun]
 """Called with a case and a seed: draws this run, carries it out and checks it."""
 
 
@@ -132,7 +132,7 @@ class CaseResult:
             return f"none of {self.runs} runs had {self.spec.minimum_operations} successful operations: fewer prove nothing"
         return f"no finding in {self.runs:,} runs, {self.virtual_seconds:,.0f} simulated seconds"
 
-    def add(self, seed: int, result: RunResult | BaseException) -> list[DistinctFinding]:
+    def add(self, seed: int, result: ExploredRun | BaseException) -> list[DistinctFinding]:
         """Count a run, or the error that ended it. Return its findings of new kinds."""
         self.runs += 1
         if isinstance(result, BaseException):
@@ -180,7 +180,7 @@ class _CaseQueue:
     result: CaseResult
     max_runs: int | None
     started: int = 0
-    waiting: dict[int, RunResult | BaseException] = field(default_factory=dict)
+    waiting: dict[int, ExploredRun | BaseException] = field(default_factory=dict)
     """By seed."""
     done: bool = False
 
@@ -192,7 +192,7 @@ class _CaseQueue:
         self.started += 1
         return self.result.first_seed + self.started - 1
 
-    def results_in_order(self) -> Iterator[tuple[int, RunResult | BaseException]]:
+    def results_in_order(self) -> Iterator[tuple[int, ExploredRun | BaseException]]:
         while not self.done and (seed := self.result.first_seed + self.result.runs) in self.waiting:
             yield seed, self.waiting.pop(seed)
 
@@ -262,7 +262,7 @@ class Exploration:
         Raises `RunFailed` if worker processes keep dying, or if other machines are lost.
         """
         began = time.monotonic()
-        running: dict[Future[RunResult], tuple[_CaseQueue, int]] = {}
+        running: dict[Future[ExploredRun], tuple[_CaseQueue, int]] = {}
         deaths = 0
         with executor_or_local(self._executor, self.jobs, RUN_TIMEOUT_SECONDS, self._run_function) as executor:
             while not interrupt.is_set():

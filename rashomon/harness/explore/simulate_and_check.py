@@ -55,7 +55,7 @@ class RunFinding:
 
 
 @dataclass(frozen=True)
-class RunResult:
+class ExploredRun:
     """Findings, coverage and counts of one run."""
 
     findings: tuple[RunFinding, ...] = ()
@@ -71,7 +71,7 @@ class RunResult:
     """The names by which `expect` refers to the findings."""
 
 
-def explore_run(case: RunSpec, seed: int) -> RunResult:
+def explore_run(case: RunSpec, seed: int) -> ExploredRun:
     """Draw the run of this seed, simulate it and check it. Any exception is a bug of Rashomon or of the protocol."""
     began = time.monotonic()
     spec = draw_run(case, seed)
@@ -80,13 +80,13 @@ def explore_run(case: RunSpec, seed: int) -> RunResult:
     try:
         simulated = simulate(spec)
     except RunFailed as error:
-        return RunResult(undecided=(str(error),), coverage=coverage, seconds=time.monotonic() - began)
+        return ExploredRun(undecided=(str(error),), coverage=coverage, seconds=time.monotonic() - began)
     count_events(coverage, simulated)
     results = _run_checkers(spec, simulated, None)
     findings, undecided = _summarize(simulated, results)
     ok_operations = sum(outcomes.get("ok", 0) for outcomes in coverage.rows("operations").values())
     seconds = time.monotonic() - began
-    return RunResult(
+    return ExploredRun(
         findings, undecided, coverage, simulated.virtual_seconds, ok_operations, seconds, tuple(anomalies_of(results))
     )
 

@@ -18,14 +18,14 @@ from rashomon.harness.explore.exploration import (
 )
 from rashomon.harness.explore.selftest.attribution import Attribution, attribute_finding
 from rashomon.harness.explore.selftest.cases import Case, focus_faults
-from rashomon.harness.explore.simulate_and_check import RunResult, explore_run
+from rashomon.harness.explore.simulate_and_check import ExploredRun, explore_run
 from rashomon.harness.spec import RunSpec
 
 HARMLESS_SHARE = 0.1  # of the budget's runs, for a protocol with a bug that it survives: it counts as correct
 ATTRIBUTION_TIMEOUT_SECONDS = 600.0  # real time, shrinking not included; a finding may stay without attribution
 
 
-def selftest_run(case: RunSpec, seed: int) -> RunResult:
+def selftest_run(case: RunSpec, seed: int) -> ExploredRun:
     """Like `explore_run`, but it follows the hint of a bug that has one. `seconds` is processor time."""
     began = time.process_time()
     result = explore_run(focus_faults(case, seed), seed)
