@@ -48,9 +48,9 @@ def measure(kind: Kind, repetitions: int) -> tuple[float, float]:
     with tempfile.TemporaryDirectory() as results:
         for _ in range(repetitions):
             spec = case(kind)
-            seconds = run(spec, make_run_folder(Path(results), spec), NoProgress(), threading.Event())["seconds"]
-            first.append(seconds["first_operation"])
-            last.append(seconds["after_last_operation"])
+            seconds = run(spec, make_run_folder(Path(results), spec), NoProgress(), threading.Event()).seconds
+            first.append(seconds.first_operation)
+            last.append(seconds.after_last_operation)
     return statistics.median(first), statistics.median(last)
 
 

@@ -75,6 +75,6 @@ def test_real_replicas_need_neither_fdatasync_nor_procfs(tmp_path: Path, monkeyp
     monkeypatch.syspath_prepend(tmp_path)
     (tmp_path / "campaign.yaml").write_text(POWER_LOSS)
     (case,) = load_campaign(tmp_path / "campaign.yaml")
-    results = run(case, tmp_path / "run", NoProgress(), threading.Event())
+    results = run(case, tmp_path / "run", NoProgress(), threading.Event()).as_json()
     assert (tmp_path / "imported").exists()
     assert (results["verdict"], results["faults"]["verified"]) == ("valid", 1), results["reason"]

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime
@@ -25,6 +24,7 @@ from rashomon.harness.explore.real.subject import subjects_of
 from rashomon.harness.explore.simulate_and_check import ExploredRun, FindingKind, RunFinding, explore_run
 from rashomon.harness.explore.summary import exit_code
 from rashomon.harness.report import make_report, write_index
+from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.replay import read_spec
 from rashomon.harness.runs.results import RunRecord, write_results
 from rashomon.harness.spec import RunSpec
@@ -41,7 +41,7 @@ def checker_of(anomaly: str) -> str:
     return "invariants" if anomaly == INVARIANT else "linearizable"
 
 
-def results_of(case: RunSpec, folder: Path, found: list[str]) -> dict[str, Any]:
+def results_of(case: RunSpec, folder: Path, found: list[str]) -> RunResult:
     checks = [CheckResult(checker_of(name), "violation", "", [Finding(checker_of(name), name, "so")]) for name in found]
     return RunRecord(case, folder, datetime.now(UTC), checks=[CheckResult("faults", "valid", ""), *checks]).results()
 
@@ -70,8 +70,8 @@ def test_a_run_and_its_reports(tmp_path: Path, expect: str, found: list[str], co
     folder = tmp_path / "run"
     folder.mkdir()
     results = results_of(cases_of(expect)[0], folder, found)
-    assert (run_case.exit_code([results]), results["mismatch"], results["expect"]) == (code, mismatch, "violation")
-    write_results(folder, results)
+    assert (run_case.exit_code([results]), results.mismatch, results.expect) == (code, mismatch, "violation")
+    write_results(results)
     pages = [make_report(folder)[0].read_text(), write_index(tmp_path).read_text(), (folder / "junit.xml").read_text()]
     assert f'failures="{code}"' in pages[2]
     assert all((mismatch or "") in page for page in pages)
@@ -101,10 +101,10 @@ def test_a_mistake_is_rejected_with_its_line(tmp_path: Path, expect: str, senten
 
 def test_a_user_s_checker_chooses_its_own_names(tmp_path: Path) -> None:
     checks = {"checkers": ["tests.runs.test_client_bugs:AlwaysAnswers"]}
-    assert results_of(cases_of("{violation: unanswered}", checks=checks)[0], tmp_path, ["unanswered"])["as_expected"]
+    assert results_of(cases_of("{violation: unanswered}", checks=checks)[0], tmp_path, ["unanswered"]).as_expected
     (case,) = cases_of("{violation: answers}", checks=checks)
     without_findings = RunRecord(case, tmp_path, datetime.now(UTC), checks=[CheckResult("answers", "violation", "")])
-    assert without_findings.results()["as_expected"]
+    assert without_findings.results().as_expected
 
 
 @pytest.mark.parametrize(("key", "name"), [("x", LOST), ("y", STALE)])
@@ -145,10 +145,9 @@ def test_until_violation_passes_over_what_is_only_tolerated(
 ) -> None:
     seeds = []
 
-    def run(case: RunSpec, folder: Path, *_: Any, **__: Any) -> dict[str, Any]:
+    def run(case: RunSpec, folder: Path, *_: Any, **__: Any) -> RunResult:
         seeds.append(case.seed)
-        results: dict[str, Any] = json.loads(json.dumps(results_of(case, folder, FOUND_BY_SEED[case.seed])))
-        return results
+        return results_of(case, folder, FOUND_BY_SEED[case.seed])
 
     monkeypatch.setattr(run_case, "run", run)
     cases = cases_of(expect, seeds=[*FOUND_BY_SEED], until_violation=True)

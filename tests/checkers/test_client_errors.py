@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import socket
 import subprocess
 import sys
@@ -35,6 +36,7 @@ from rashomon.harness.errors import RunFailed
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.operation_errors import ENDED, OVERRUN, TOO_EARLY
 from rashomon.harness.report import make_report
+from rashomon.harness.report.parse_results import parse_results
 from rashomon.harness.runs import checked_clients
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.client import Client, Connections, RequestId
@@ -574,10 +576,11 @@ READS = {"ok": 30, "fail": 0, "info": 0}
 def checked(text: str = "", is_mistake: bool = False, **changes: Any) -> dict[str, Any]:
     """The results of a check in which no write succeeded if there is a text of its error."""
     writes = {"ok": 0, "fail": 0, "info": 30} if text else {"ok": 30, "fail": 0, "info": 0}
+    name, place = re.match(r"(?:cannot connect: )?(\w*)(?: \((.*?)\))?", text).groups("")
     error = {
         "f": "write",
-        "error": text.partition(" ")[0],
-        "place": "",
+        "error": name,
+        "place": place,
         "text": text,
         "is_mistake": is_mistake,
         "count": 30,
@@ -700,8 +703,9 @@ def test_a_client_that_can_not_carry_out_an_operation_begins_no_run_and_only_its
     output: str,
 ) -> None:
     def run_case(out: Console, title: str, case: Any, results: Path, interrupt: threading.Event, show: Any) -> Any:
-        show(out, result, results)
-        return result, results
+        parsed = parse_results(results, result)
+        show(out, parsed)
+        return parsed, results
 
     monkeypatch.setattr(check_client, "run_case", run_case)
     monkeypatch.setattr(checked_clients, "state_folder", lambda: tmp_path)
@@ -723,7 +727,7 @@ def test_a_mistake_that_a_check_has_found_is_named_at_once_until_the_files_chang
 
     def run_case(out: Console, title: str, case: Any, folder: Path, interrupt: threading.Event, show: Any) -> Any:
         calls.append(title)
-        return results[-1], folder
+        return parse_results(folder, results[-1]), folder
 
     def check_before_run(campaign: str = "systems: mine.yaml\n") -> tuple[int, list[str]]:
         """How many checks were made before a run of the campaign, and the names of the clients that have failed."""
@@ -768,7 +772,8 @@ def test_who_checks_a_client_learns_that_its_replica_is_alone(
     result: RunFailed | dict[str, Any],
     is_told: bool,
 ) -> None:
-    monkeypatch.setattr(check_client, "run_case", lambda *_, **more: (result, tmp_path))
+    outcome = result if isinstance(result, RunFailed) else parse_results(tmp_path, result)
+    monkeypatch.setattr(check_client, "run_case", lambda *_, **more: (outcome, tmp_path))
     monkeypatch.setattr(checked_clients, "state_folder", lambda: tmp_path)
     (tmp_path / "mine.yaml").write_text(f"run: ls\nhttp: {{port: 80, operations: {{{OPERATIONS}}}}}\n")
     check_client.check_client(console(), str(tmp_path / "mine.yaml"), tmp_path, threading.Event())
@@ -803,7 +808,7 @@ def test_valid_proves_nothing_if_the_client_has_failed_its_check(
         "faults": {},
         "operations": {"ok": 30, "fail": 0, "info": 0},
     }
-    monkeypatch.setattr(run, "run_case", lambda *_: (result, folder))
+    monkeypatch.setattr(run, "run_case", lambda *_: (parse_results(folder, result), folder))
     monkeypatch.setattr(check_client, "check_new_clients", lambda *_: (0, failed))
     (tmp_path / "mine.yaml").write_text(f"run: ls\nhttp: {{port: 80, operations: {{{OPERATIONS}}}}}\n")
     (tmp_path / "campaign.yaml").write_text("systems: mine.yaml\n")
@@ -823,7 +828,7 @@ def test_a_violation_ends_with_a_question_about_the_users_own_client(
     (tmp_path / "results.json").write_text(json.dumps(result), "utf-8")
     path, summary = make_report(tmp_path)
     assert (question in path.read_text("utf-8")) == asks
-    print_verdict(console(), {**result, "question": summary.question}, Path("nowhere"))
+    print_verdict(console(), parse_results(Path("nowhere"), {**result, "question": summary.question}))
     assert (question in " ".join(capsys.readouterr().out.split())) == asks
 
 
@@ -858,8 +863,9 @@ def test_a_check_without_a_single_success_stops_the_run(
 
     def run_case(out: Console, title: str, case: Any, results: Path, interrupt: threading.Event, show: Any) -> Any:
         tried.append(case.clients.timeout_seconds)
-        show(out, result, results)
-        return result, results
+        parsed = parse_results(results, result)
+        show(out, parsed)
+        return parsed, results
 
     monkeypatch.setattr(check_client, "run_case", run_case)
     monkeypatch.setattr(checked_clients, "state_folder", lambda: tmp_path)
@@ -906,7 +912,7 @@ def test_the_summary_has_the_text_of_errors(capsys: pytest.CaptureFixture[str], 
     texts = ["OperationalError (client.py:7): gone away", *["OperationalError (client.py:7): deadlock"] * 2]
     texts.append("cannot connect: TimeoutError: timed out")
     errors = count_errors({"type": "info", "process": 0, "f": "write", "error": text} for text in texts)
-    print_verdict(console(), checked(client_errors=[error.as_json() for error in errors]), tmp_path)
+    print_verdict(console(), parse_results(tmp_path, checked(client_errors=[error.as_json() for error in errors])))
     output = " ".join(capsys.readouterr().out.split())
     assert snapshot("3 OperationalError (client.py:7): deadlock; 1 cannot connect: TimeoutError: timed out") in wording(
         output
@@ -915,9 +921,9 @@ def test_the_summary_has_the_text_of_errors(capsys: pytest.CaptureFixture[str], 
 
 def test_a_system_that_ignores_the_expected_value_does_not_fail_the_check_of_its_client() -> None:
     result = found("linearizable", "value from nowhere", f="cas", type="ok")
-    assert check_client.mistake(result)
+    assert check_client.mistake(parse_results(Path(), result))
     result["checks"][0]["findings"][0]["sentence"] = f"nobody ever wrote 9: {IGNORED_ON_MISSING_KEY}"
-    assert check_client.mistake(result) is None
+    assert check_client.mistake(parse_results(Path(), result)) is None
 
 
 def test_a_lost_transaction_raises_no_question_about_the_isolation_level() -> None:
@@ -933,5 +939,5 @@ def test_the_summary_of_a_violation_says_which_level_was_demanded(
 ) -> None:
     result = found("isolation", "write skew")
     result["checks"][0]["statistics"]["demand"] = "demanded: serializable, because the campaign says so"
-    print_verdict(console(), result, tmp_path)
+    print_verdict(console(), parse_results(tmp_path, result))
     assert snapshot("demanded: serializable, because the campaign says so") in wording(capsys.readouterr().out)

@@ -28,6 +28,7 @@ from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.clusters.kinds import running_behind_proxies
 from rashomon.harness.report.log_lines import read_log_lines
 from rashomon.harness.report.page import notes_on_client
+from rashomon.harness.report.parse_results import parse_results
 from rashomon.harness.runs.checked_clients import PASSED
 from rashomon.harness.runs.run import NoProgress, run
 from rashomon.harness.spec import find_code_or_files
@@ -303,7 +304,7 @@ def test_clients_that_remember_together_and_replicas_that_all_lead_are_noted(tri
         f"client: client.py:Client\nrun: exec python3 {SERVER} 0.0.0.0 8000\nleader_role: leader\n"
     )
     results = results_of(trial, dictionary(2, "{kill: {at_seconds: [1], for_seconds: 0.5}}"), [0, 1, 2])
-    notes = notes_on_client(results)
+    notes = notes_on_client(parse_results(Path(), results))
     assert snapshot("share `newest`, a default of `Client.__init__`, which") in wording("\n".join(notes)), notes
     assert any(note.startswith("n1, n2 said at once that they lead") for note in results["notes"]), results["notes"]
 
@@ -317,7 +318,7 @@ def test_a_client_that_ignores_its_host_is_noted(trial: Trial) -> None:
     )
     results = results_of(trial, dictionary(3, "none"))
     assert results["verdict"] == "valid", "all clients use one replica"
-    (note,) = notes_on_client(results)
+    (note,) = notes_on_client(parse_results(Path(), results))
     assert snapshot("operations meant for n2, n3 succeeded without a request there") in wording(note)
 
 
@@ -338,7 +339,7 @@ def test_a_client_whose_reads_ask_all_replicas_is_noted(trial: Trial) -> None:
         f"client: client.py:Client\nrun: exec python3 {SERVER} 0.0.0.0 8000\n"
     )
     results = results_of(trial, dictionary(3, "none"))
-    (note,) = notes_on_client(results)
+    (note,) = notes_on_client(parse_results(Path(), results))
     assert wording(note).startswith(
         snapshot("read operations meant for n1 were sent to n1, n2, n3, so nobody sees if n1 lacks a value")
     )
@@ -642,7 +643,7 @@ def test_a_cluster_that_runs_already_is_judged_and_left_as_it_was(trial: Trial) 
             )
             assert results["verdict"] == verdict, json.dumps(results["reason"])
             assert results["faults"]["verified"] == 2, results["faults"]
-            assert not notes_on_client(results), "each client asks its own replica"
+            assert not notes_on_client(parse_results(Path(), results)), "each client asks its own replica"
         assert call_etcd(addresses[0], "range", key="k0.0")["kvs"] == own_data
 
         code, output = trial.run("up", str(trial.folder / "mine.yaml"))
@@ -687,13 +688,13 @@ def test_a_cluster_that_runs_already_is_reached_by_proxies_where_clients_have_no
             def create(kind: str, replicas: int, system: System) -> RealCluster:
                 return running_behind_proxies(replicas, system)
 
-            results = run(case, tmp_path / "run", NoProgress(), threading.Event(), create)
+            results = run(case, tmp_path / "run", NoProgress(), threading.Event(), create).as_json()
         finally:
             server.kill()
     assert results["verdict"] == "valid", results
     assert results["faults"]["verified"] == 3, results["faults"]
     assert wording(results["notes"][0]).startswith(snapshot("clients have no network of their own here"))
-    assert not notes_on_client(results)
+    assert not notes_on_client(parse_results(Path(), results))
     events = map(json.loads, (tmp_path / "run" / "history.jsonl").read_text("utf-8").splitlines())
     (requests,) = (event["requests"] for event in events if "requests" in event)
     assert min(requests.values()) > 0, requests

@@ -84,7 +84,7 @@ def results_of(folder: Path, description: str) -> dict[str, Any]:
         (folder / name).write_text(text)
     (case,) = load_campaign(folder / "trial.yaml")
     (folder / "run").mkdir()
-    return run(case, folder / "run", NoProgress(), threading.Event())
+    return run(case, folder / "run", NoProgress(), threading.Event()).as_json()
 
 
 def test_a_service_that_closes_idle_connections_has_no_unknown_outcome(tmp_path: Path) -> None:

@@ -29,7 +29,7 @@ def verdicts(system: str, folder: Path, monkeypatch: pytest.MonkeyPatch) -> dict
     monkeypatch.setattr(tempfile, "tempdir", str(folder))
     (folder / "campaign.yaml").write_text(CAMPAIGN.format(system=system))
     (case,) = load_campaign(folder / "campaign.yaml")
-    results = run(case, folder / "run", NoProgress(), threading.Event())
+    results = run(case, folder / "run", NoProgress(), threading.Event()).as_json()
     return {check["checker"]: (check["verdict"], check["sentence"]) for check in results["checks"]}
 
 

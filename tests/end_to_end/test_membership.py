@@ -35,7 +35,7 @@ def check(folder: Path, system: str, replicas: str = "{server: 3, spare: 2}", cl
     """Run a campaign in which members change, and check that each change took effect and was undone."""
     (folder / "members.yaml").write_text(CAMPAIGN.format(system=system, replicas=replicas, cluster=cluster))
     for fault, case in zip(("leave", "replace", "join"), load_campaign(folder / "members.yaml"), strict=True):
-        results: dict[str, Any] = run(case, folder / fault, NoProgress(), threading.Event())
+        results: dict[str, Any] = run(case, folder / fault, NoProgress(), threading.Event()).as_json()
         assert results["verdict"] == "valid", results["checks"]
         (change,) = find_injections(read_history(folder / fault / "history.jsonl"))
         assert change.fault == fault

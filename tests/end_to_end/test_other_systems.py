@@ -61,7 +61,7 @@ def results_of(folder: Path, replicas: int, fault: str | None = None, **options:
         duration_seconds=3.0,
         recovery_seconds=RECOVERY_SECONDS,
     )
-    results = run(spec, folder, WaitForEnoughOperations(folder / "history.jsonl"), threading.Event())
+    results = run(spec, folder, WaitForEnoughOperations(folder / "history.jsonl"), threading.Event()).as_json()
     assert results["error"] is None
     assert results["operations"]["ok"] > ENOUGH_OPERATIONS
     assert (folder / "report.html").stat().st_size > 0

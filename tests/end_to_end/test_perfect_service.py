@@ -49,7 +49,7 @@ def test_every_recorded_outcome_agrees_with_what_was_carried_out(tmp_path: Path)
             minimum_operations=1,
             recovery_seconds=10.0,
         )
-        results = run(spec, tmp_path, NoProgress(), threading.Event())
+        results = run(spec, tmp_path, NoProgress(), threading.Event()).as_json()
     assert results["error"] is None
     assert disagreements(read_history(tmp_path / "history.jsonl"), store.executions) == []
     assert results["verdict"] == "valid"

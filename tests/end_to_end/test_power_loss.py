@@ -41,7 +41,7 @@ def test_only_a_loss_of_power_shows_that_a_sync_is_missing(
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
     (tmp_path / "campaign.yaml").write_text(CAMPAIGN.format(system=system, power=power))
     (case,) = load_campaign(tmp_path / "campaign.yaml")
-    results = run(case, tmp_path / "run", NoProgress(), threading.Event())
+    results = run(case, tmp_path / "run", NoProgress(), threading.Event()).as_json()
     assert {check["checker"]: check["verdict"] for check in results["checks"]}["linearizable"] == verdict
     history = (tmp_path / "run" / "history.jsonl").read_text()
     assert ("bytes that were not synced" in history) == (power == "true")
@@ -53,7 +53,7 @@ def test_a_replica_that_damages_its_own_journal_has_no_excuse(tmp_path: Path, mo
     system = "tests.support.replica_protocols:DamagesItsJournal"
     (tmp_path / "campaign.yaml").write_text(with_short_recovery(CAMPAIGN.format(system=system, power="false")))
     (case,) = load_campaign(tmp_path / "campaign.yaml")
-    results = run(case, tmp_path / "run", NoProgress(), threading.Event())
+    results = run(case, tmp_path / "run", NoProgress(), threading.Event()).as_json()
     assert results["verdict"] == "violation"
     assert snapshot("its first bytes are damaged") in wording(results["reason"]) and snapshot(
         "has synced it like that"

@@ -51,7 +51,7 @@ def run_that_hangs(
         minimum_operations=0,
         **changes,
     )
-    return run(spec, folder, Hangs(), threading.Event(), lambda kind, replicas, system: cluster)
+    return run(spec, folder, Hangs(), threading.Event(), lambda kind, replicas, system: cluster).as_json()
 
 
 def verdict_of_stored_run(folder: Path) -> str:
@@ -155,5 +155,5 @@ def test_a_follower_that_does_not_respond_is_named_though_clients_use_only_the_l
     cluster = FakeClusterWithService(3)
     cluster.silent.add("n3")
     spec = spec_of(patient_final_reads=True, minimum_operations=1)
-    results = run(spec, tmp_path, NoProgress(), threading.Event(), lambda kind, replicas, system: cluster)
+    results = run(spec, tmp_path, NoProgress(), threading.Event(), lambda kind, replicas, system: cluster).as_json()
     assert (results["verdict"], results["silent_replicas"]) == ("valid", ["n3"])

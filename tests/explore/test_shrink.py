@@ -30,6 +30,7 @@ from rashomon.harness.explore.shrink.to_scenario import as_scenario
 from rashomon.harness.explore.simulate_and_check import FindingKind, check_run
 from rashomon.harness.history.events import read_history
 from rashomon.harness.report.narration.details import narrate_details
+from rashomon.harness.report.parse_results import parse_results
 from rashomon.harness.runs.replay import read_spec
 from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec import (
@@ -539,7 +540,7 @@ def test_a_run_with_a_finding_prints_the_commands_that_repeat_and_shrink_it(
         "cluster": cluster,
     }
     out = Console(file=io.StringIO(), width=100)
-    print_verdict(out, result, Path("results/a b"))
+    print_verdict(out, parse_results(Path("results/a b"), result))
     assert isinstance(out.file, io.StringIO)
     commands = {"repeat": "rashomon replay 'results/a b'", "shrink": "rashomon shrink 'results/a b'"}
     said = [name for name, command in commands.items() if f"{name}: {command}\n" in out.file.getvalue()]

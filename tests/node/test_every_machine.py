@@ -62,7 +62,7 @@ def test_a_calm_stretch_of_it_is_what_the_protocol_promises(name: str, workload:
     findings, undecided = check_run(spec, simulated)
     assert not findings and not undecided, (findings, undecided)
     counts = count_operations(simulated.events)
-    assert counts["ok"] >= 20 and counts["fail"] == 0, counts
+    assert counts.ok >= 20 and counts.fail == 0, counts
 
 
 def test_every_machine_is_carried_by_somebody_and_has_a_workload() -> None:

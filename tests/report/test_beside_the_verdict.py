@@ -12,6 +12,7 @@ from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.cli.terminal import console
 from rashomon.harness.cli.verdict import print_verdict
 from rashomon.harness.report import make_report
+from rashomon.harness.report.run_folder import read_results
 from rashomon.harness.runs.results import RunRecord, write_results
 from tests.support.specs import spec_of
 
@@ -24,14 +25,12 @@ CHECKS = [
 
 
 def test_both_are_in_the_results_the_summary_and_the_report(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    write_results(
-        tmp_path, RunRecord(spec_of(minimum_operations=0), tmp_path, datetime.now(UTC), checks=CHECKS).results()
-    )
+    write_results(RunRecord(spec_of(minimum_operations=0), tmp_path, datetime.now(UTC), checks=CHECKS).results())
     results = json.loads((tmp_path / "results.json").read_text())
     assert (results["verdict"], results["findings_total"], results["silent_replicas"]) == ("valid", 0, ["n3"])
     assert results["checks"][0]["allowed"][0]["anomaly"] == "write skew"
 
-    print_verdict(console(), results, tmp_path)
+    print_verdict(console(), read_results(tmp_path, []))
     summary = capsys.readouterr().out
     assert "n3 served no operation after healing" in summary
     assert "allowed anomalies (no violations at this level): write skew" in summary
@@ -45,8 +44,8 @@ def test_both_are_in_the_results_the_summary_and_the_report(tmp_path: Path, caps
 
 
 def test_results_of_earlier_versions_have_neither(tmp_path: Path) -> None:
-    write_results(
-        tmp_path, {"verdict": "valid", "checks": [{"checker": "isolation", "verdict": "valid", "findings": []}]}
+    (tmp_path / "results.json").write_text(
+        json.dumps({"verdict": "valid", "checks": [{"checker": "isolation", "verdict": "valid", "findings": []}]})
     )
     page = make_report(tmp_path)[0].read_text()
     assert "Allowed anomalies" not in page and "served no operation" not in page

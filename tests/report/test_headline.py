@@ -11,6 +11,7 @@ from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.report.fault_timeline import RoleInterval
 from rashomon.harness.report.finding_picture import read_findings
 from rashomon.harness.report.headline import Causes, headline, read_causes
+from rashomon.harness.report.parse_results import parse_results
 from rashomon.harness.report.run_folder import RunFolder
 from rashomon.harness.report.summary import summarize
 
@@ -23,12 +24,14 @@ def finding(anomaly="lost write", key="x", reader="n2"):
 
 
 def read(*findings):
-    return read_findings([{"checker": "linearizable", "findings": list(findings)}], (), (), 10)
+    return read_findings(
+        parse_results(Path(), {"checks": [{"checker": "linearizable", "findings": list(findings)}]}).checks, (), (), 10
+    )
 
 
 def title(verdict, findings, gone="", kept=None, roles=(), faults=(), gone_keys=()):
     results = {"verdict": verdict, "gone": gone, "kept": kept}
-    return headline(summarize(Path("run"), results, {}), Causes(findings, roles, faults, gone_keys))
+    return headline(summarize(parse_results(Path("run"), results)), Causes(findings, roles, faults, gone_keys))
 
 
 def leads(replica, began, ended, term=""):
@@ -139,7 +142,7 @@ def test_a_stale_read_that_missed_a_write_which_is_gone_is_called_a_lost_write(t
         missed = {**events[-2], "type": "ok", "value": None, "result": None, "call": time + 2, "return": time + 3}
         findings.append({"anomaly": "stale read", "key": "x", "sentence": "...", "operations": [write, missed]})
     check = {"checker": "linearizable", "findings": findings, "statistics": {"gone": {"by_key": {"x": 1}}}}
-    run = RunFolder(tmp_path, events=events, results={"checks": [check]})
+    run = RunFolder(tmp_path, events=events, results=parse_results(tmp_path, {"checks": [check]}))
     late, lost = read_causes(run).findings
     assert (late.anomaly, late.sentence) == ("stale read", "...")
     assert (lost.anomaly, lost.sentence) == ("lost write", snapshot("...; the final reads miss it too"))

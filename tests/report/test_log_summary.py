@@ -58,7 +58,7 @@ def test_new_warnings_come_commonest_first_with_the_faults_before_them(tmp_path:
     )
     kill = RecordedInjection(1, "kill", 2 * SECOND, healed_at=4 * SECOND, targets=["n3"])
     pause = RecordedInjection(2, "pause", 6 * SECOND, healed_at=7 * SECOND, targets=["n1"])
-    assert warning_sentences({"log_warnings": new_warnings(tmp_path, [kill, pause])}) == [
+    assert warning_sentences(new_warnings(tmp_path, [kill, pause])) == [
         snapshot("n1, n2 logged 3 times, first at 2.5 s, after kill n3: ERROR lost n3"),
         snapshot("n1 logged once at 0.5 s, before any fault: WARN slow"),
         snapshot("n1 logged once at 9.0 s, after pause n1: ERROR torn"),
@@ -67,12 +67,12 @@ def test_new_warnings_come_commonest_first_with_the_faults_before_them(tmp_path:
 
 def test_the_traceback_of_another_thread_is_no_part_of_a_warning(tmp_path: Path) -> None:
     write_logs(tmp_path, n1=[(0, "up"), (1, "ERROR tornTraceback (most recent call last):"), (2, "ERROR torn")])
-    assert [(kind["text"], kind["count"]) for kind in new_warnings(tmp_path, [])] == [("ERROR torn", 2)]
+    assert [(kind.text, kind.count) for kind in new_warnings(tmp_path, [])] == [("ERROR torn", 2)]
 
 
 def test_a_log_that_is_too_long_is_counted_in_part(tmp_path: Path) -> None:
     write_logs(tmp_path, n1=[(0, "up"), (1, "\n".join(["WARN " + "x" * 994] * 5000))])
-    (sentence,) = warning_sentences({"log_warnings": new_warnings(tmp_path, [])})
+    (sentence,) = warning_sentences(new_warnings(tmp_path, []))
     assert wording(sentence).startswith(snapshot("n1 logged 4,000 times or more")) and len(sentence) < 300
 
 
@@ -97,4 +97,4 @@ def test_lines_of_a_late_start_do_not_displace_warnings(tmp_path: Path) -> None:
     start = [(0.1, f"7:C 25 Dec 2026 18:58:22.553 # {line}") for line in [*banner, "WARNING no overcommit"] * 2]
     write_logs(tmp_path, n1=[(0, "INFO up"), *start, (3, "ERROR lost n3")])
     warnings = new_warnings(tmp_path, [], first_success=SECOND)
-    assert [warning["text"] for warning in warnings] == ["ERROR lost n3", snapshot("WARNING no overcommit")]
+    assert [warning.text for warning in warnings] == ["ERROR lost n3", snapshot("WARNING no overcommit")]

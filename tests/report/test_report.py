@@ -391,7 +391,7 @@ def test_notes_and_the_final_reads(violation: Path) -> None:
 def test_a_picture_keeps_labels_apart_and_inside(violation: Path) -> None:
     run = read_run_folder(violation)
     operations = read_operations(run.events)
-    (finding,) = read_findings(run.results["checks"], operations, find_injections(run.events), 21_000_000_000)
+    (finding,) = read_findings(run.results.checks, operations, find_injections(run.events), 21_000_000_000)
     assert finding.picture is not None
     labels = [bar.label for lane in finding.picture.lanes if lane.kind == "proof" for row in lane.rows for bar in row]
     assert sorted(filter(None, labels)) == sorted(operation.label for operation in finding.operations)

@@ -61,11 +61,8 @@ def test_a_fraction_is_never_rounded_to_all_or_nothing() -> None:
 
 
 def test_names_carry_their_options() -> None:
-    assert (
-        text.name_with_options({"name": "primary-backup", "options": {"replication": "async"}})
-        == "primary-backup(replication=async)"
-    )
-    assert text.name_with_options({"name": "register", "options": {}}) == "register"
-    assert text.name_with_options({"name": "/home/me/redis.yaml", "options": {"slow": True}}) == "redis(slow=true)"
+    assert text.name_with_options("primary-backup", {"replication": "async"}) == "primary-backup(replication=async)"
+    assert text.name_with_options("register", {}) == "register"
+    assert text.name_with_options("/home/me/redis.yaml", {"slow": True}) == "redis(slow=true)"
     assert text.name_with_options("everything") == "everything"
-    assert text.name_with_options(None) == "–"
+    assert text.name_with_options("") == "–"

@@ -55,7 +55,7 @@ def test_one_agreement_a_slot_gives_one_order_under_faults(workload: str, seed: 
     spec = stormy({"name": TOTAL_ORDER, "options": {"snapshot_every": 20}}, workload, seed, 20.0)
     simulated = simulate(spec, statuses=False)
     assert check_run(spec, simulated) == ((), ())
-    assert count_operations(simulated.events)["ok"] > 30
+    assert count_operations(simulated.events).ok > 30
 
 
 def test_the_order_is_only_as_good_as_the_consensus() -> None:
@@ -71,4 +71,4 @@ def test_the_bad_approaches_never_choose_two_values(approach: str, seed: int) ->
     spec = stormy({"name": f"{EXAMPLES}.one_value:{approach}"}, "write-once", seed, 0.0)
     simulated = simulate(spec, statuses=False)
     assert check_run(spec, simulated) == ((), ())
-    assert count_operations(simulated.events)["ok"] > 30
+    assert count_operations(simulated.events).ok > 30

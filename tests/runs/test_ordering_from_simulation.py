@@ -14,6 +14,8 @@ from inline_snapshot import snapshot
 from rashomon.harness.cli import replay as command
 from rashomon.harness.cli.main import main
 from rashomon.harness.explore.simulate_and_check import check_run
+from rashomon.harness.report.parse_results import parse_results
+from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.ordering_from_simulation import adapt_to_cluster
 from rashomon.harness.runs.replay import compare_runs, read_spec
 from rashomon.harness.simulator.run import simulate
@@ -105,9 +107,11 @@ def test_a_scenario_with_its_order_can_be_saved(tmp_path: Path) -> None:
     assert read_spec(saved(carried, tmp_path / "run")) == carried
 
 
-def outcome(*anomalies: str) -> dict[str, Any]:
+def outcome(*anomalies: str) -> RunResult:
     verdict = "violation" if anomalies else "valid"
-    return {"verdict": verdict, "checks": [{"findings": [{"anomaly": name} for name in anomalies]}]}
+    return parse_results(
+        Path(), {"verdict": verdict, "checks": [{"findings": [{"anomaly": name} for name in anomalies]}]}
+    )
 
 
 def test_runs_that_show_the_bug_are_counted(
@@ -116,7 +120,7 @@ def test_runs_that_show_the_bug_are_counted(
     outcomes = [outcome("stale read"), outcome(), outcome("lost write", "stale read")]
     played: list[RunSpec] = []
 
-    def run(one: RunSpec, *_: Any) -> dict[str, Any]:
+    def run(one: RunSpec, *_: Any) -> RunResult:
         played.append(one)
         return outcomes[len(played) - 1]
 

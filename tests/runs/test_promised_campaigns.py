@@ -56,7 +56,7 @@ DRAWN = [shortened(spec) for spec in SPECS if spec.scenario is None]
 
 
 def check_verdict(spec: RunSpec, folder: Path) -> None:
-    results = run(spec, folder, NoProgress(), threading.Event())
+    results = run(spec, folder, NoProgress(), threading.Event()).as_json()
     told = [f"{check['checker']}: {check['verdict']}: {check['sentence']}" for check in results["checks"]]
     assert results["verdict"] == spec.expect, "\n".join([str(results["error"]), *told])
 

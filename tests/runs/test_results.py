@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from dataclasses import replace
+from dataclasses import asdict, replace
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
@@ -15,6 +15,7 @@ from rashomon.harness.cli.terminal import console
 from rashomon.harness.cli.verdict import print_verdict
 from rashomon.harness.errors import RunFailed
 from rashomon.harness.history.events import Event
+from rashomon.harness.history.faults import find_injections
 from rashomon.harness.history.operations import count_operations
 from rashomon.harness.runs.results import RunRecord, count_faults, write_results
 from tests.support.specs import spec_of
@@ -44,7 +45,7 @@ def test_operations_are_counted_by_outcome_and_function() -> None:
         injection("invoke", 1),
         {"type": "info", "process": "harness", "f": "note", "value": "hello"},
     ]
-    assert count_operations(events) == {
+    assert asdict(count_operations(events)) == {
         "ok": 2,
         "fail": 1,
         "info": 2,
@@ -56,7 +57,12 @@ def test_faults_are_counted_by_what_was_measured() -> None:
     events = [injection("invoke", number) for number in range(1, 6)]
     events += [injection("ok", 1, True), injection("info", 2, False), injection("info", 3, None), injection("fail", 4)]
     events += [injection("invoke", 1, f="heal"), injection("ok", 1, True, f="heal")]
-    assert count_faults(events) == {"injected": 5, "verified": 1, "ineffective": 1, "unverified": 3}
+    assert asdict(count_faults(find_injections(events))) == {
+        "injected": 5,
+        "verified": 1,
+        "ineffective": 1,
+        "unverified": 3,
+    }
 
 
 VALID = CheckResult("a", "valid", "all is well")
@@ -83,46 +89,46 @@ def test_a_doubtful_history_is_unknown_whatever_the_checkers_say(
     fields: dict[str, Any], verdict: str, reason: str
 ) -> None:
     results = account(**fields).results()
-    assert results["verdict"] == verdict
-    assert reason in results["reason"]
-    assert results["as_expected"] == (verdict == "valid")
+    assert results.verdict == verdict
+    assert reason in results.reason
+    assert results.as_expected == (verdict == "valid")
 
 
 def test_a_function_that_never_succeeds_proves_nothing() -> None:
     reads = [operation(kind) for _ in range(40) for kind in ("invoke", "ok")]
     writes = [{**operation(kind, "write"), "error": "status\n 405"} for _ in range(20) for kind in ("invoke", "info")]
     results = account(events=[*reads, *writes], checks=[VALID]).results()
-    assert results["verdict"] == "unknown"
-    assert results["reason"].startswith("none of 20 write operations succeeded (status 405)")
-    assert account(events=[*reads, *writes[:-2]], checks=[VALID]).results()["verdict"] == "valid"
-    assert account(events=[*reads, *writes], checks=[VIOLATION]).results()["verdict"] == "violation"
+    assert results.verdict == "unknown"
+    assert results.reason.startswith("none of 20 write operations succeeded (status 405)")
+    assert account(events=[*reads, *writes[:-2]], checks=[VALID]).results().verdict == "valid"
+    assert account(events=[*reads, *writes], checks=[VIOLATION]).results().verdict == "violation"
 
 
 def test_a_violation_says_how_many_operations_are_gone() -> None:
     check = replace(VIOLATION, gone="at least 7 acknowledged writes are gone")
-    assert account(checks=[VALID, check]).results()["gone"] == "at least 7 acknowledged writes are gone"
-    assert account(checks=[VIOLATION]).results()["gone"] is None
-    assert account(checks=[check], tainted="a restart").results()["gone"] is None
+    assert account(checks=[VALID, check]).results().gone == "at least 7 acknowledged writes are gone"
+    assert account(checks=[VIOLATION]).results().gone is None
+    assert account(checks=[check], tainted="a restart").results().gone is None
 
 
 def test_a_run_that_failed_is_never_as_expected() -> None:
-    assert not account(spec=spec_of(expect="unknown"), error="no disk").results()["as_expected"]
-    assert account(spec=spec_of(expect="unknown"), checks=[UNKNOWN]).results()["as_expected"]
+    assert not account(spec=spec_of(expect="unknown"), error="no disk").results().as_expected
+    assert account(spec=spec_of(expect="unknown"), checks=[UNKNOWN]).results().as_expected
 
 
 def test_results_are_json_and_name_the_command_that_repeats_the_run(tmp_path: Path) -> None:
     results = account(checks=[VIOLATION]).results()
-    write_results(tmp_path, results)
-    assert json.loads((tmp_path / "results.json").read_text("utf-8")) == results
-    assert results["replay"] == "rashomon replay 'results/a b'"
-    assert results["started"] == "2024-05-06T00:00:00.000+00:00"
-    assert results["findings_total"] == 1
-    assert {"rashomon", "python", "requests"} <= set(results["versions"])
+    write_results(replace(results, directory=tmp_path))
+    assert json.loads((tmp_path / "results.json").read_text("utf-8")) == results.as_json()
+    assert results.replay == "rashomon replay 'results/a b'"
+    assert results.started == "2024-05-06T00:00:00.000+00:00"
+    assert results.findings_total == 1
+    assert {"rashomon", "python", "requests"} <= set(results.versions)
 
 
 def test_results_that_cannot_be_written_are_one_sentence(tmp_path: Path) -> None:
     with pytest.raises(RunFailed, match=r"cannot write .*results\.json"):
-        write_results(tmp_path / "nowhere", account().results())
+        write_results(replace(account().results(), directory=tmp_path / "nowhere"))
 
 
 def test_what_makes_a_valid_worth_less_stands_beside_it(capsys: pytest.CaptureFixture[str]) -> None:
@@ -130,10 +136,10 @@ def test_what_makes_a_valid_worth_less_stands_beside_it(capsys: pytest.CaptureFi
     record = account(checks=[VALID])
     record.caveats = [outage]
     results = record.results()
-    print_verdict(console(), results, Path("nowhere"))
+    print_verdict(console(), results)
     assert outage in capsys.readouterr().out
     record.checks = [VIOLATION]
-    assert record.results()["caveats"] == []
+    assert record.results().caveats == []
 
 
 def test_a_mistake_of_the_client_is_named_with_its_operations(capsys: pytest.CaptureFixture[str]) -> None:
@@ -141,7 +147,7 @@ def test_a_mistake_of_the_client_is_named_with_its_operations(capsys: pytest.Cap
     late = {**operation("info"), "error": "[red]\x1b[31mTimeoutError[/]"}
     events = [operation(kind) for _ in range(20) for kind in ("invoke", "ok")]
     results = account(events=[*events, operation("invoke"), wrong, operation("invoke"), late], checks=[VALID]).results()
-    assert results["client_errors"][0] == {
+    assert results.client_errors[0].as_json() == {
         "f": "read",
         "error": "IndexError",
         "place": "client.py:14",
@@ -150,7 +156,7 @@ def test_a_mistake_of_the_client_is_named_with_its_operations(capsys: pytest.Cap
         "count": 1,
         "without_fault": 1,
     }
-    print_verdict(console(), results, Path("nowhere"))
+    print_verdict(console(), results)
     output = " ".join(capsys.readouterr().out.split())
     assert "1 read operation ended with IndexError (client.py:14): list index out of range" in output
     assert "ended with errors: 1 [red]\\u001b[31mTimeoutError[/]" in output

@@ -89,7 +89,7 @@ def execute(
             progress or NoProgress(),
             interrupt or threading.Event(),
             lambda kind, replicas, system: cluster,
-        )
+        ).as_json()
     finally:
         assert not cluster.up
         assert cluster.is_healthy()

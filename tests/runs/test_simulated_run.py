@@ -34,7 +34,7 @@ LOSES_WRITES: dict[str, Any] = {
 
 
 def carried_out(spec: RunSpec, folder: Path, interrupt: threading.Event | None = None) -> dict[str, Any]:
-    return run(spec, folder, NoProgress(), interrupt or threading.Event())
+    return run(spec, folder, NoProgress(), interrupt or threading.Event()).as_json()
 
 
 def lines_of(path: Path) -> list[dict[str, Any]]:
@@ -99,7 +99,7 @@ def test_a_run_that_is_interrupted_is_judged_by_what_there_is(tmp_path: Path) ->
             if seconds_left < 1.5:
                 interrupt.set()
 
-    results = run(simulated_spec(), tmp_path / "cut", Impatient(), interrupt)
+    results = run(simulated_spec(), tmp_path / "cut", Impatient(), interrupt).as_json()
     assert results["interrupted"] and results["error"] is None
     assert 0 < results["operations"]["ok"] < 60
     sentences = {check["checker"]: check["sentence"] for check in results["checks"]}

@@ -5,6 +5,7 @@ from __future__ import annotations
 import itertools
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -13,6 +14,7 @@ from inline_snapshot import snapshot
 from rashomon.harness.checkers.checker import CheckOptions
 from rashomon.harness.checkers.client_errors import ClientErrors
 from rashomon.harness.report.page import ask_about_client
+from rashomon.harness.report.parse_results import parse_results
 from rashomon.harness.runs import try_clients as module
 from rashomon.harness.runs.try_clients import try_clients
 from rashomon.harness.systems.client import Client, Connections, RequestId
@@ -141,7 +143,9 @@ def test_a_client_with_other_keys_at_each_replica_is_noted(monkeypatch: pytest.M
         snapshot("what was written through n1 could not be read through n2 within 0.05 s: either the system")
     )
     checks = [ClientErrors().check(events, CheckOptions()).as_json(), {"findings": [{"anomaly": "lost write"}]}]
-    question = ask_about_client({"verdict": "violation", "system": {"name": "mine.yaml"}, "checks": checks})
+    question = ask_about_client(
+        parse_results(Path(), {"verdict": "violation", "system": {"name": "mine.yaml"}, "checks": checks})
+    )
     assert question == snapshot("First look at the client: does its key depend on the replica, or on the connection?")
 
 

@@ -53,7 +53,7 @@ def run_until(
             if is_enough(history()):
                 interrupt.set()
 
-    return run(case, folder / "run", Ends(), interrupt), history()
+    return run(case, folder / "run", Ends(), interrupt).as_json(), history()
 
 
 def completed(history: list[Event], f: str) -> list[Event]:

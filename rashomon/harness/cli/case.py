@@ -25,6 +25,7 @@ from rashomon.harness.errors import (
     RashomonError,
 )
 from rashomon.harness.fault_catalogue import built_in_faults
+from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.directories import make_run_folder
 from rashomon.harness.runs.run import run
 from rashomon.harness.runs.simulated import Simulate, simulate_here
@@ -65,8 +66,8 @@ def run_case(
     results: Path,
     interrupt: threading.Event,
     simulate: Simulate = simulate_here,
-    show: Callable[[Console, Mapping[str, Any], Path], None] | None = None,
-) -> tuple[dict[str, Any] | RashomonError, Path]:
+    show: Callable[[Console, RunResult], None] | None = None,
+) -> tuple[RunResult | RashomonError, Path]:
     """Run one case, and print its verdict, or what `show` prints. Returns its results, or why it failed, and its folder."""
     folder = make_run_folder(results, case)
     in_order = case.scenario is not None and case.scenario.order
@@ -82,21 +83,21 @@ def run_case(
         out.print(f"  [bold red]failed[/]: {escape(str(error))}")
         out.print(f"    what was recorded: {folder}", markup=False, soft_wrap=True)
         return error, folder
-    (show or print_verdict)(out, outcome, folder)
+    (show or print_verdict)(out, outcome)
     return outcome, folder
 
 
-def exit_code(finished: Sequence[Mapping[str, Any]], interrupted: bool = False) -> int:
+def exit_code(finished: Sequence[RunResult], interrupted: bool = False) -> int:
     """The exit code for these results: an unexpected verdict counts more than an unknown one.
 
     After an interruption only an unexpected violation counts: a run that was cut short may lack the expected one, or
     show it under another name, as a lost write does without the final reads.
     """
-    unexpected = [result for result in finished if not result["as_expected"]]
+    unexpected = [result for result in finished if not result.as_expected]
     if interrupted:
-        violated = any(result["verdict"] == "violation" and not result.get("mismatch") for result in unexpected)
+        violated = any(result.verdict == "violation" and not result.mismatch for result in unexpected)
         return EXIT_VIOLATION if violated else EXIT_INTERRUPTED
-    if any(result["verdict"] != "unknown" for result in unexpected):
+    if any(result.verdict != "unknown" for result in unexpected):
         return EXIT_VIOLATION
     return EXIT_UNKNOWN if unexpected else EXIT_AS_EXPECTED
 

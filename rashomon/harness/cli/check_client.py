@@ -6,9 +6,9 @@ import re
 import shlex
 import sys
 import threading
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
-from typing import Any
 
 import click
 from rich.console import Console
@@ -33,9 +33,10 @@ from rashomon.harness.errors import (
     BadInput,
     RashomonError,
 )
-from rashomon.harness.history.operation_errors import NO_ROLLBACK, OperationError
+from rashomon.harness.history.operation_errors import NO_ROLLBACK
 from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.report.page import is_http
+from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.checked_clients import known_failure, mark_failed, mark_of, mark_passed
 from rashomon.harness.runs.results import MANY
 from rashomon.harness.spec import Named, RunSpec, is_described, short_name
@@ -99,7 +100,7 @@ def check_client(
     workloads = None if workload is None else [{workload.name: stated}]
     (case,) = load_campaign(_CAMPAIGN, Overrides(systems=[system], workloads=workloads))
     outcome, _ = run_case(out, "checking the client", case, results, interrupt, show=_print_result)
-    is_slow = isinstance(outcome, dict) and not outcome["operations"]["ok"] and _has_timed_out(outcome)
+    is_slow = isinstance(outcome, RunResult) and not outcome.operations.ok and _has_timed_out(outcome)
     if is_slow and timeout_seconds > case.clients.timeout_seconds and not interrupt.is_set():
         clients = case.clients.model_copy(update={"timeout_seconds": timeout_seconds})
         title = f"checking the client with the campaign's timeout of {timeout_seconds:g} s"
@@ -118,61 +119,59 @@ def check_client(
     if sentence := mistake(outcome):
         mark_failed(system, case.workload, sentence)
         return EXIT_VIOLATION
-    if outcome["verdict"] == "valid":
+    if outcome.verdict == "valid":
         mark_passed(system)
         return EXIT_AS_EXPECTED
     return EXIT_UNKNOWN  # the machine was too busy, the replica crashed, or the system itself is at fault
 
 
-def _print_result(out: Console, result: Mapping[str, Any], folder: Path) -> None:
-    sentence = None if result["interrupted"] else useless_operation(result) or mistake(result)
+def _print_result(out: Console, result: RunResult) -> None:
+    sentence = None if result.interrupted else useless_operation(result) or mistake(result)
     if sentence is None:
-        print_verdict(out, {**result, "caveats": []}, folder)  # this check causes outages itself
+        print_verdict(out, replace(result, caveats=[]))  # this check causes outages itself
         return
     print_indented(out, f"  [bold red]the client has failed its check[/]: {escape(sentence)}", "    ")
-    findings = [finding for check in result["checks"] for finding in check["findings"]]
-    if not result["operations"]["ok"]:  # then a lack of progress is no news
-        findings = [finding for finding in findings if finding["anomaly"] != NO_PROGRESS]
+    findings = result.findings
+    if not result.operations.ok:  # then a lack of progress is no news
+        findings = [finding for finding in findings if finding.anomaly != NO_PROGRESS]
     for finding in findings[:2]:
-        print_indented(out, f"    [red]{escape(finding['anomaly'])}[/]: {escape(finding['sentence'])}", "      ")
-    out.print(f"    report: {folder / 'report.html'}", markup=False, soft_wrap=True)
+        print_indented(out, f"    [red]{escape(finding.anomaly)}[/]: {escape(finding.sentence)}", "      ")
+    out.print(f"    report: {result.report}", markup=False, soft_wrap=True)
 
 
-def useless_operation(result: Mapping[str, Any]) -> str | None:
+def useless_operation(result: RunResult) -> str | None:
     """Return a sentence if the client can't carry out one of its operations, whatever the system does; else None."""
-    if any(OperationError.parse(error["text"]).lacks_rollback for error in result["client_errors"]):
+    if any(error.typical.lacks_rollback for error in result.client_errors):
         return NO_ROLLBACK
-    for f, counts in result["operations"]["by_function"].items():
-        error = next((error for error in result["client_errors"] if error["f"] == f), None)
-        if counts["ok"] or counts["fail"] + counts["info"] < MANY or error is None:
+    for f, counts in result.operations.by_function.items():
+        error = next((error for error in result.client_errors if error.f == f), None)
+        if counts.ok or counts.unsuccessful < MANY or error is None:
             continue
-        if error["is_mistake"] or not (
-            OperationError(error["error"]).is_network_error or _NEEDS_OTHERS.search(error["text"])
-        ):
-            return f"`{f}` never succeeds: {error['text']}"
-    if result["operations"]["ok"]:
+        if error.is_mistake or not (error.typical.is_network_error or _NEEDS_OTHERS.search(error.text)):
+            return f"`{f}` never succeeds: {error.text}"
+    if result.operations.ok:
         return None
-    errors = result["client_errors"]
-    total = result["operations"]["fail"] + result["operations"]["info"]
-    return f"none of its {total:,} operations succeeded" + (f": {errors[0]['text']}" if errors else "")
+    errors = result.client_errors
+    total = result.operations.unsuccessful
+    return f"none of its {total:,} operations succeeded" + (f": {errors[0].text}" if errors else "")
 
 
-def _has_timed_out(result: Mapping[str, Any]) -> bool:
+def _has_timed_out(result: RunResult) -> bool:
     """Return whether the most frequent error is a timeout."""
-    return any(_TIMEOUT.search(error["text"]) and not error["is_mistake"] for error in result["client_errors"][:1])
+    return any(_TIMEOUT.search(error.text) and not error.is_mistake for error in result.client_errors[:1])
 
 
-def _hint(result: Mapping[str, Any], case: RunSpec) -> str | None:
+def _hint(result: RunResult, case: RunSpec) -> str | None:
     """Return what to try if the replica has carried out no operation of some function, judging by the most frequent error."""
     if not _is_refused(result):
         return None
-    functions = result["operations"]["by_function"]
-    error = next((error for error in result["client_errors"] if not functions[error["f"]]["ok"]), None)
-    if error is None or OperationError.parse(error["text"]).process_ended:
+    functions = result.operations.by_function
+    error = next((error for error in result.client_errors if not functions[error.f].ok), None)
+    if error is None or error.typical.process_ended:
         return None
-    if not error.get("while_connecting") or _NEEDS_OTHERS.search(error["text"]):
+    if not error.while_connecting or _NEEDS_OTHERS.search(error.text):
         return _ALONE
-    if _TIMEOUT.search(error["text"]):
+    if _TIMEOUT.search(error.text):
         return (
             f"`connect` did not finish within {case.clients.timeout_seconds:g} s while {case.clients.concurrency} clients "
             "connected at once. Make it do less, or set a longer `clients: {timeout_seconds: ...}` in the campaign: `rashomon "
@@ -181,43 +180,34 @@ def _hint(result: Mapping[str, Any], case: RunSpec) -> str | None:
     return "The client could not connect: check the port and the credentials in `connect`, and read logs/n1.log."
 
 
-def _is_refused(result: Mapping[str, Any]) -> bool:
+def _is_refused(result: RunResult) -> bool:
     """Return whether the replica has carried out no operation of some function, and no mistake of the client explains that."""
-    mistaken = {error["f"] for error in result["client_errors"] if error["is_mistake"]}
-    functions = result["operations"]["by_function"]
-    many = MANY if any(counts["ok"] for counts in functions.values()) else 1
-    return any(
-        not counts["ok"] and counts["fail"] + counts["info"] >= many and f not in mistaken
-        for f, counts in functions.items()
-    )
+    mistaken = {error.f for error in result.client_errors if error.is_mistake}
+    functions = result.operations.by_function
+    many = MANY if any(counts.ok for counts in functions.values()) else 1
+    return any(not counts.ok and counts.unsuccessful >= many and f not in mistaken for f, counts in functions.items())
 
 
-def mistake(result: Mapping[str, Any]) -> str | None:
+def mistake(result: RunResult) -> str | None:
     """Return a sentence about the client's mistake that the check has found; None if it has found none."""
-    for check in result["checks"]:
-        if (
-            check["checker"] == ClientErrors.name
-            and check["verdict"] != "valid"
-            and "traceback" not in check["statistics"]
-        ):
-            return str(check["sentence"])
-        if problem := check["sentence"].partition(f"{NOT_JUDGED}: ")[2]:
+    for check in result.checks:
+        if check.checker == ClientErrors.name and check.verdict != "valid" and "traceback" not in check.statistics:
+            return check.sentence
+        if problem := check.sentence.partition(f"{NOT_JUDGED}: ")[2]:
             hint = ". For a set, write `workloads: set` into a campaign" if "of a counter" in problem else ""
             return f"the result of a method is of the wrong type: {problem}{hint}"
-    for error in result["client_errors"]:
-        if error["is_mistake"] and OperationError.parse(error["text"]).timed_out_early:
-            return f"{error['f']}: {error['text']}, which is in seconds"
-        if OperationError.parse(error["text"]).process_ended:
+    for error in result.client_errors:
+        if error.is_mistake and error.typical.timed_out_early:
+            return f"{error.f}: {error.text}, which is in seconds"
+        if error.typical.process_ended:
             return "it has ended its process, as `os._exit` or a crash in its library does: see logs/client.log"
-    findings = [
-        finding for check in result["checks"] if check["checker"] != Liveness.name for finding in check["findings"]
-    ]
+    findings = [finding for check in result.checks if check.checker != Liveness.name for finding in check.findings]
     if not findings:
         return _stuck(result)
-    if all(map(points_at_system, findings)):
+    if all(points_at_system(vars(finding)) for finding in findings):
         return None
-    findings = [finding for finding in findings if not points_at_system(finding)]
-    operations = [operation for finding in findings for operation in finding["operations"]]
+    findings = [finding for finding in findings if not points_at_system(vars(finding))]
+    operations = [operation for finding in findings for operation in finding.operations]
     for operation in operations:
         if operation["type"] == "fail" and operation.get("error"):
             rollback = "let it send ROLLBACK then, and " if operation["f"] == TRANSACTION else ""
@@ -225,8 +215,8 @@ def mistake(result: Mapping[str, Any]) -> str | None:
                 f"it says that nothing happened after `{operation['error']}`, but the {operation['f']} was carried out all the "
                 f"same: {rollback}take this error out of `not_done`"
             )
-    question = question_of_client(findings[0])
-    if is_http(result["system"]["name"]):
+    question = question_of_client(vars(findings[0]))
+    if is_http(result.system.name):
         question = "does each request do what its operation means, and is its `result` all that the operation returns?"
     return (
         f"one replica that was never stopped seldom contradicts itself, so look at the client first: {question} If the client "
@@ -234,13 +224,13 @@ def mistake(result: Mapping[str, Any]) -> str | None:
     )
 
 
-def _stuck(result: Mapping[str, Any]) -> str | None:
+def _stuck(result: RunResult) -> str | None:
     """Return a sentence if the client goes on with connections that were torn; None if it doesn't, or the service may hang."""
-    found = [finding["anomaly"] for check in result["checks"] for finding in check["findings"]]
-    errors = result["client_errors"]
-    if NO_PROGRESS not in found or CRASHED in found or not errors or _OF_THE_SERVICE.search(errors[0]["text"]):
+    found = [finding.anomaly for finding in result.findings]
+    errors = result.client_errors
+    if NO_PROGRESS not in found or CRASHED in found or not errors or _OF_THE_SERVICE.search(errors[0].text):
         return None
-    is_listed = result["operations"]["by_function"][errors[0]["f"]]["info"] < errors[0]["count"]
+    is_listed = result.operations.by_function[errors[0].f].info < errors[0].count
     remedy = (
         "take this error out of `not_done`, so that a new connection is opened after it"
         if is_listed
@@ -248,7 +238,7 @@ def _stuck(result: Mapping[str, Any]) -> str | None:
     )
     return (
         f"no operation succeeded any more after its connections had been torn, though the replica ran all the time "
-        f"({errors[0]['text']}): {remedy}"
+        f"({errors[0].text}): {remedy}"
     )
 
 

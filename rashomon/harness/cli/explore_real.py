@@ -135,7 +135,7 @@ def _run(out: Console, trial: Trial, results: Path, interrupt: threading.Event) 
             result = run(case, folder, progress if out.is_terminal else NoProgress(), interrupt, observe=observe)
     except RashomonError as error:
         return RunOutcome("failed", str(error), str(folder))
-    return RunOutcome(result["verdict"], result["reason"], str(folder), result["anomalies"], moments.counts)
+    return RunOutcome(result.verdict, result.reason, str(folder), result.anomalies, moments.counts)
 
 
 def _describe(trial: Trial) -> str:

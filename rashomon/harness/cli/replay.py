@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import json
 import sys
 import threading
 from collections import Counter
-from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
@@ -20,6 +18,8 @@ from rashomon.harness.cli.case import exit_code, print_network, run_case
 from rashomon.harness.cli.options import cluster_option, interruptible, results_option, run_argument, trust_option
 from rashomon.harness.cli.terminal import console
 from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_INTERRUPTED, EXIT_RUN_FAILED, EXIT_UNKNOWN, RashomonError
+from rashomon.harness.report.run_folder import read_results
+from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.directories import make_run_folder
 from rashomon.harness.runs.ordering_from_simulation import adapt_to_cluster
 from rashomon.harness.runs.replay import check_replayable, compare_runs, read_spec
@@ -93,11 +93,11 @@ def replay_several_times(folder: Path, cluster: Any, times: int, results: Path, 
             out.print(f"  {finished + 1:>3}  [red]failed[/]: {escape(str(error))}", soft_wrap=True)
             return EXIT_RUN_FAILED
         finished += 1
-        violations += outcome["verdict"] == "violation"
+        violations += outcome.verdict == "violation"
         anomalies = _anomalies(outcome)
         counts.update(anomalies)
         found = ", ".join(anomalies) or "nothing found"
-        out.print(f"  {finished:>3}  {outcome['verdict']:<10}{found}  [dim]{escape(str(place))}[/]", soft_wrap=True)
+        out.print(f"  {finished:>3}  {outcome.verdict:<10}{found}  [dim]{escape(str(place))}[/]", soft_wrap=True)
     kinds = ", ".join(f"{name} {count}" for name, count in counts.most_common())
     out.print(
         f"[bold]{violations} of {finished}[/] runs on {cluster} replicas ended in a violation{kinds and ': '}{kinds}"
@@ -107,9 +107,9 @@ def replay_several_times(folder: Path, cluster: Any, times: int, results: Path, 
     return EXIT_AS_EXPECTED if violations else EXIT_UNKNOWN
 
 
-def _anomalies(outcome: Mapping[str, Any]) -> list[str]:
+def _anomalies(outcome: RunResult) -> list[str]:
     """The names of the anomalies that were found, each once."""
-    return list(dict.fromkeys(finding["anomaly"] for check in outcome["checks"] for finding in check["findings"]))
+    return list(dict.fromkeys(finding.anomaly for finding in outcome.findings))
 
 
 def _print_limits(out: Console, folder: Path, spec: RunSpec) -> None:
@@ -126,9 +126,5 @@ def _print_limits(out: Console, folder: Path, spec: RunSpec) -> None:
 
 
 def _only_invariants_were_broken(folder: Path) -> bool:
-    try:
-        checks = json.loads((folder / "results.json").read_text("utf-8"))["checks"]
-        finders = {check["checker"] for check in checks if check["findings"]}
-    except (OSError, ValueError, KeyError, TypeError):
-        return False
+    finders = {check.checker for check in read_results(folder, []).checks if check.findings}
     return finders == {ReportedViolations.name}

@@ -5,9 +5,9 @@ from __future__ import annotations
 import shlex
 import sys
 import threading
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from pathlib import Path
-from typing import Any, Literal
+from typing import Literal
 
 import click
 from rich.console import Console
@@ -30,7 +30,6 @@ from rashomon.harness.cli.options import (
     select_cases,
 )
 from rashomon.harness.cli.terminal import VERDICT_STYLE, console, counted, plain_table
-from rashomon.harness.cli.verdict import expected_outcome
 from rashomon.harness.clusters.abilities import check_packages
 from rashomon.harness.errors import (
     EXIT_AS_EXPECTED,
@@ -40,6 +39,7 @@ from rashomon.harness.errors import (
 from rashomon.harness.explore.executor import RemoteExecutor
 from rashomon.harness.explore.simulate_ahead import SimulateAhead
 from rashomon.harness.report import write_index, write_junit
+from rashomon.harness.run_result import FaultCounts, RunResult
 from rashomon.harness.runs.directories import check_results_writable
 from rashomon.harness.runs.simulated import simulate_here
 from rashomon.harness.spec import RunSpec, is_described, short_name
@@ -138,7 +138,7 @@ def run_campaign(
             return code
     check_results_writable(results)
     print_network(out, cases)
-    finished: list[dict[str, Any]] = []
+    finished: list[RunResult] = []
     folders: list[Path] = []
     code = EXIT_AS_EXPECTED
     waiting = list(cases)
@@ -147,9 +147,9 @@ def run_campaign(
         number = len(cases) - len(waiting)
         outcome, folder = run_case(out, f"{case.campaign} {number}/{len(cases)}", case, results, interrupt, simulate)
         seeds = [other for other in cases if case.differs_only_by_seed(other)] if case.until_violation else []
-        if len(seeds) > 1 and isinstance(outcome, dict) and not interrupt.is_set():
+        if len(seeds) > 1 and isinstance(outcome, RunResult) and not interrupt.is_set():
             tried = f"{seeds.index(case) + 1} of {len(seeds)} seeds tried"
-            if outcome["verdict"] == "violation" and Expectation.of(case).is_decided_by(outcome["anomalies"]):
+            if outcome.verdict == "violation" and Expectation.of(case).is_decided_by(outcome.anomalies):
                 proved = _proof_seconds(outcome)
                 out.print(f"    {tried}" + (f"; the proof was complete after {proved:.1f} s" if proved else ""))
                 waiting = [other for other in waiting if other not in seeds]
@@ -170,8 +170,8 @@ def run_campaign(
         _print_table(out, finished)
     code = code or exit_code(finished, interrupt.is_set())
     if failed_clients:
-        doubtful = [result for result in finished if result["verdict"] == "valid"]
-        proves_nothing = any(short_name(result["system"]["name"]) in failed_clients for result in doubtful)
+        doubtful = [result for result in finished if result.verdict == "valid"]
+        proves_nothing = any(short_name(result.system.name) in failed_clients for result in doubtful)
         out.print(
             f"[yellow]First look at the client[/] of {escape(', '.join(failed_clients))}: its own check did not pass"
             f"{', so `valid` proves nothing' if proves_nothing else ''}."
@@ -182,44 +182,43 @@ def run_campaign(
     return code
 
 
-def _proof_seconds(result: Mapping[str, Any]) -> float:
+def _proof_seconds(result: RunResult) -> float:
     """Return when the first finding could be known: when the last of its operations had ended, in seconds of the run.
 
     0 if no finding has operations, such as a standstill.
     """
-    findings = [finding["operations"] for check in result["checks"] for finding in check["findings"]]
+    findings = [finding.operations for finding in result.findings]
     ends = [max(operation["return"] or 0 for operation in operations) for operations in findings if operations]
     return min(ends, default=0) / 1e9
 
 
-def _print_table(out: Console, results: Sequence[Mapping[str, Any]]) -> None:
+def _print_table(out: Console, results: Sequence[RunResult]) -> None:
     """A row for each case."""
     table = plain_table()
     table.add_column("case", overflow="fold", ratio=1, min_width=14)
     for column in ("verdict", "expected", "operations", "faults verified"):
         table.add_column(column, no_wrap=out.width >= _WIDE)
     for result in results:
-        counts = result["operations"]
+        counts = result.operations
         table.add_row(
-            escape(result["case"]),
-            f"[{VERDICT_STYLE[result['verdict']]}]{result['verdict']}[/]",
-            "yes" if result["as_expected"] else f"[bold red]no: {escape(expected_outcome(result))}[/]",
-            f"{counts['ok']:,} ok, {counts['fail']:,} fail, {counts['info']:,} info",
-            _verified(result["faults"]),
+            escape(result.case),
+            f"[{VERDICT_STYLE[result.verdict]}]{result.verdict}[/]",
+            "yes" if result.as_expected else f"[bold red]no: {escape(str(result.expectation))}[/]",
+            f"{counts.ok:,} ok, {counts.fail:,} fail, {counts.info:,} info",
+            _verified(result.faults),
         )
     out.print()
     out.print(table)
 
 
-def _verified(faults: Mapping[str, int]) -> str:
+def _verified(faults: FaultCounts | None) -> str:
     """`7 of 7`; in capitals if no fault had an effect, since such a run proves nothing."""
-    injected, verified = faults.get("injected", 0), faults.get("verified", 0)
-    if not injected:
+    if faults is None or not faults.injected:
         return "none injected"
-    if not verified:
-        return f"[bold yellow]NO EFFECT (0 of {injected})[/]"
-    ineffective = faults.get("ineffective", 0)
-    return f"{verified} of {injected}" + (f", [yellow]{ineffective} ineffective[/]" if ineffective else "")
+    if not faults.verified:
+        return f"[bold yellow]NO EFFECT (0 of {faults.injected})[/]"
+    ineffective = f", [yellow]{faults.ineffective} ineffective[/]" if faults.ineffective else ""
+    return f"{faults.verified} of {faults.injected}{ineffective}"
 
 
 def _write_overview(out: Console, folders: Sequence[Path], results: Path) -> None:

@@ -175,17 +175,13 @@ def _findings_of_run(
 
 def _saved_findings(folder: Path) -> tuple[int, Sequence[RunFinding]]:
     """What `results.json` says: the number of operations, and the findings; none if it is missing or damaged."""
-    results = read_results(folder, [])
-    try:
-        operations = sum(int(results["operations"][outcome]) for outcome in ("ok", "fail", "info"))
-        return operations, [
-            RunFinding(FindingKind(check["checker"], finding["anomaly"]), "", finding["prefix_end"])
-            for check in results["checks"]
-            for finding in check["findings"]
-            if isinstance(finding["prefix_end"], int)
-        ]
-    except (KeyError, TypeError, ValueError):
-        return 0, ()
+    result = read_results(folder, [])
+    return result.operations.total, [
+        RunFinding(FindingKind(check.checker, finding.anomaly), "", finding.prefix_end)
+        for check in result.checks
+        for finding in check.findings
+        if finding.prefix_end is not None
+    ]
 
 
 def _choose_kind(

@@ -40,8 +40,6 @@ from rashomon.harness.workloads.client_process import Sleep, Task, Wait
 MAX_ACTIVE_FAULTS = 32
 MAX_ACTIVE_IN_SCENARIO = 250  # a shrunk scenario has one injection for each replica that was hit
 
-TOOK_EFFECT = "it took effect at most"
-"""In the evidence of a triggered fault, before the milliseconds."""
 REPEAT_SECONDS = 0.3
 """The delay before a measurement is repeated."""
 MAX_HEALING_PROOF_SECONDS = 3.0
@@ -245,7 +243,7 @@ class Nemesis:
                 lambda: fault.verify(self._faults, injection), Wait(REPEAT_SECONDS), until
             )
         if cause is not None:
-            when = f"{TOOK_EFFECT} {trigger['after_ms']:,} ms after {cause.event}"
+            when = f"it took effect at most {trigger['after_ms']:,} ms after {cause.event}"
             evidence = replace(evidence, detail=f"{evidence.detail}; {when}")
         self._record(
             _type(evidence),

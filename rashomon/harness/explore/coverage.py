@@ -75,8 +75,8 @@ def count_events(coverage: Coverage, simulated: SimulationResult) -> None:
         if injection.proof == "verified":
             for role in injection.roles.values():
                 coverage.count("roles", role, injection.fault)
-    for function, outcomes in count_operations(simulated.events)["by_function"].items():
-        for outcome, number in outcomes.items():
+    for function, outcomes in count_operations(simulated.events).by_function.items():
+        for outcome, number in outcomes.by_outcome().items():
             coverage.count("operations", function, outcome, number)
     for delivery in ("sent", "lost", "late", "duplicated"):
         for message, number in simulated.coverage[delivery].items():

@@ -27,7 +27,7 @@ from rashomon.harness.explore.executor import (
     executor_or_local,
     is_time_over,
 )
-from rashomon.harness.explore.simulate_and_check import FindingKind, RunFinding, ExploredRun, explore_run
+from rashomon.harness.explore.simulate_and_check import ExploredRun, FindingKind, RunFinding, explore_run
 from rashomon.harness.invariants.declaration import InvariantsBug
 from rashomon.harness.spec import RunSpec
 

@@ -37,15 +37,11 @@ def save_run(
         for finding in findings:
             finding.problem = f"it could not be saved: {error}"
         return
-    repeated = {
-        FindingKind(finding["checker"], finding["anomaly"])
-        for check in outcome["checks"]
-        for finding in check["findings"]
-    }
+    repeated = {FindingKind(finding.checker, finding.anomaly) for finding in outcome.findings}
     for finding in findings:
         finding.folder = str(folder)
         if finding.kind not in repeated:
-            finding.problem = "it was interrupted while it was saved" if outcome["interrupted"] else NOT_REPRODUCED
+            finding.problem = "it was interrupted while it was saved" if outcome.interrupted else NOT_REPRODUCED
 
 
 def at_most_every(seconds: float, save: Callable[[], object]) -> Callable[[], None]:

@@ -10,6 +10,8 @@ from typing import Any, Literal
 from rashomon.faults.cluster import CLIENT
 from rashomon.harness.history.events import NEMESIS, Event
 
+_UNSYNCED = "not synced"
+"""Part of the file format: a history records the losses of a power failure only in the text of the evidence."""
 _MOST_LINKS = 3  # in a sentence
 
 Proof = Literal["verified", "ineffective", "unverified", "failed", "unfinished"]
@@ -48,6 +50,10 @@ class RecordedInjection:
     measurements: list[dict[str, Any]] = field(default_factory=list)
     packets: dict[str, dict[str, int]] | None = None
     """The packets of replicas and clients that were hit while it lasted: `{"n1->n2": {"lost": 38}}`. None if not counted."""
+    trigger_delay_ms: float | None = None
+    """How long after its trigger event the fault took effect, at most. None if it had no trigger."""
+    lost_unsynced_data: bool = False
+    """Whether the evidence says what a power failure did to the data that was not synced."""
     healing: Proof = "unfinished"
     healing_detail: str = ""
     healing_measurements: list[dict[str, Any]] = field(default_factory=list)
@@ -131,6 +137,9 @@ def _complete_injection(injection: RecordedInjection, event: Event, time: int) -
     injection.roles = {name: str(role) for name, role in roles.items()} if isinstance(roles, dict) else {}
     injection.description = str(event.get("description") or "")
     injection.proof, injection.detail, injection.measurements = _evidence(event)
+    delay = event.get("after_ms")
+    injection.trigger_delay_ms = delay if isinstance(delay, int | float) else None
+    injection.lost_unsynced_data = _UNSYNCED in injection.detail
     if injection.proof != "failed":
         injection.applied_at = _applied_at(event, time)
 

@@ -303,7 +303,34 @@ def precedes(first: HistoryOperation, second: HistoryOperation) -> bool:
     return first.ended is not None and first.ended < second.began
 
 
-def count_operations(events: Iterable[Event]) -> dict[str, Any]:
+@dataclass(frozen=True)
+class OutcomeTotals:
+    """How many operations had each outcome. An operation without a completion counts as `info`."""
+
+    ok: int = 0
+    fail: int = 0
+    info: int = 0
+
+    @property
+    def unsuccessful(self) -> int:
+        return self.fail + self.info
+
+    @property
+    def total(self) -> int:
+        return self.ok + self.fail + self.info
+
+    def by_outcome(self) -> dict[str, int]:
+        return {"ok": self.ok, "fail": self.fail, "info": self.info}
+
+
+@dataclass(frozen=True)
+class OperationCounts(OutcomeTotals):
+    """The outcomes of all operations, and those of each function."""
+
+    by_function: dict[str, OutcomeTotals] = field(default_factory=dict)
+
+
+def count_operations(events: Iterable[Event]) -> OperationCounts:
     """Count the clients' operations by outcome, in total and by function. Without a completion it is `info`."""
     invoked: Counter[str] = Counter()
     completed: dict[str, Counter[str]] = {}
@@ -319,6 +346,11 @@ def count_operations(events: Iterable[Event]) -> dict[str, Any]:
     for f in sorted({*invoked, *completed}):
         done = completed.get(f, Counter())
         ok, fail = done["ok"], done["fail"]
-        by_function[f] = {"ok": ok, "fail": fail, "info": max(done["info"], invoked[f] - ok - fail)}
-    totals = {kind: sum(counts[kind] for counts in by_function.values()) for kind in ("ok", "fail", "info")}
-    return {**totals, "by_function": by_function}
+        by_function[f] = OutcomeTotals(ok, fail, max(done["info"], invoked[f] - ok - fail))
+    totals = by_function.values()
+    return OperationCounts(
+        sum(counts.ok for counts in totals),
+        sum(counts.fail for counts in totals),
+        sum(counts.info for counts in totals),
+        by_function,
+    )

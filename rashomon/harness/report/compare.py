@@ -28,7 +28,8 @@ from rashomon.harness.report.narration.overview import narrate_overview
 from rashomon.harness.report.render import policy, render, style
 from rashomon.harness.report.run_folder import read_run_folder
 from rashomon.harness.report.sequence_diagram import find_protocol, read_steps
-from rashomon.harness.report.summary import as_dictionary, summarize
+from rashomon.harness.report.summary import summarize
+from rashomon.harness.report.text import as_dictionary
 
 _MOST_MOMENTS = 500
 
@@ -72,7 +73,7 @@ class ComparedStep(NamedTuple):
 def read_lane(folder: Path) -> ComparedRun:
     """Read a run from its folder. Raises `BadInput` if that has links."""
     run = read_run_folder(folder)
-    summary = summarize(folder, run.results, run.spec)
+    summary = summarize(run.results)
     causes = read_causes(run)
     protocol = find_protocol(str(as_dictionary(run.spec.get("system")).get("name")))
     steps = read_steps(folder) or ()

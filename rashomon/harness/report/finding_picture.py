@@ -15,13 +15,12 @@ from bisect import bisect_right
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from itertools import pairwise
-from typing import Any
 
+from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.report.fault_timeline import replica_order
 from rashomon.harness.report.operations import OUTCOME_NAMES, DisplayedOperation, operation_of_finding
-from rashomon.harness.report.summary import as_dictionaries
-from rashomon.harness.report.text import as_integer, format_duration, format_seconds, format_time, plain_text
+from rashomon.harness.report.text import format_duration, format_seconds, format_time, plain_text
 
 _MOST_AROUND = 80
 _MOST_OTHER_LANES = 4
@@ -130,19 +129,19 @@ class FindingView:
 
 
 def read_findings(
-    results_checks: Sequence[dict[str, Any]],
+    checks: Sequence[CheckResult],
     operations: Sequence[DisplayedOperation],
     faults: Sequence[RecordedInjection],
     end: int,
-    field: str = "findings",
+    allowed: bool = False,
 ) -> list[FindingView]:
     """The findings of all checkers. Their pictures also show other `operations` on the same key, and the `faults`.
 
-    With the `field` "allowed": the anomalies that are no violations.
+    With `allowed`: the anomalies that are no violations.
     """
-    found = [(check, finding) for check in results_checks for finding in as_dictionaries(check.get(field))]
+    found = [(check, finding) for check in checks for finding in (check.allowed if allowed else check.findings)]
     return [
-        _view(number, plain_text(check.get("checker"), 60), finding, operations, faults, end)
+        _view(number, plain_text(check.checker, 60), finding, operations, faults, end)
         for number, (check, finding) in enumerate(found)
     ]
 
@@ -150,25 +149,24 @@ def read_findings(
 def _view(
     number: int,
     checker: str,
-    finding: dict[str, Any],
+    finding: Finding,
     operations: Sequence[DisplayedOperation],
     faults: Sequence[RecordedInjection],
     end: int,
 ) -> FindingView:
-    proof = [operation_of_finding(described) for described in as_dictionaries(finding.get("operations"))]
-    prefix_end = as_integer(finding.get("prefix_end"))
+    proof = [operation_of_finding(described) for described in finding.operations]
+    prefix_end = finding.prefix_end
     times = [operation.call for operation in proof]
     times += [operation.returned for operation in proof if operation.returned is not None]
     began = min(times, default=0 if prefix_end is None else prefix_end)
     ended = max(times, default=end if prefix_end is None else prefix_end)
-    key = finding.get("key")
-    key_text = None if key is None else plain_text(key, 200)
+    key_text = None if finding.key is None else plain_text(finding.key, 200)
     around = [operation for operation in operations if operation.key == key_text]
     return FindingView(
         number=number,
         checker=checker,
-        anomaly=plain_text(finding.get("anomaly") or "violation", 80),
-        sentence=plain_text(finding.get("sentence") or "", 2000),
+        anomaly=plain_text(finding.anomaly or "violation", 80),
+        sentence=plain_text(finding.sentence, 2000),
         key=key_text,
         operations=proof,
         prefix_end=prefix_end,

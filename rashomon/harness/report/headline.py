@@ -23,8 +23,9 @@ from rashomon.harness.report.finding_picture import FindingView, read_findings
 from rashomon.harness.report.operations import DisplayedOperation, last_time, read_operations
 from rashomon.harness.report.persisted_write import stored_before_answer
 from rashomon.harness.report.run_folder import RunFolder
-from rashomon.harness.report.summary import Summary, as_dictionary, checks
-from rashomon.harness.report.text import as_integer
+from rashomon.harness.report.summary import Summary
+from rashomon.harness.report.text import as_dictionary, as_integer
+from rashomon.harness.run_result import RunResult
 
 _MOST_FINDINGS = 50
 """A page shows no more, and says how many there are."""
@@ -161,7 +162,7 @@ def read_causes(run: RunFolder, operations: Sequence[DisplayedOperation] = ()) -
     """Return the findings of a run, its faults, and who led. The pictures of findings show the `operations` around them."""
     end = last_time([*run.events, *run.statuses])
     faults = find_injections(run.events)
-    findings = read_findings(checks(run.results), operations, faults, end)[:_MOST_FINDINGS]
+    findings = read_findings(run.results.checks, operations, faults, end)[:_MOST_FINDINGS]
     gone = _gone_by_key(run.results)
     if any(finding.anomaly == "stale read" and finding.key in gone for finding in findings):
         lost = _gone_writes(read_operations(run.events), gone)
@@ -186,9 +187,9 @@ def headline(summary: Summary, causes: Causes) -> str:
     return f"{_LOST[anomaly]} was lost" if anomaly in _LOST else f"{anomaly[:1].upper()}{anomaly[1:]}"
 
 
-def _gone_by_key(results: dict[str, Any]) -> dict[str, int]:
+def _gone_by_key(result: RunResult) -> dict[str, int]:
     """Return how many acknowledged operations of each key are gone, as `results.json` says."""
-    gone = [as_dictionary(as_dictionary(check.get("statistics")).get("gone")) for check in checks(results)]
+    gone = [as_dictionary(check.statistics.get("gone")) for check in result.checks]
     return {key: as_integer(count) or 0 for found in gone for key, count in as_dictionary(found.get("by_key")).items()}
 
 

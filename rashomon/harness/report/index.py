@@ -6,9 +6,10 @@ from collections.abc import Sequence
 from pathlib import Path
 from urllib.parse import quote
 
+from rashomon.harness.report.parse_results import VERDICTS
 from rashomon.harness.report.render import policy, render, style
 from rashomon.harness.report.run_folder import is_run_folder
-from rashomon.harness.report.summary import VERDICTS, read_summary
+from rashomon.harness.report.summary import read_summary
 
 COMPARISON = "compare.html"
 """The page of `rashomon compare`, beside the runs that it shows."""

@@ -27,7 +27,7 @@ def write_junit_file(path: Path, name: str, runs: Iterable[Summary]) -> Path:
     suite.set("failures", str(problems.count("failure")))
     suite.set("errors", str(problems.count("error")))
     suite.set("skipped", "0")
-    suite.set("time", f"{sum(run.seconds.get('total', 0.0) for run in runs):.3f}")
+    suite.set("time", f"{sum(run.seconds.total or 0.0 for run in runs):.3f}")
     if started := min((run.started for run in runs if run.started), default=""):
         suite.set("timestamp", valid_xml(started))
     suites = ElementTree.Element("testsuites")
@@ -59,7 +59,7 @@ def _case(suite: ElementTree.Element, run: Summary) -> str | None:
         "testcase",
         classname=valid_xml(run.campaign),
         name=valid_xml(run.case),
-        time=f"{run.seconds.get('total', 0.0):.3f}",
+        time=f"{run.seconds.total or 0.0:.3f}",
     )
     properties = ElementTree.SubElement(case, "properties")
     for name in ("seed", "cluster", "system", "workload", "nemesis", "verdict", "expect", "folder"):

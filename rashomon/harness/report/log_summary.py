@@ -7,15 +7,14 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
 
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.report.log_lines import MOST_BYTES, LogLine, kind_of, logs_with_times, readable, timed_lines
-from rashomon.harness.report.summary import as_dictionaries, as_sentences
-from rashomon.harness.report.text import as_integer, as_number, plain_text
+from rashomon.harness.report.text import as_sentences, plain_text
+from rashomon.harness.run_result import LogWarning
 from rashomon.harness.systems.death import COLOUR
 
 _MOST_KINDS = 10
@@ -48,8 +47,8 @@ def is_warning(line: str) -> bool:
     return level is not None and level["minor"] is None and not _BANNER.search(line[:_LEVEL_CHARACTERS])
 
 
-def new_warnings(run: Path, faults: Sequence[RecordedInjection], first_success: int = 0) -> list[dict[str, Any]]:
-    """Return the commonest kinds of new warnings and errors, as `log_warnings` of `results.json` has them.
+def new_warnings(run: Path, faults: Sequence[RecordedInjection], first_success: int = 0) -> list[LogWarning]:
+    """Return the commonest kinds of new warnings and errors.
 
     Those that began before `first_success`, the time of the first successful operation, come last: a replica may still have
     been starting.
@@ -74,29 +73,29 @@ def new_warnings(run: Path, faults: Sequence[RecordedInjection], first_success: 
         active = [fault for fault in before if fault.ended is None or fault.ended >= first.time]
         last = sorted(before, key=lambda fault: fault.ended or 0)[-1:]
         found.append(
-            {
-                "text": plain_text(first.text, _MOST_CHARACTERS),
-                "count": len(lines),
-                "may_be_more": bool(cut),
-                "replicas": sorted({line.replica for line in lines}),
-                "first_seconds": round(first.time / 1e9, 3),
-                "faults": [" ".join([fault.fault, *fault.targets]) for fault in active or last],
-            }
+            LogWarning(
+                text=plain_text(first.text, _MOST_CHARACTERS),
+                count=len(lines),
+                may_be_more=bool(cut),
+                replicas=sorted({line.replica for line in lines}),
+                first_seconds=round(first.time / 1e9, 3),
+                faults=[" ".join([fault.fault, *fault.targets]) for fault in active or last],
+            )
         )
     return found
 
 
-def warning_sentences(results: dict[str, Any]) -> list[str]:
+def warning_sentences(warnings: Iterable[LogWarning]) -> list[str]:
     """Return a sentence for each kind: `n1, n2 logged 14 times, first at 3.2 s, after kill n3: peer is unreachable`."""
     sentences = []
-    for kind in as_dictionaries(results.get("log_warnings")):
-        count, faults = as_integer(kind.get("count")) or 0, as_sentences(kind.get("faults"))
+    for kind in warnings:
+        count, faults = kind.count, as_sentences(kind.faults)
         times = "once" if count == 1 else f"{count:,} times"
-        times += " or more" * bool(kind.get("may_be_more")) + (", first" if count != 1 else "")
+        times += " or more" * kind.may_be_more + (", first" if count != 1 else "")
         after = f"after {' and '.join(faults)}" if faults else "before any fault"
         sentences.append(
-            f"{', '.join(as_sentences(kind.get('replicas')))} logged {times} at "
-            f"{as_number(kind.get('first_seconds')) or 0:.1f} s, {after}: {plain_text(kind.get('text'))}"
+            f"{', '.join(as_sentences(kind.replicas))} logged {times} at "
+            f"{kind.first_seconds:.1f} s, {after}: {plain_text(kind.text)}"
         )
     return sentences
 

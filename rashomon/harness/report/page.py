@@ -23,24 +23,19 @@ from rashomon.harness.report.page_data import page_data, script_json
 from rashomon.harness.report.render import policy, render, scripts, style
 from rashomon.harness.report.run_folder import RunFolder
 from rashomon.harness.report.sequence_diagram import Diagram, read_diagram, read_steps
-from rashomon.harness.report.summary import (
-    VERDICTS,
-    Summary,
+from rashomon.harness.report.summary import Summary, summarize
+from rashomon.harness.report.text import (
     as_dictionaries,
     as_dictionary,
-    as_sentences,
-    checks,
-    statistics,
-    summarize,
-)
-from rashomon.harness.report.text import (
     as_integer,
     as_number,
+    as_sentences,
     format_count,
     format_options,
     name_with_options,
     plain_text,
 )
+from rashomon.harness.run_result import RunResult
 from rashomon.harness.spec import is_described
 from rashomon.harness.systems.described import SHIPPED_SYSTEMS, BadDescription, described_system
 
@@ -75,7 +70,7 @@ class _Figure:
 def report_page(run: RunFolder, most_operations: int = MOST_OPERATIONS) -> tuple[str, Summary]:
     """Return the HTML of the report, and the summary that it begins with."""
     operations = _operations_to_draw(run, most_operations)
-    summary = summarize(run.path, run.results, run.spec, operations)
+    summary = summarize(run.results, operations)
     notes = read_notes(run.events)
     causes = read_causes(run, operations)
     findings, intervals, faults = causes.findings, causes.intervals, causes.faults
@@ -105,11 +100,11 @@ def report_page(run: RunFolder, most_operations: int = MOST_OPERATIONS) -> tuple
         why=summary.kept or (why_lost(findings[0], read_steps(run.path) or ()) if findings else ""),
         accidents=causes.accidents(),
         figures=[*_strongest_model(run.results), *_figures(summary)],
-        setup=_setup({**run.spec, **run.results}, faults),
+        setup=_setup(run.results, faults),
         warnings=_warnings(run, summary),
-        log_warnings=warning_sentences(run.results),
+        log_warnings=warning_sentences(run.results.log_warnings),
         findings=findings,
-        allowed=read_findings(checks(run.results), operations, faults, causes.end, "allowed"),
+        allowed=read_findings(run.results.checks, operations, faults, causes.end, allowed=True),
         faults=faults,
         keys=_key_counts(data),
         processes=data["texts"]["process"],
@@ -119,14 +114,14 @@ def report_page(run: RunFolder, most_operations: int = MOST_OPERATIONS) -> tuple
         availability=_availability(run.results),
         recoveries=_recoveries(run.results),
         notes=notes,
-        written_notes=[*as_sentences(run.results.get("notes")), *notes_on_client(run.results)],
+        written_notes=[*as_sentences(run.results.notes), *notes_on_client(run.results)],
         logs=run.logs,
         log=log,
         chronicle=chronicle(log.lines, _events(faults, findings)),
         spec_text=run.spec_text,
-        versions=as_dictionary(run.results.get("versions")),
+        versions=run.results.versions,
         errors=_errors(run.results),
-        by_function=as_dictionary(as_dictionary(run.results.get("operations")).get("by_function")),
+        by_function={f: counts.by_outcome() for f, counts in run.results.operations.by_function.items()},
         drawn=bool(operations or faults or intervals),
         messages=_messages(run, faults),
         narrative=_narrative(run),
@@ -138,7 +133,7 @@ def _operations_to_draw(run: RunFolder, most: int) -> list[DisplayedOperation]:
     """Return all operations, or, if there are more than `most`, those around the first finding."""
     if len(run.events) <= 2 * most:
         return read_operations(run.events)
-    findings = read_findings(checks(run.results), (), (), 0)
+    findings = read_findings(run.results.checks, (), (), 0)
     place = 0
     if findings:
         place = bisect_left(run.events, findings[0].began, key=lambda event: as_integer(event.get("time")) or 0)
@@ -152,12 +147,7 @@ def _messages(run: RunFolder, faults: list[RecordedInjection]) -> Diagram | None
 
     Returns None if the run has no trace: only simulated runs have one.
     """
-    ends = [
-        as_integer(finding.get("prefix_end"))
-        for check in checks(run.results)
-        for finding in as_dictionaries(check.get("findings"))
-    ]
-    known = [end for end in ends if end is not None]
+    known = [finding.prefix_end for finding in run.results.findings if finding.prefix_end is not None]
     count = as_integer(run.spec.get("replicas")) or 0
     names = [f"n{number}" for number in range(1, min(count, 25) + 1)]
     system = as_dictionary(run.spec.get("system")).get("name")
@@ -206,21 +196,21 @@ class _Check:
     statistics: dict[str, Any]
 
 
-def _checks(results: dict[str, Any]) -> list[_Check]:
+def _checks(result: RunResult) -> list[_Check]:
     return [
         _Check(
-            checker=plain_text(check.get("checker"), 60),
-            verdict=check["verdict"] if check.get("verdict") in VERDICTS else "unknown",
-            sentence=plain_text(check.get("sentence") or "No sentence was recorded.", 2000),
-            statistics=as_dictionary(check.get("statistics")),
+            checker=plain_text(check.checker, 60),
+            verdict=check.verdict,
+            sentence=plain_text(check.sentence or "No sentence was recorded.", 2000),
+            statistics=check.statistics,
         )
-        for check in checks(results)
+        for check in result.checks
     ]
 
 
-def _strongest_model(results: dict[str, Any]) -> list[_Figure]:
+def _strongest_model(result: RunResult) -> list[_Figure]:
     """What the checker `consistency` has found, if it judged the run."""
-    strongest = statistics(results, "consistency").get("strongest")
+    strongest = result.statistics("consistency").get("strongest")
     if strongest is None:
         return []
     name = " and ".join(as_sentences(strongest)) or "none"
@@ -228,8 +218,8 @@ def _strongest_model(results: dict[str, Any]) -> list[_Figure]:
 
 
 def _figures(run: Summary) -> list[_Figure]:
-    total = run.seconds.get("total")
-    work = run.seconds.get("work")
+    total = run.seconds.total
+    work = run.seconds.work
     faults = "–"
     if run.faults_injected is not None:
         faults = f"{run.faults_verified or 0} of {run.faults_injected}" if run.faults_injected else "none"
@@ -252,24 +242,20 @@ def _figures(run: Summary) -> list[_Figure]:
     ]
 
 
-def _setup(known: dict[str, Any], faults: list[RecordedInjection]) -> list[tuple[str, str, str]]:
+def _setup(result: RunResult, faults: list[RecordedInjection]) -> list[tuple[str, str, str]]:
     """What was run: for each part its title, name and options."""
-    found = []
-    for title, field in (
-        ("System", "system"),
-        ("State machine", "machine"),
-        ("Workload", "workload"),
-        ("Faults", "nemesis"),
-    ):
-        value = known.get(field)
-        if not value:
-            continue  # such as the state machine of a run with transactions
-        part = value if isinstance(value, dict) else {"name": value}
-        details = [f"seeded bug: {bug}" for bug in as_sentences(part.get("bugs"))]
-        details.append(format_options({"options": part.get("options")}))
-        found.append((title, name_with_options({"name": part.get("name")}), ", ".join(filter(None, details))))
+    bugs = [f"seeded bug: {bug}" for bug in as_sentences(result.system.bugs)]
+    parts: tuple[tuple[str, str, list[str]], ...] = (
+        ("System", result.system.name, [*bugs, format_options(result.system.options)]),
+        ("State machine", result.machine, []),  # a run with transactions has none
+        ("Workload", result.workload.name, [format_options(result.workload.options)]),
+        ("Faults", result.nemesis, []),
+    )
+    found = [
+        (title, name_with_options(name), ", ".join(filter(None, details))) for title, name, details in parts if name
+    ]
     kinds = list(dict.fromkeys(fault.fault for fault in faults))
-    if len(kinds) > 1:
+    if found and len(kinds) > 1:
         found[-1] = (*found[-1][:2], ", ".join(kinds))
     return found
 
@@ -283,9 +269,9 @@ def _warnings(run: RunFolder, summary: Summary) -> list[str]:
         warnings.append("The run was interrupted: only the part before that was checked.")
     if summary.silent:
         warnings.append(f"{summary.silent}: see the replicas' logs below.")
-    warnings += [f"The network can't be trusted: {sentence}" for sentence in as_sentences(run.results.get("tainted"))]
-    warnings += [f"{sentence[:1].upper()}{sentence[1:]}" for sentence in as_sentences(run.results.get("caveats"))]
-    warnings += [f"The history is invalid: {found}" for found in as_sentences(run.results.get("audit"))]
+    warnings += [f"The network can't be trusted: {sentence}" for sentence in as_sentences(run.results.tainted)]
+    warnings += [f"{sentence[:1].upper()}{sentence[1:]}" for sentence in as_sentences(run.results.caveats)]
+    warnings += [f"The history is invalid: {found}" for found in as_sentences(run.results.audit)]
     mistakes = [error for error in _errors(run.results) if error.is_mistake]
     warnings += [
         f"A mistake of the client: {format_count(error.count)} {error.f} operations ended with {error.text}"
@@ -304,32 +290,31 @@ class _Error:
     is_mistake: bool
 
 
-def _errors(results: dict[str, Any]) -> list[_Error]:
+def _errors(result: RunResult) -> list[_Error]:
     """Return the kinds of errors, the most frequent first; none if an earlier version has written the results."""
     return [
         _Error(
-            count=as_integer(error.get("count")) or 0,
-            f=plain_text(error.get("f"), 60),
-            text=plain_text(error.get("text") or ""),
-            is_mistake=error.get("is_mistake") is True,
+            count=error.count,
+            f=plain_text(error.f, 60),
+            text=plain_text(error.text),
+            is_mistake=error.is_mistake,
         )
-        for error in as_dictionaries(results.get("client_errors"))
+        for error in result.client_errors
     ]
 
 
-def ask_about_client(results: dict[str, Any], followers: Sequence[str] = ()) -> str:
+def ask_about_client(result: RunResult, followers: Sequence[str] = ()) -> str:
     """Return what users should ask about their own client before they blame the system; empty if there is nothing to ask.
 
     `followers` are the replicas that acknowledged all that is lost, if none of them led then.
     """
-    system = Path(str(as_dictionary(results.get("system")).get("name")))
-    findings = [found for check in checks(results) for found in as_dictionaries(check.get("findings"))]
+    system = Path(result.system.name)
+    findings = result.findings
     is_own = is_described(system.name) and system.parent.resolve() != SHIPPED_SYSTEMS.resolve()
-    if results.get("verdict") != "violation" or not findings or not is_own:
+    if result.verdict != "violation" or not findings or not is_own:
         return ""
-    has_passed = results.get("client_checked") is True
-    seen = plain_text(statistics(results, ClientErrors.name).get("question") or "")
-    question = seen or question_of_client(findings[0], has_passed, is_http(str(system)), followers)
+    seen = plain_text(result.statistics(ClientErrors.name).get("question") or "")
+    question = seen or question_of_client(vars(findings[0]), result.client_checked, is_http(str(system)), followers)
     return f"First look at the client: {question}" if question else ""
 
 
@@ -341,9 +326,9 @@ def is_http(system: str) -> bool:
         return False
 
 
-def notes_on_client(results: dict[str, Any]) -> list[str]:
+def notes_on_client(result: RunResult) -> list[str]:
     """Return what the checker `client` notes besides its verdict."""
-    return as_sentences(statistics(results, ClientErrors.name).get("note"))
+    return as_sentences(result.statistics(ClientErrors.name).get("note"))
 
 
 def _key_counts(data: dict[str, Any]) -> list[tuple[str, int]]:
@@ -359,9 +344,9 @@ def _key_counts(data: dict[str, Any]) -> list[tuple[str, int]]:
     ]
 
 
-def _availability(results: dict[str, Any]) -> dict[str, Any]:
+def _availability(result: RunResult) -> dict[str, Any]:
     """The statistics of the availability checker, without those shown elsewhere on the page."""
-    found = statistics(results, "availability")
+    found = result.statistics("availability")
     return {name: value for name, value in found.items() if name not in _SHOWN_ELSEWHERE}
 
 
@@ -386,8 +371,8 @@ def _counted(progress: dict[str, Any]) -> str:
     return "" if begin is None or end is None else f"{begin:.3f} to {end:.3f} s"
 
 
-def _recoveries(results: dict[str, Any]) -> list[_Recovery]:
-    availability = statistics(results, "availability")
+def _recoveries(result: RunResult) -> list[_Recovery]:
+    availability = result.statistics("availability")
     found = as_dictionaries(availability.get("recoveries"))
     progress = {as_integer(entry.get("number")): entry for entry in as_dictionaries(availability.get("progress"))}
     longest = max((as_number(entry.get("seconds")) or 0.0 for entry in found), default=0.0)

@@ -7,7 +7,7 @@ empty, and `RunFolder.problems` has a sentence about it, which the report shows.
 from __future__ import annotations
 
 import json
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -15,6 +15,8 @@ from typing import Any
 from rashomon.harness.errors import BadInput
 from rashomon.harness.files import refuse_links
 from rashomon.harness.history.events import Event, SavedHistory
+from rashomon.harness.report.parse_results import parse_results
+from rashomon.harness.run_result import RunResult
 from rashomon.harness.yaml_document import Document
 
 LOG_LINES = 200
@@ -34,7 +36,7 @@ class RunFolder:
     """The contents of a run's folder. A missing file leaves its field empty."""
 
     path: Path
-    results: dict[str, Any] = field(default_factory=dict)
+    results: RunResult
     spec: dict[str, Any] = field(default_factory=dict)
     spec_text: str = ""
     events: Sequence[Event] = ()
@@ -49,8 +51,10 @@ def read_run_folder(path: Path) -> RunFolder:
     """Read all files that a report needs. Raises `BadInput` if one of them is a link: it may be a file of the reader."""
     refuse_links(path)
     problems: list[str] = []
-    results = read_results(path, problems)
-    spec, spec_text = read_spec(path, problems)
+    spec_problems: list[str] = []
+    spec, spec_text = read_spec(path, spec_problems)
+    results = read_results(path, problems, spec)
+    problems += spec_problems
     return RunFolder(
         path=path,
         results=results,
@@ -63,8 +67,15 @@ def read_run_folder(path: Path) -> RunFolder:
     )
 
 
-def read_results(path: Path, problems: list[str]) -> dict[str, Any]:
-    """Return the content of `results.json`. If it can't be read: an empty dictionary, and a sentence added to `problems`."""
+def read_results(path: Path, problems: list[str], spec: Mapping[str, Any] | None = None) -> RunResult:
+    """Read `results.json`. If it can't be read, the verdict is `unknown` and a sentence is added to `problems`.
+
+    `spec` is the content of `run.yaml`. It describes the case if the results do not.
+    """
+    return parse_results(path, _load_results(path, problems), spec)
+
+
+def _load_results(path: Path, problems: list[str]) -> dict[str, Any]:
     text = _read_text(path / "results.json", problems)
     if text is None:
         return {}

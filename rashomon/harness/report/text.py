@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import math
+from collections.abc import Iterable, Mapping
 from datetime import datetime
 from typing import Any
 
@@ -46,6 +47,26 @@ def as_integer(value: Any) -> int | None:
     """The value as a whole number if it is a finite one, else None."""
     found = as_number(value)
     return None if found is None else int(found)
+
+
+def as_dictionary(value: Any) -> dict[str, Any]:
+    """The value if it is a dictionary, else an empty one."""
+    return value if isinstance(value, dict) else {}
+
+
+def as_dictionaries(value: Any) -> list[dict[str, Any]]:
+    """The dictionaries in the value if it is a list, else none."""
+    return [entry for entry in value if isinstance(entry, dict)] if isinstance(value, list) else []
+
+
+def as_list(value: Any) -> list[Any]:
+    """The value if it is a list, an empty list for None, and a list of one entry for any other value."""
+    return value if isinstance(value, list) else [] if value is None else [value]
+
+
+def as_sentences(value: Any) -> list[str]:
+    """The entries of `as_list(value)`, formatted for display."""
+    return [plain_text(entry, 2000) for entry in as_list(value)]
 
 
 def format_count(value: Any) -> str:
@@ -109,19 +130,13 @@ def format_date(text: str) -> str:
     return f"{date:%Y-%m-%d %H:%M:%S} {date.tzname() or ''}".rstrip()
 
 
-def format_options(value: Any) -> str:
-    """The options and bugs of a system, workload or fault: `replication=async, sync-skipped`; empty without any."""
-    if not isinstance(value, dict):
-        return ""
-    found, bugs = value.get("options"), value.get("bugs")
-    marks = [f"{option}={plain_text(setting)}" for option, setting in found.items()] if isinstance(found, dict) else []
-    marks += [plain_text(bug) for bug in bugs] if isinstance(bugs, list) else []
-    return ", ".join(marks)
+def format_options(options: Mapping[str, Any], bugs: Iterable[str] = ()) -> str:
+    """The options and bugs of a system or workload: `replication=async, sync-skipped`; empty without any."""
+    settings = [f"{option}={plain_text(setting)}" for option, setting in options.items()]
+    return ", ".join([*settings, *map(plain_text, bugs)])
 
 
-def name_with_options(value: Any) -> str:
-    """The name of a system, workload or fault, with its options: `primary-backup(replication=async)`."""
-    if isinstance(value, dict):
-        name, details = short_name(plain_text(value.get("name", "–"))), format_options(value)
-        return f"{name}({details})" if details else name
-    return "–" if value is None else plain_text(value)
+def name_with_options(name: str, options: Mapping[str, Any] | None = None, bugs: Iterable[str] = ()) -> str:
+    """The name of a system or workload, with its options: `primary-backup(replication=async)`."""
+    shown, details = short_name(plain_text(name or "–")), format_options(options or {}, bugs)
+    return f"{shown}({details})" if details else shown

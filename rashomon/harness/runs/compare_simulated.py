@@ -13,6 +13,7 @@ from typing import Any, Literal, NamedTuple
 
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.events import HARNESS, NEMESIS
+from rashomon.harness.report.run_folder import read_results
 
 Label = Literal["same", "differs", "note"]
 
@@ -117,7 +118,6 @@ def _shorten(line: bytes) -> str:
 
 
 def _was_interrupted(folder: Path) -> bool:
-    try:
-        return bool(json.loads((folder / "results.json").read_text("utf-8"))["interrupted"])
-    except (OSError, ValueError, KeyError, TypeError):
-        return True  # it ended before it wrote its results
+    problems: list[str] = []
+    result = read_results(folder, problems)
+    return result.interrupted or bool(problems)  # without results, it ended before it wrote them

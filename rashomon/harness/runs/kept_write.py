@@ -43,10 +43,6 @@ class KeptWrite(NamedTuple):
     stored_before_answer: tuple[str, ...]
     """Those of them that are known to have had it on disk when the client got its answer."""
 
-    def as_json(self) -> dict[str, Any]:
-        """Return what `results.json` says of it."""
-        return {"replicas": list(self.kept_by), "sentence": self.sentence}
-
     @property
     def sentence(self) -> str:
         """`n2 and n3 had the write on disk before n1 answered: one of them would have been enough`."""

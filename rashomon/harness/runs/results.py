@@ -1,53 +1,4 @@
-"""The result of a run: its verdict, and the file `results.json`.
-
-The file is one JSON object::
-
-    {"format": 1,
-     "campaign", "case", "seed", "cluster", "replicas", "machine", "expect":   as in run.yaml,
-     "system", "workload":     {"name", "options"},
-     "nemesis":                its name,
-     "verdict":                "valid", "violation" or "unknown",
-     "as_expected":            true or false,
-     "expected_anomalies", "tolerated_anomalies":   those that `expect` names, as lists,
-     "anomalies":              the names of the anomalies of a violation, as `expect` would name them,
-     "mismatch":               how these differ from the expected ones, one sentence, or null,
-     "silent_replicas":        the replicas that served no operation after healing, as ["n3"],
-     "reason":                 the reason of the verdict, one sentence,
-     "rests_on":               what a `valid` rests on, one sentence; null for other verdicts,
-     "caveats":                why a verdict without a violation proves less than that, sentences,
-     "headline":               what happened and why, in at most ten words; empty before the report is written,
-     "question":               what to ask about the user's own client before the system is blamed; empty if nothing,
-     "client_checked":         whether `rashomon check-client` has found no mistake in the client,
-     "kept":                   {"replicas", "sentence"}: who kept a write that was in danger, if that is proved; or null,
-     "gone":                   how many acknowledged operations are gone, and when they were acknowledged; or null,
-     "interrupted":            whether the user ended the run early,
-     "error":                  why the run itself failed, one sentence, or null,
-     "tainted":                why the network can't be trusted, one sentence, or null,
-     "started":                when, ISO 8601 in UTC,
-     "seconds":                {"setup", "work", "recovery", "check", "report", "total",
-                                "first_operation", "after_last_operation"},
-     "operations":             {"ok", "fail", "info", "by_function": {"read": {"ok", "fail", "info"}}},
-     "client_errors":          the 20 most frequent kinds of errors that operations ended with:
-                               [{"f": "read", "error": "IndexError", "place": "client.py:14",
-                                 "text": "IndexError (client.py:14): list index out of range",
-                                 "is_mistake": true, "count": 771, "without_fault": 702}],
-                               and "while_connecting": true if the error came before the operation was sent,
-     "log_warnings":           the 10 most frequent kinds of warnings and errors that replicas logged only during the run:
-                               [{"text": the first one, "count": 14, "may_be_more": whether a log was too long to be read,
-                                 "replicas": ["n1"], "first_seconds": 3.2, "faults": those before that, as "kill n3"}],
-     "checks":                 the result of each checker, see rashomon.harness.checkers.result.CheckResult; its "allowed"
-                               has the anomalies that the demanded isolation level allows,
-     "findings_total":         how many findings they have,
-     "faults":                 {"injected", "verified", "ineffective", "unverified"},
-     "audit":                  why the history is invalid, sentences,
-     "notes":                  what else a reader should know, sentences,
-     "replay":                 the command that repeats the run,
-     "versions":               {"rashomon", "python", ...}}
-
-Durations are null if the run didn't get that far. `recovery` lasts from the end of all healing until an operation succeeds
-that was sent after it, `first_operation` from the start of the run to the first success, and `after_last_operation` from the
-last answer to the end. An operation without completion counts as `info`.
-"""
+"""Collects what happens during a run, derives its verdict, and writes `results.json`."""
 
 from __future__ import annotations
 
@@ -60,11 +11,10 @@ from array import array
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, fields
 from datetime import datetime
 from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
-from typing import Any
 
 from rashomon.harness.campaign.expectation import Expectation, anomalies_of
 from rashomon.harness.checkers.error_counts import ErrorCount, count_errors
@@ -73,9 +23,10 @@ from rashomon.harness.checkers.result import CheckResult, Verdict, worst
 from rashomon.harness.errors import RunFailed
 from rashomon.harness.files import write_atomically
 from rashomon.harness.history.events import FINAL_READS, HARNESS, NEMESIS, WORK_OVER, Event, SavedHistory
-from rashomon.harness.history.faults import find_injections
-from rashomon.harness.history.operations import count_operations
+from rashomon.harness.history.faults import RecordedInjection, find_injections
+from rashomon.harness.history.operations import OperationCounts, count_operations
 from rashomon.harness.report.log_summary import new_warnings
+from rashomon.harness.run_result import Durations, FaultCounts, LogWarning, RunResult, SurvivingWrite
 from rashomon.harness.runs.checked_clients import has_passed
 from rashomon.harness.runs.rests_on import CRASH, LEADER, NETWORK, caveats, rests_on
 from rashomon.harness.spec import RunSpec
@@ -83,8 +34,7 @@ from rashomon.harness.systems.by_name import make_system
 
 _log = logging.getLogger(__name__)
 
-FORMAT = 1
-SECONDS = ("setup", "work", "recovery", "check", "report", "total", "first_operation", "after_last_operation")
+SECONDS = tuple(duration.name for duration in fields(Durations))
 _MOST_ERRORS = 20
 MANY = 20
 """So many operations of one function without any success are no accident."""
@@ -98,17 +48,17 @@ class RunRecord:
     spec: RunSpec
     folder: Path
     started: datetime
-    operations: dict[str, Any] = field(default_factory=lambda: count_operations(()))
+    operations: OperationCounts = field(default_factory=OperationCounts)
     errors: list[ErrorCount] = field(default_factory=list)
     """The kinds of errors that operations ended with, the most frequent first."""
-    log_warnings: list[dict[str, Any]] = field(default_factory=list)
-    faults: dict[str, int] = field(default_factory=lambda: count_faults(()))
+    log_warnings: list[LogWarning] = field(default_factory=list)
+    injections: list[RecordedInjection] = field(default_factory=list)
     rests_on: str | None = None
     """What the verdict rests on, if it is `valid`."""
     caveats: list[str] = field(default_factory=list)
     headline: str = ""
     question: str = ""
-    kept: dict[str, Any] | None = None
+    kept: SurvivingWrite | None = None
     """Which replicas kept a write that was in danger, if that is proved."""
     checks: list[CheckResult] = field(default_factory=list)
     audit: list[str] = field(default_factory=list)
@@ -153,61 +103,62 @@ class RunRecord:
                 successes.append(event["time"])
         self.rests_on = self._rests_on(successes, others)
         self.caveats = caveats(history)
-        self.faults = count_faults(others)
+        self.injections = find_injections(others)
         with suppress(OSError):
-            self.log_warnings = new_warnings(self.folder, find_injections(others), min(successes, default=0))
+            self.log_warnings = new_warnings(self.folder, self.injections, min(successes, default=0))
         self.notes = [*notes_in(others), *self.notes]
 
-    def results(self) -> dict[str, Any]:
-        """Return the content of `results.json`."""
+    def results(self) -> RunResult:
+        """Return the result of the run so far."""
         spec = self.spec
-        verdict, reason = self._verdict(self.operations["ok"])
+        verdict, reason = self._verdict(self.operations.ok)
         expectation = Expectation.of(spec)
         anomalies = anomalies_of(self.checks) if verdict == "violation" else []
         liveness = next((check.statistics for check in self.checks if check.checker == Liveness.name), {})
-        return {
-            "format": FORMAT,
-            "campaign": spec.campaign,
-            "case": spec.case,
-            "seed": spec.seed,
-            "cluster": spec.cluster,
-            "replicas": spec.replicas,
-            "system": spec.system.model_dump(mode="json"),
-            "machine": spec.machine,
-            "workload": spec.workload.model_dump(mode="json"),
-            "nemesis": spec.nemesis.name,
-            "expect": spec.expect,
-            "verdict": verdict,
-            "as_expected": expectation.is_met(verdict, anomalies) and self.error is None,
-            "expected_anomalies": list(expectation.anomalies),
-            "tolerated_anomalies": list(expectation.tolerated),
-            "anomalies": anomalies,
-            "mismatch": expectation.mismatch(anomalies),
-            "silent_replicas": list(liveness.get("silent_replicas", ())),
-            "reason": reason,
-            "rests_on": self.rests_on if verdict == "valid" else None,
-            "caveats": self.caveats if verdict != "violation" else [],
-            "headline": self.headline,
-            "question": self.question,
-            "client_checked": has_passed(spec.system.name),
-            "kept": self.kept,
-            "gone": next((check.gone for check in self.checks if check.gone and verdict == "violation"), None),
-            "interrupted": self.interrupted,
-            "error": self.error,
-            "tainted": self.tainted,
-            "started": self.started.isoformat(timespec="milliseconds"),
-            "seconds": self.seconds,
-            "operations": self.operations,
-            "client_errors": [error.as_json() for error in self.errors[:_MOST_ERRORS]],
-            "log_warnings": self.log_warnings,
-            "checks": [check.as_json() for check in self.checks],
-            "findings_total": sum(len(check.findings) for check in self.checks),
-            "faults": self.faults,
-            "audit": self.audit,
-            "notes": self.notes,
-            "replay": shlex.join(["rashomon", "replay", str(self.folder)]),
-            "versions": versions(),
-        }
+        return RunResult(
+            directory=self.folder,
+            campaign=spec.campaign,
+            case=spec.case,
+            seed=spec.seed,
+            cluster=spec.cluster,
+            replicas=spec.replicas,
+            system=spec.system,
+            machine=spec.machine,
+            workload=spec.workload,
+            nemesis=spec.nemesis.name,
+            expect=spec.expect,
+            verdict=verdict,
+            as_expected=expectation.is_met(verdict, anomalies) and self.error is None,
+            expected_anomalies=list(expectation.anomalies),
+            tolerated_anomalies=list(expectation.tolerated),
+            anomalies=anomalies,
+            mismatch=expectation.mismatch(anomalies),
+            silent_replicas=list(liveness.get("silent_replicas", ())),
+            reason=reason,
+            rests_on=self.rests_on if verdict == "valid" else None,
+            caveats=self.caveats if verdict != "violation" else [],
+            headline=self.headline,
+            question=self.question,
+            client_checked=has_passed(spec.system.name),
+            kept=self.kept,
+            gone=next((check.gone for check in self.checks if check.gone and verdict == "violation"), None),
+            interrupted=self.interrupted,
+            error=self.error,
+            tainted=self.tainted,
+            started=self.started.isoformat(timespec="milliseconds"),
+            seconds=Durations(**self.seconds),
+            operations=self.operations,
+            client_errors=self.errors[:_MOST_ERRORS],
+            log_warnings=self.log_warnings,
+            checks=self.checks,
+            findings_total=sum(len(check.findings) for check in self.checks),
+            faults=count_faults(self.injections),
+            audit=self.audit,
+            notes=self.notes,
+            replay=shlex.join(["rashomon", "replay", str(self.folder)]),
+            versions=versions(),
+            injections=self.injections,
+        )
 
     def _rests_on(self, successes: Sequence[int], others: Sequence[Event]) -> str:
         spec = self.spec
@@ -235,9 +186,9 @@ class RunRecord:
             early = "the run was ended early, and " if self.interrupted else ""
             least = self.spec.minimum_operations
             return "unknown", f"{early}only {succeeded} operations succeeded: fewer than {least} prove nothing"
-        for f, counts in self.operations["by_function"].items():
-            tried = counts["fail"] + counts["info"]
-            if self.spec.minimum_operations and not counts["ok"] and tried >= MANY:
+        for f, counts in self.operations.by_function.items():
+            tried = counts.unsuccessful
+            if self.spec.minimum_operations and not counts.ok and tried >= MANY:
                 why = next((f" ({error.text})" for error in self.errors if error.f == f), "")
                 return "unknown", f"none of {tried:,} {f} operations succeeded{why}: the others prove little"
         if not decisive:
@@ -245,16 +196,11 @@ class RunRecord:
         return verdict, decisive[0].sentence
 
 
-def count_faults(events: Iterable[Event]) -> dict[str, int]:
+def count_faults(injections: Iterable[RecordedInjection]) -> FaultCounts:
     """Count the injections, and how many of them were measured to have taken effect."""
-    proofs = Counter(injection.proof for injection in find_injections(events))
+    proofs = Counter(injection.proof for injection in injections)
     injected, verified, ineffective = proofs.total(), proofs["verified"], proofs["ineffective"]
-    return {
-        "injected": injected,
-        "verified": verified,
-        "ineffective": ineffective,
-        "unverified": injected - verified - ineffective,
-    }
+    return FaultCounts(injected, verified, ineffective, unverified=injected - verified - ineffective)
 
 
 def notes_in(events: Iterable[Event]) -> list[str]:
@@ -276,10 +222,10 @@ def versions() -> dict[str, str]:
     return known
 
 
-def write_results(folder: Path, results: dict[str, Any]) -> None:
+def write_results(result: RunResult) -> None:
     """Write `results.json`, completely or not at all. Raises `RunFailed` if it can't be written."""
-    path = folder / "results.json"
+    path = result.directory / "results.json"
     try:
-        write_atomically(path, json.dumps(results, indent=1, ensure_ascii=False) + "\n")
+        write_atomically(path, json.dumps(result.as_json(), indent=1, ensure_ascii=False) + "\n")
     except OSError as error:
         raise RunFailed(f"cannot write {path} ({error.strerror}): free some space, then run again") from error

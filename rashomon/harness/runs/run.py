@@ -28,7 +28,6 @@ from contextlib import contextmanager
 from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Any
 
 from pydantic import ValidationError
 
@@ -39,6 +38,7 @@ from rashomon.harness.engine.phases import ProgressDisplay, show_phase
 from rashomon.harness.errors import BadInput, RashomonError, RunFailed
 from rashomon.harness.history.events import HistoryWriter
 from rashomon.harness.history.validate import validate
+from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.directories import save_system
 from rashomon.harness.runs.harness_log import logging_to
 from rashomon.harness.runs.real import CreateCluster, Observe, RealRun, create_cluster
@@ -73,8 +73,8 @@ def run(
     create: CreateCluster = create_cluster,
     simulate: Simulate = simulate_here,
     observe: Observe | None = None,
-) -> dict[str, Any]:
-    """Execute a run; returns the content of its `results.json`.
+) -> RunResult:
+    """Execute a run; returns the result, which is also saved as `results.json`.
 
     Setting `interrupt` ends the work early; the run is still healed, checked and reported. Set during the checks, it ends
     them. A `KeyboardInterrupt` in the calling thread sets it; a second one also ends the checks, and is raised again when
@@ -117,7 +117,7 @@ class _Run:
         self.interrupt = interrupt
         self.cancel_checks = threading.Event()
         self.failure: RashomonError | None = None
-        self.results: dict[str, Any] = {}
+        self.results = RunResult(folder)
         self._create = create
         self._simulate = simulate
         self._observe = observe
@@ -234,7 +234,7 @@ class _Run:
         if self._record.last_operation is not None:
             seconds["after_last_operation"] = round(total - self._record.last_operation, 3)
         self.results = self._record.results()
-        write_results(self.folder, self.results)
+        write_results(self.results)
 
 
 def _execute_in_thread(execution: _Run, interrupt: threading.Event) -> None:

@@ -7,6 +7,7 @@ from collections.abc import Callable
 
 from rashomon.harness.checkers.result import worst
 from rashomon.harness.engine.phases import ProgressDisplay
+from rashomon.harness.run_result import SurvivingWrite
 from rashomon.harness.runs.kept_write import find_kept_write
 from rashomon.harness.runs.results import RunRecord
 from rashomon.harness.simulator.run import SimulationResult, simulate, write_result, write_trace
@@ -65,4 +66,4 @@ class SimulatedRun:
         write_trace(self.folder, trace)
         if scenario is not None and worst(check.verdict for check in record.checks) == "valid":
             kept = find_kept_write(self.spec, history, trace)
-            record.kept = kept.as_json() if kept else None
+            record.kept = SurvivingWrite(list(kept.kept_by), kept.sentence) if kept else None
