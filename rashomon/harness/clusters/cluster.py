@@ -76,7 +76,6 @@ class RealCluster:
         self.kind = kind
         self.host = host
         self.network = network
-        self.system = system
         self._replicas = ReplicaSet(host, system, names(replicas))
         self._membership = ClusterMembership(self._replicas, lambda: reported_members(self))
         self._is_connected = False
@@ -197,6 +196,15 @@ class RealCluster:
         return replica
 
     # What it is
+
+    @property
+    def system(self) -> System:
+        """It may be replaced between runs, to test another protocol on the same replicas."""
+        return self._replicas.system
+
+    @system.setter
+    def system(self, system: System) -> None:
+        self._replicas.system = system
 
     @property
     def replicas(self) -> tuple[str, ...]:

@@ -19,7 +19,6 @@ class ClusterMembership:
 
     def __init__(self, replicas: ReplicaSet, reported_members: Callable[[], tuple[str, ...] | None]) -> None:
         self._replicas = replicas
-        self._system = replicas.system
         self._reported_members = reported_members
         self._known_members: tuple[str, ...] = ()
         self._changing_members = threading.Lock()
@@ -29,7 +28,7 @@ class ClusterMembership:
         self._known_members = ()
 
     def part(self, replica: str) -> str:
-        return self._system.parts.get(replica, SERVER)
+        return self._replicas.system.parts.get(replica, SERVER)
 
     @property
     def known_members(self) -> tuple[str, ...]:
@@ -37,7 +36,7 @@ class ClusterMembership:
         return self._known_members or tuple(replica for replica in self._replicas.names if self.part(replica) != SPARE)
 
     def members(self) -> tuple[str, ...]:
-        if self._system.changes_members:
+        if self._replicas.system.changes_members:
             self._known_members = self._reported_members() or self.known_members
         return self.known_members
 
@@ -61,11 +60,11 @@ class ClusterMembership:
                 while (seconds := deadline - time.monotonic() - question.delay_seconds) > 0:
                     time.sleep(question.delay_seconds)
                     place, other = self._replicas.places[question.replica], self._replicas.places[replica]
-                    outcome = self._system.change_members(place, f, other, min(seconds, ASK_SECONDS))
+                    outcome = self._replicas.system.change_members(place, f, other, min(seconds, ASK_SECONDS))
                     question = questions.send(outcome)
             if change.outcome is None:
                 change.outcome = "failed"
-            elif self._system.starts_anew(
+            elif self._replicas.system.starts_anew(
                 replica, self._members_after_join(replica, question.replica) if f == "join" else ()
             ):
                 self._replicas.start_anew(replica)
