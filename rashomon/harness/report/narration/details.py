@@ -14,9 +14,10 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import groupby
 from typing import NamedTuple
 
+from rashomon.harness.fault_catalogue import recorded_fault_traits
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.faults import find_injections
-from rashomon.harness.report.narration.narrator import REPLICA_PHRASES, Delivery, Fields, Line, Narrator
+from rashomon.harness.report.narration.narrator import Delivery, Fields, Line, Narrator
 from rashomon.harness.report.narration.relevance import is_background, is_replica_event, is_send_between_replicas
 from rashomon.node.protocol import Protocol
 
@@ -52,7 +53,7 @@ def narrate_details(
 def _select_faults(events: Sequence[Event], narrator: Narrator) -> Iterator[Line]:
     """Yield the faults of links, disks and clocks. Kills, pauses and wipes are steps in the trace."""
     for injection in find_injections(events):
-        if injection.fault in REPLICA_PHRASES or injection.applied_at is None:
+        if recorded_fault_traits(injection.fault).target_state is not None or injection.applied_at is None:
             continue
         yield narrator.fault_begins(injection.applied_at, injection.fault, injection.description)
         if injection.healed_at is not None:
