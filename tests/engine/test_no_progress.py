@@ -74,7 +74,7 @@ def test_a_service_that_hangs_on_a_quick_machine_is_a_violation(tmp_path: Path) 
 def test_clients_may_have_missed_a_leader_that_did_not_tell_its_role(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, silent: list[str], verdict: str
 ) -> None:
-    monkeypatch.setattr("rashomon.harness.runs.real._must_follow_leader", lambda spec, cluster: True)
+    monkeypatch.setattr("rashomon.harness.runs.real._must_follow_leader", lambda spec, system, cluster: True)
     results = run_that_hangs(tmp_path, lambda cluster: cluster.silent.update(silent))
     assert results["verdict"] == verdict
     assert ("the leader, which may be n1, whose role is unknown" in results["reason"]) == (verdict == "unknown")
@@ -151,7 +151,7 @@ def test_proxies_answer_for_replicas_that_hang() -> None:
 
 
 def test_a_follower_that_does_not_respond_is_named_though_clients_use_only_the_leader(tmp_path, monkeypatch) -> None:
-    monkeypatch.setattr("rashomon.harness.runs.real._must_follow_leader", lambda spec, cluster: True)
+    monkeypatch.setattr("rashomon.harness.runs.real._must_follow_leader", lambda spec, system, cluster: True)
     cluster = FakeClusterWithService(3)
     cluster.silent.add("n3")
     spec = spec_of(patient_final_reads=True, minimum_operations=1)

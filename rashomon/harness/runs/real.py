@@ -114,7 +114,7 @@ class RealRun:
         spec = self.spec
         cluster.begin_run(secrets.token_hex(8), spec.seed)
         runtime = ThreadRuntime(self.interrupt, partial(cluster.connect, spec.clients.timeout_seconds))
-        leaders = Leaders(cluster) if _must_follow_leader(spec, cluster) else None
+        leaders = Leaders(cluster) if _must_follow_leader(spec, system, cluster) else None
         write_samples = partial(append_samples, self.folder / "statuses.jsonl")
         monitoring = monitor_replicas(cluster, history, write_samples, leaders=leaders)
         watch = ViolationWatch(spec, self.folder / "history.jsonl")
@@ -227,10 +227,10 @@ class RealRun:
             history.append({"type": "info", "process": HARNESS, "f": INVARIANTS_KEPT, "value": kept})
 
 
-def _must_follow_leader(spec: RunSpec, cluster: RealCluster) -> bool:
+def _must_follow_leader(spec: RunSpec, system: System, cluster: RealCluster) -> bool:
     """Whether the harness has to tell clients who leads. The replicas of described systems don't; a scenario names replicas."""
     is_asked = spec.clients.mode == "leader" and spec.scenario is None
-    return is_asked and not cluster.system.redirects_to_leader and cluster.leader_role is not None
+    return is_asked and not system.redirects_to_leader and cluster.leader_role is not None
 
 
 def _most_open_files(replicas: int, clients: int) -> int:
