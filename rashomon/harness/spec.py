@@ -5,7 +5,6 @@ campaign file  --load_campaign-->  a RunSpec for each case  --run-->  results/<c
 
 from __future__ import annotations
 
-import hashlib
 import re
 from collections.abc import Iterator
 from pathlib import Path
@@ -26,45 +25,13 @@ from pydantic_core import PydanticCustomError
 from rashomon.faults.cluster_kinds import CLUSTER_KINDS, ClusterKind
 from rashomon.harness.fault_catalogue import FAULTS, trigger_problem
 from rashomon.harness.files import write_atomically
+from rashomon.harness.sources import short_name, source_of
 from rashomon.node.protocol import SERVER, SPARE
-from rashomon.node.registry import find_code, unknown_name
+from rashomon.node.registry import unknown_name
 
 FORMAT = 2
 """The number of the format of a run's files, as in `run.yaml`. Files without a number have format 1."""
 MAX_SCENARIO_OPERATIONS = 100_000
-
-
-def is_described(system: str) -> bool:
-    """Whether the name of a system is the path of its description, a YAML file."""
-    return system.endswith((".yaml", ".yml"))
-
-
-def short_name(system: str) -> str:
-    """Return what people call the system: `redis` if it is described in `redis.yaml`."""
-    return Path(system).stem if is_described(system) else system
-
-
-def files_of_system(path: Path) -> list[Path]:
-    """Return the YAML file of a described system, and those that it names: its client and its compose file, if they exist."""
-    try:
-        description = yaml.safe_load(path.read_text("utf-8"))
-        named = [str(description.get("client", "")).rpartition(":")[0], str(description.get("compose", ""))]
-    except (OSError, ValueError, AttributeError, yaml.YAMLError):
-        return [path]
-    return [path, *(path.parent / name for name in named if name and (path.parent / name).is_file())]
-
-
-def find_code_or_files(name: str) -> tuple[Path, str] | None:
-    """As `find_code`, also for a described system: its path, and the SHA-256 of its files."""
-    if not is_described(name):
-        return find_code(name)
-    digest = hashlib.sha256()
-    try:
-        for file in files_of_system(Path(name)):
-            digest.update(file.read_bytes())
-    except OSError:
-        return None
-    return Path(name).resolve(), digest.hexdigest()
 
 
 class Spec(BaseModel):
@@ -588,7 +555,7 @@ class RunSpec(GrownSpec):
         faults = [choice.fault for stream in self.nemesis.streams for choice in stream.choices]
         faults += [fault.fault for fault in self.scenario.faults] if self.scenario is not None else []
         names = self.system.name, *self.system.bugs, self.machine, self.workload.name, *faults, *self.checks.checkers
-        yield from (name for name in dict.fromkeys(names) if ":" in name or is_described(name))
+        yield from (name for name in dict.fromkeys(names) if source_of(name).is_external)
 
     def as_yaml(self) -> str:
         """As in `run.yaml`."""
@@ -597,6 +564,6 @@ class RunSpec(GrownSpec):
 
     def save(self, path: Path) -> None:
         """Write `run.yaml`, with the files of the code that the run uses. `runs.replay.read_spec` reads it."""
-        found = {name: find_code_or_files(name) for name in self.code_of_others()}
+        found = {name: source_of(name).find() for name in self.code_of_others()}
         code = {name: CodeFile(path=str(one[0]), sha256=one[1]) for name, one in found.items() if one is not None}
         write_atomically(path, self.model_copy(update={"code": code}).as_yaml())

@@ -11,7 +11,7 @@ from inline_snapshot import snapshot
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters.hosts.docker.compose_project import separate_project
-from rashomon.harness.spec import files_of_system
+from rashomon.harness.sources import files_of_system
 from tests.support.snapshots import message_matches
 
 FILE = """

@@ -31,7 +31,7 @@ from rashomon.harness.report.page import notes_on_client
 from rashomon.harness.report.parse_results import parse_results
 from rashomon.harness.runs.checked_clients import PASSED
 from rashomon.harness.runs.run import NoProgress, run
-from rashomon.harness.spec import find_code_or_files
+from rashomon.harness.sources import source_of
 from rashomon.harness.systems.described import SHIPPED_SYSTEMS
 from rashomon.harness.systems.system import System
 from tests.support.dictionary import SERVER
@@ -88,7 +88,7 @@ def trial(tmp_path: Path) -> Trial:
 
 def skip_client_check(trial: Trial, system: str) -> None:
     """Let the first run begin at once, as if `rashomon check-client` had found nothing."""
-    found = find_code_or_files(system)
+    found = source_of(system).find()
     assert found is not None
     folder = trial.state / f"rashomon-{NOBODY if trial.prefix else os.getuid()}"
     folder.mkdir(mode=0o700, exist_ok=True)

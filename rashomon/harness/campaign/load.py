@@ -76,6 +76,7 @@ from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import Checker
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.values import show
+from rashomon.harness.sources import is_described, short_name, source_of
 from rashomon.harness.spec import (
     ChecksSpec,
     ClientsSpec,
@@ -88,8 +89,6 @@ from rashomon.harness.spec import (
     ScenarioSpec,
     SimulationSpec,
     SystemSpec,
-    is_described,
-    short_name,
 )
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.described import SHIPPED_SYSTEMS
@@ -541,9 +540,7 @@ def locate_system(name: str, folder: Path) -> str:
     Other names stay as they are.
     """
     shipped = SHIPPED_SYSTEMS / f"{name}.yaml"
-    if is_described(name):
-        return str((folder / name).resolve())
-    return str(shipped) if shipped.is_file() else name
+    return source_of(name).locate(folder) or (str(shipped) if shipped.is_file() else name)
 
 
 def _locate_systems(entry: dict[str, Any], folder: Path) -> dict[str, Any]:

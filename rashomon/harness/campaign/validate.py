@@ -22,17 +22,8 @@ from rashomon.harness.clusters.abilities import has_networks
 from rashomon.harness.fault_catalogue import FAULTS, trigger_problem
 from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.history.values import show
-from rashomon.harness.spec import (
-    ChecksSpec,
-    FaultChoice,
-    Named,
-    RunSpec,
-    ScenarioFault,
-    ScenarioOperation,
-    Trigger,
-    is_described,
-    short_name,
-)
+from rashomon.harness.sources import is_described, short_name
+from rashomon.harness.spec import ChecksSpec, FaultChoice, Named, RunSpec, ScenarioFault, ScenarioOperation, Trigger
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.system import System
 from rashomon.harness.workloads import WORKLOADS

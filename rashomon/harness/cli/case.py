@@ -31,7 +31,6 @@ from rashomon.harness.runs.run import run
 from rashomon.harness.runs.simulated import Simulate, simulate_here
 from rashomon.harness.spec import RunSpec
 from rashomon.harness.systems.by_name import make_system
-from rashomon.harness.systems.shipped_replicas import ShippedReplicas
 
 _AWAITED = {
     "setting up": "the cluster is up and can be taken down",
@@ -44,8 +43,8 @@ _AWAITED = {
 
 def print_network(out: Console, cases: Sequence[RunSpec]) -> None:
     """Say whether local replicas have networks of their own, and what can't be tested without."""
-    names = {case.system.name for case in cases if case.cluster == "local"}
-    if not any(isinstance(make_system(name), ShippedReplicas) for name in names):
+    names = {case.system.name for case in cases if case.cluster_kind.runs_on_this_machine}
+    if not any(make_system(name).network_namespaces == "optional" for name in names):
         return
     from rashomon.harness.clusters.networks import (
         wire_process,  # not on Windows, where simulated runs work all the same

@@ -39,7 +39,8 @@ from rashomon.harness.report.page import is_http
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.checked_clients import known_failure, mark_failed, mark_of, mark_passed
 from rashomon.harness.runs.results import MANY
-from rashomon.harness.spec import Named, RunSpec, is_described, short_name
+from rashomon.harness.sources import is_described, short_name
+from rashomon.harness.spec import Named, RunSpec
 from rashomon.harness.systems.by_name import make_system
 
 _CAMPAIGN = Path(__file__).with_name("check_client.yaml")

@@ -34,7 +34,7 @@ from rashomon.harness.explore.real.search import RealFinding, RunOutcome, Search
 from rashomon.harness.explore.real.subject import Subject, load_entry, subjects_of
 from rashomon.harness.runs.directories import make_results_folder, make_run_folder
 from rashomon.harness.runs.run import NoProgress, run
-from rashomon.harness.spec import is_described
+from rashomon.harness.sources import is_described, source_of
 
 MINUTES = 10.0
 _PLANNED_RUNS = 8  # that --dry-run prints
@@ -201,7 +201,7 @@ def _print_summary(out: Console, search: Search, folder: Path, campaign: Path) -
         out.print(f"  {'; '.join(parts)}", markup=False)
         out.print(f"  report: {Path(finding.folder) / 'report.html'}", markup=False, soft_wrap=True)
         command = shlex.join(["rashomon", "run", str(campaign_path(folder, number))])
-        if any(not is_described(name) for name in load_entry(best.entry)[0].code_of_others()):
+        if any(source_of(name).is_python_class for name in load_entry(best.entry)[0].code_of_others()):
             command = (
                 f"PYTHONPATH={shlex.quote(str(campaign.parent))} {command}"  # classes are beside the user's campaign
             )

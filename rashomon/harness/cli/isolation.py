@@ -17,7 +17,7 @@ from rashomon.harness.campaign.load import locate_system
 from rashomon.harness.cli.terminal import LiveDisplay, console, plain_table, print_indented
 from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_UNKNOWN, BadInput, RunFailed
 from rashomon.harness.runs.real import create_cluster
-from rashomon.harness.spec import is_described
+from rashomon.harness.sources import is_described
 from rashomon.harness.studies.interleavings import ANOMALIES, Interleavings, LevelResult
 from rashomon.harness.systems.described import DescribedSystem, described_system
 from rashomon.node.registry import UnknownName

@@ -42,7 +42,8 @@ from rashomon.harness.report import write_index, write_junit
 from rashomon.harness.run_result import FaultCounts, RunResult
 from rashomon.harness.runs.directories import check_results_writable
 from rashomon.harness.runs.simulated import simulate_here
-from rashomon.harness.spec import RunSpec, is_described, short_name
+from rashomon.harness.sources import short_name, source_of
+from rashomon.harness.spec import RunSpec
 from rashomon.harness.systems.by_name import make_system
 
 _WIDE = 90
@@ -97,7 +98,7 @@ def run_command(
 
 def _is_own(case: RunSpec) -> bool:
     """Whether the case tests a system that is no shipped protocol."""
-    return ":" in case.system.name or is_described(case.system.name)
+    return source_of(case.system.name).is_external
 
 
 def _print_how_little(out: Console, campaign: Path, cases: Sequence[RunSpec]) -> None:
@@ -110,7 +111,7 @@ def _print_how_little(out: Console, campaign: Path, cases: Sequence[RunSpec]) ->
     )
     name = shlex.quote(str(campaign))
     command = f"for seed in $(seq {seed} {seed + 19}); do rashomon run {name} --seed $seed || break; done"
-    if all(case.cluster == "simulated" for case in cases):
+    if all(case.cluster_kind.is_deterministic for case in cases):
         command = f"rashomon explore {name} --minutes 1"  # hundreds of runs, each with other faults
     out.print(f"  {command}", markup=False, soft_wrap=True)
     hit = {one.options.get("target") for case in cases for stream in case.nemesis.streams for one in stream.choices}
@@ -125,12 +126,12 @@ def run_campaign(
     """Run every case, also after one that failed. With an `executor`, simulated ones run there. Returns the exit code."""
     out = console()
     simulate = simulate_here if executor is None else SimulateAhead(executor, cases)
-    for kind in {case.cluster for case in cases} - {"simulated"}:
+    for kind in {case.cluster for case in cases}:
         check_packages(kind)  # a missing one is reported before anything starts
     if any("isolation" in checker_names(case) for case in cases):
         isolation.check_packages()
     failed_clients: list[str] = []
-    if any(is_described(case.system.name) for case in cases):
+    if any(make_system(name).client_interface is not None for name in {case.system.name for case in cases}):
         from rashomon.harness.cli.check_client import check_new_clients
 
         code, failed_clients = check_new_clients(out, cases, results, interrupt)

@@ -36,7 +36,7 @@ from rashomon.harness.report.text import (
     plain_text,
 )
 from rashomon.harness.run_result import RunResult
-from rashomon.harness.spec import is_described
+from rashomon.harness.sources import is_described
 from rashomon.harness.systems.described import SHIPPED_SYSTEMS, BadDescription, described_system
 
 _MOST_FINDINGS_IN_LOG = 5

@@ -9,7 +9,7 @@ from datetime import datetime
 from typing import Any
 
 from rashomon.harness.history.values import visible
-from rashomon.harness.spec import short_name
+from rashomon.harness.sources import short_name
 
 
 def shorten(text: str, limit: int) -> str:

@@ -7,7 +7,8 @@ from pathlib import Path
 
 from rashomon.harness.clusters.records import state_folder
 from rashomon.harness.files import write_atomically
-from rashomon.harness.spec import Named, find_code_or_files, is_described
+from rashomon.harness.sources import is_described, source_of
+from rashomon.harness.spec import Named
 
 PASSED = "checked-clients-4"
 """The folder of marks. The number is that of the check: a client that has passed an easier one is checked again."""
@@ -17,7 +18,7 @@ FAILED = f"{PASSED}-failed"
 
 def mark_of(system: str, folder: str = PASSED) -> Path:
     """Return the file that exists if the client has passed the check, or failed it."""
-    found = find_code_or_files(system)
+    found = source_of(system).find()
     assert found is not None  # its campaign was read
     path = state_folder() / folder
     path.mkdir(exist_ok=True)
@@ -47,4 +48,4 @@ def _stated(workload: Named) -> str:
 
 
 def has_passed(system: str) -> bool:
-    return is_described(system) and find_code_or_files(system) is not None and mark_of(system).exists()
+    return is_described(system) and source_of(system).find() is not None and mark_of(system).exists()

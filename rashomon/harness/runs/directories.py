@@ -12,7 +12,8 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from rashomon.harness.errors import RunFailed
-from rashomon.harness.spec import RunSpec, files_of_system, is_described
+from rashomon.harness.sources import files_of_system, source_of
+from rashomon.harness.spec import RunSpec
 
 _FILE_BESIDE = re.compile(r"\$(?:HERE|\{HERE\})/([\w./-]+)")
 _MOST_BYTES_OF_PROGRAM = 1_000_000
@@ -26,9 +27,8 @@ def files_beside(description: Path) -> list[Path]:
 
 def save_system(spec: RunSpec, folder: Path) -> None:
     """Copy the files of a described system into the folder, and the small ones beside it that its scripts name."""
-    if not is_described(spec.system.name):
+    if (description := source_of(spec.system.name).copied_file) is None:
         return
-    description = Path(spec.system.name)
     folder.mkdir(exist_ok=True)
     beside = [file for file in files_beside(description) if file.parent == description.parent and file.is_file()]
     for file in files_of_system(description) + [one for one in beside if one.stat().st_size <= _MOST_BYTES_OF_PROGRAM]:

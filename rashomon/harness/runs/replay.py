@@ -26,7 +26,8 @@ from rashomon.harness.files import refuse_links
 from rashomon.harness.history.events import FINAL_READS, HARNESS, NEMESIS, WORK_OVER, BadHistory, Event, read_history
 from rashomon.harness.runs.compare_simulated import Label, compare_simulated
 from rashomon.harness.runs.earlier_formats import ADDED_KEYS, translate_spec
-from rashomon.harness.spec import FORMAT, CodeFile, RunSpec, find_code_or_files, is_described
+from rashomon.harness.sources import source_of
+from rashomon.harness.spec import FORMAT, CodeFile, RunSpec
 from rashomon.harness.workloads import make_workload
 from rashomon.harness.workloads.pacing import client_of
 from rashomon.harness.yaml_document import explain, read_document
@@ -75,7 +76,7 @@ def read_spec_of_any_format(folder: Path) -> tuple[RunSpec, int, list[str]]:
         raise document.error(*explain(error, RunSpec)) from error
     missing = _missing_keys(spec.model_dump(mode="json"), data)
     if format == 1:
-        added = ADDED_KEYS if spec.cluster == "simulated" else ADDED_KEYS | {"simulation"}
+        added = ADDED_KEYS if spec.cluster_kind.has_virtual_time else ADDED_KEYS | {"simulation"}
         missing = (key for key in missing if key.rpartition(".")[2] not in added)
     return spec, format, list(missing)
 
@@ -96,8 +97,8 @@ def _missing_keys(whole: Any, given: Any, place: str = "") -> Iterator[str]:
 def check_replayable(folder: Path, trust: bool) -> None:
     """Raise `BadInput` if the run can't be repeated, or, without `trust`, if it would run code that has changed."""
     spec = read_spec(folder)
-    system = Path(spec.system.name)
-    if is_described(spec.system.name) and not system.exists():
+    system = source_of(spec.system.name).copied_file
+    if system is not None and not system.exists():
         raise BadInput(
             f"{folder}: {system}, which describes the system, is gone: the run has copies of its files in {folder / 'system'}: "
             f"look at them, copy them to {system.parent}, then repeat this command"
@@ -117,14 +118,15 @@ def find_code_again(spec: RunSpec, folder: Path, names: Iterable[str], trust: bo
     """
     for name in names:
         known = spec.code.get(name)
-        found = find_code_or_files(name)
-        if found is None and known is not None and not is_described(name):
+        source = source_of(name)
+        found = source.find()
+        if found is None and known is not None and source.is_python_class:
             found = _find_where_it_was(name, known, trust)
         if found is None or trust:
             continue  # without a file the import will fail, and say why
         path, sha256 = found
         if known is None or (str(path), sha256) != (known.path, known.sha256) or path.is_relative_to(folder.resolve()):
-            copies = f" (copies of what it used are in {folder / 'system'})" if is_described(name) else ""
+            copies = f" (copies of what it used are in {folder / 'system'})" if source.copied_file else ""
             raise BadInput(
                 f"{folder}: the run names the code {name}, and {path} is not the file that it used, or has changed{copies}: "
                 "look at it, then add --trust"
@@ -173,7 +175,7 @@ def compare_runs(first: Path, second: Path) -> Comparison:
     comparison = Comparison()
     specs = read_spec(first), read_spec(second)
     formats = {read_spec_of_any_format(folder)[1] for folder in (first, second)}
-    if len(formats) == 1 and all(spec.cluster == "simulated" for spec in specs):
+    if len(formats) == 1 and all(spec.cluster_kind.is_deterministic for spec in specs):
         return Comparison(list(compare_simulated(first, second)))
     histories = _read_events(first), _read_events(second)
     _compare_faults(comparison, specs, histories)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from rashomon.harness.spec import is_described
+from rashomon.harness.sources import is_described
 from rashomon.harness.systems.described import described_system
 from rashomon.harness.systems.shipped_replicas import ShippedReplicas
 from rashomon.harness.systems.system import System

@@ -20,7 +20,7 @@ from rashomon.harness.explore.real.search import RealFinding, SearchState
 from rashomon.harness.explore.real.subject import Subject
 from rashomon.harness.files import write_atomically
 from rashomon.harness.runs.directories import campaign_folder, files_beside
-from rashomon.harness.spec import files_of_system
+from rashomon.harness.sources import files_of_system
 
 STATE = "explore-real.json"
 

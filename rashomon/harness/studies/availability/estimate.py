@@ -13,7 +13,8 @@ from dataclasses import dataclass, replace
 from typing import NamedTuple
 
 from rashomon.harness.errors import BadInput
-from rashomon.harness.spec import Named, is_described
+from rashomon.harness.sources import source_of
+from rashomon.harness.spec import Named
 from rashomon.harness.studies.availability.failures import Episode, Failures
 from rashomon.harness.studies.availability.outages import (
     CAUSES,
@@ -66,7 +67,7 @@ def variants_of(systems: Iterable[str]) -> list[AvailabilityVariant]:
     variants: list[AvailabilityVariant] = []
     for name in dict.fromkeys(systems) or PROTOCOLS.paths:
         try:
-            found = None if is_described(name) else PROTOCOLS[name]
+            found = PROTOCOLS[name] if source_of(name).is_python_class else None
         except UnknownName as error:
             raise BadInput(f"--system: {error} (only protocols can be simulated)") from error
         if not (isinstance(found, type) and issubclass(found, Protocol)):
