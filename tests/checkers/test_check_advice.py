@@ -35,6 +35,13 @@ def test_a_default_that_is_written_later_gets_the_advice_initial() -> None:
     )
 
 
+def test_the_advice_initial_is_given_once_and_adds_no_stored_field() -> None:
+    result = check(serial(("read", None, 0), ("write", 7, None), ("write", 0, None)))
+    assert "warning" not in result.statistics
+    (stored,) = result.as_json()["findings"]
+    assert list(stored) == ["checker", "anomaly", "sentence", "key", "operations", "prefix_end", "minimal"]
+
+
 def test_another_initial_value_is_suggested_only_if_it_explains_the_history() -> None:
     calls = [("read", None, 100), ("write", 7, None), ("write", 100, None)]
     assert "--initial 100" in check(serial(*calls)).statistics["warning"]

@@ -5,14 +5,13 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from rashomon.faults.cluster import Mode
+from rashomon.harness.history.operation_errors import REFUSED, no_response
 from rashomon.harness.simulator.event_loop import MILLISECOND, SECOND
 from rashomon.harness.simulator.replica import CONNECTION_CLOSED, OnOutcome, SimulatedReplica
 from rashomon.harness.simulator.world import World
 from rashomon.node.codec import encode
 from rashomon.node.machine import Operation
 from rashomon.node.protocol import Outcome
-
-REFUSED = "connection refused"
 
 
 class RequestSender:
@@ -22,7 +21,7 @@ class RequestSender:
         self._world = world
         self._hosts = hosts
         self._timeout_ns = round(timeout_seconds * SECOND)
-        self._timed_out = Outcome.info(f"no answer within {timeout_seconds:g} s")
+        self._timed_out = Outcome.info(no_response(timeout_seconds))
 
     def send(
         self,
@@ -48,7 +47,7 @@ class RequestSender:
         elif timeout_seconds is None:
             world.loop.call_later(self._timeout_ns, request.finish, self._timed_out)
         else:
-            no_answer = Outcome.info(f"no answer within {timeout_seconds:g} s")
+            no_answer = Outcome.info(no_response(timeout_seconds))
             world.loop.call_later(round(timeout_seconds * SECOND), request.finish, no_answer)
 
     def ask_for_change(self, replica: str, operation: Operation, seconds: float, on_outcome: OnOutcome) -> None:
@@ -56,7 +55,7 @@ class RequestSender:
         world = self._world
         request = _PendingChange(self._hosts[replica], -world.new_token(), on_outcome)
         world.loop.call_later(MILLISECOND // 2, request.arrive, operation)
-        world.loop.call_later(round(seconds * SECOND), request.finish, Outcome.info(f"no answer within {seconds:g} s"))
+        world.loop.call_later(round(seconds * SECOND), request.finish, Outcome.info(no_response(seconds)))
 
 
 class _PendingChange:

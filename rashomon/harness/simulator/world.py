@@ -21,6 +21,7 @@ from rashomon.harness.simulator.network import DeliveryOverrides, VirtualNetwork
 from rashomon.harness.simulator.trace import Trace
 from rashomon.harness.spec import RunSpec, SimulationSpec
 from rashomon.node.bugs import with_bugs
+from rashomon.node.consistency import ConsistencyLevel
 from rashomon.node.machine import Machine, Operation
 from rashomon.node.machines import MACHINES
 from rashomon.node.observations import Observation
@@ -95,7 +96,7 @@ class World:
         self._tries_reads = (
             # A majority that goes on while the others are cut off may change everything that these could answer.
             not self.needs_all
-            and self.protocol.consistency.startswith("linearizable")
+            and ConsistencyLevel.parse(self.protocol.consistency) is ConsistencyLevel.LINEARIZABLE
             and len(parts) >= MIN_REPLICAS_TO_LOSE_ONE
             and settings.liveness_seconds > 0
             and allows_partitions
