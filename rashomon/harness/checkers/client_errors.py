@@ -49,6 +49,7 @@ from rashomon.harness.checkers.liveness import PROGRESS, STALLED
 from rashomon.harness.checkers.models import traits_by_name
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.result import CheckResult
+from rashomon.harness.fault_catalogue import recorded_fault_traits
 from rashomon.harness.history.events import HARNESS, NEMESIS, WORK_OVER, Event
 from rashomon.harness.history.faults import find_injections
 from rashomon.harness.history.operation_errors import OperationError, is_connect_failure
@@ -205,9 +206,10 @@ def _outages(history: Sequence[Event]) -> list[_Outage]:
     for injection in find_injections(event for event in history if event.get("process") == NEMESIS):
         if injection.applied_at is None or injection.healing_at is None:
             continue
+        cuts_links = recorded_fault_traits(injection.fault).isolation is not None  # a delayed link times out too
         for row in injection.measurements:
             link = str(row.get("link"))
-            is_cut = injection.fault == "partition" and row.get("expected") in ("timeout", "refused")
+            is_cut = cuts_links and row.get("expected") in ("timeout", "refused")
             if row.get("as_expected") is not True:
                 continue
             if row.get("state") == "down":
