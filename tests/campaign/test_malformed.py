@@ -49,6 +49,7 @@ def test_a_merge_key_without_a_mapping(tmp_path: Path) -> None:
     )
 
 
+@pytest.mark.slow
 def test_lists_that_are_nested_too_deeply(tmp_path: Path) -> None:
     assert error_of(tmp_path, "systems: " + "[" * 1000 + "]" * 1000) == snapshot(
         "trial.yaml: not valid YAML for a campaign: it is nested too deeply"

@@ -277,6 +277,7 @@ class _LeavesGaps(ClientLog):
             self._io.send(replica, {**message, "changes": own.since(own.position - 1)})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("log", [_AnswersAtOnce, _TakesEntriesAfterSeal, _ForgetsSeals, _TrustsAnyCopy, _LeavesGaps])
 def test_random_faults_find_mistakes(log: type[ClientLog]) -> None:
     mistaken = type("Mistaken", (Logs,), {"log_class": log})

@@ -46,6 +46,7 @@ def options_of(protocol: type[Protocol], workload: str) -> dict[str, Any]:
     return {f: 0 for f in machine.functions if f in weights and protocol.unsupported_reason(machine, [f]) is not None}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("name", "workload"), list(carried()))
 def test_a_calm_stretch_of_it_is_what_the_protocol_promises(name: str, workload: str) -> None:
     protocol: type[Protocol] = PROTOCOLS[name]

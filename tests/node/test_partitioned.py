@@ -23,6 +23,7 @@ from rashomon.node.protocols.partitioned.protocol import Partitioned
 from tests.support.fake_network import FakeNetwork
 from tests.support.snapshots import message_contains, message_matches
 from tests.support.stress import ProtocolViolation, RandomFaults, assert_bug_is_found
+from tests.support.tiers import first_is_fast
 from tests.support.transaction_clients import LIMITS, TransactionClients
 
 THREE_GROUPS = {"map": 3, "group 1": 3, "group 2": 3}
@@ -325,7 +326,7 @@ def stress(seed: int, replicas: int = 9, protocol: type[Protocol] = Partitioned,
     return clients.outcomes
 
 
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize("seed", first_is_fast(range(6)))
 @pytest.mark.parametrize("replicas", [3, 9])
 def test_random_faults(seed: int, replicas: int) -> None:
     groups = ("raft", "multi-paxos", "primary-backup")[seed % 3]
@@ -334,6 +335,7 @@ def test_random_faults(seed: int, replicas: int) -> None:
     assert stress(seed, replicas, groups=groups, coordinator=coordinator)["ok"] > 15
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("bug", sorted(BUGS["partitioned"].keys() - {"named-too-early"}))
 def test_random_faults_find_the_seeded_bugs(bug: str) -> None:
     assert_bug_is_found(bug, 40, lambda seed: stress(seed, protocol=with_bugs("partitioned", [bug])))
@@ -353,6 +355,7 @@ def judge(case: RunSpec) -> str:
     return checker.check(simulate(case).events, check_options(case, LIMITS)).verdict
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", scenarios())
 def test_scenarios_go_as_they_are_written(name: str) -> None:
     assert judge(scenarios()[name]) == "valid"

@@ -19,6 +19,7 @@ from tests.support.fake_network import FakeNetwork
 from tests.support.raft_invariants import RaftInvariants
 from tests.support.snapshots import wording
 from tests.support.stress import ProtocolViolation, RandomFaults, all_caught_up, assert_bug_is_found, stress
+from tests.support.tiers import first_is_fast
 
 THREE_AND_TWO = {"server": 3, "spare": 2}
 
@@ -376,6 +377,7 @@ BUGS = {
 """Within how many runs random faults find each."""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("bug", BUGS)
 def test_random_faults_find_this_bug(bug: str) -> None:
     assert_bug_is_found(bug, BUGS[bug], lambda seed: run(seed, with_bugs("raft", [bug])))
@@ -388,7 +390,7 @@ def test_every_bug_is_looked_for() -> None:
     assert sorted(own) == sorted(BUGS)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("protocol", [Raft, LeasedPrimary])
 def test_members_change_among_random_faults_at_length(protocol: type[Protocol]) -> None:
     for seed in range(1_000, 1_040):
@@ -396,7 +398,7 @@ def test_members_change_among_random_faults_at_length(protocol: type[Protocol]) 
         run(seed, protocol)
 
 
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("seed", first_is_fast(range(8)))
 def test_members_change_among_random_faults(seed: int) -> None:
     print(f"seed {seed}")
     run(seed)
