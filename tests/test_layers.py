@@ -93,3 +93,18 @@ def test_a_check_imports_only_what_it_needs(tmp_path: Path, code: str, unneeded:
     program = f"import sys\ntry:\n  {code}\nexcept SystemExit as end:\n  assert not end.code\nprint(*sys.modules)"
     ran = subprocess.run([sys.executable, "-c", program], cwd=tmp_path, capture_output=True, text=True, check=True)
     assert set(ran.stdout.split()) & set(unneeded.split()) == set()
+
+
+@pytest.mark.parametrize(
+    ("arguments", "unneeded"),
+    [
+        (["list", "faults"], "requests urllib3 rashomon.harness.campaign rashomon.harness.workloads"),
+        (["run", "lost-write", "--dry-run"], "jinja2 rashomon.harness.report rashomon.harness.runs"),
+    ],
+    ids=["list", "dry-run"],
+)
+def test_commands_that_run_nothing_skip_slow_imports(arguments: list[str], unneeded: str) -> None:
+    command = f"from rashomon.harness.cli.main import main; main({arguments}, standalone_mode=False)"
+    program = f"import sys; {command}; print(*sys.modules, file=sys.stderr)"
+    ran = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True)
+    assert set(ran.stderr.split()) & set(unneeded.split()) == set()

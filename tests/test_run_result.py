@@ -11,7 +11,10 @@ import pytest
 import yaml
 
 from rashomon.harness.campaign.load import parse_campaign
+from rashomon.harness.checkers import CHECKERS
+from rashomon.harness.checkers.checker import CheckOptions, run_checker
 from rashomon.harness.checkers.error_counts import count_errors
+from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.report.parse_results import parse_results
 from rashomon.harness.report.run_folder import read_results
 from rashomon.harness.run_result import LogWarning, RunResult, SurvivingWrite
@@ -81,3 +84,13 @@ def test_without_results_the_case_comes_from_the_spec(tmp_path: Path) -> None:
 )
 def test_any_value_in_any_field_is_parsed(junk: object) -> None:
     assert parse_results(Path(), dict.fromkeys(STORED_KEYS.split(), junk)).verdict == "unknown"
+
+
+def test_a_rejected_operation_is_a_field_that_is_not_stored() -> None:
+    events = [
+        {"index": 0, "time": 0, "type": "invoke", "process": 0, "f": "read", "key": "k", "value": None},
+        {"index": 1, "time": 1, "type": "ok", "process": 0, "f": "read", "key": "k", "value": None, "result": [1]},
+    ]
+    check = run_checker(CHECKERS["linearizable"](), events, CheckOptions(model=MODELS["counter"]()))
+    assert check.rejected is not None and check.rejected.f == "read" and check.rejected.problem in check.sentence
+    assert "rejected" not in check.as_json()

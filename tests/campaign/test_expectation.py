@@ -16,7 +16,7 @@ from rashomon.harness.campaign.load import SHIPPED, load_campaign, parse_campaig
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.cli import case as run_case
 from rashomon.harness.cli import explore_real, shrink
-from rashomon.harness.cli import run as run_command
+from rashomon.harness.cli.campaign import run_campaign
 from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.exploration import Exploration, ExplorationBudget
 from rashomon.harness.explore.real.search import RunOutcome, Search, SearchState
@@ -151,7 +151,7 @@ def test_until_violation_passes_over_what_is_only_tolerated(
 
     monkeypatch.setattr(run_case, "run", run)
     cases = cases_of(expect, seeds=[*FOUND_BY_SEED], until_violation=True)
-    assert (run_command.run_campaign(cases, tmp_path, threading.Event()), len(seeds)) == (code, tried)
+    assert (run_campaign(cases, tmp_path, threading.Event()), len(seeds)) == (code, tried)
 
 
 def found_by_seed(case: RunSpec, seed: int) -> ExploredRun:

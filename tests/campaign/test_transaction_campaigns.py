@@ -10,7 +10,7 @@ import pytest
 from rashomon.harness.campaign.checks import check_options, make_checkers
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.checkers.isolation.of_runs import Isolation
-from rashomon.harness.cli.run import run_campaign
+from rashomon.harness.cli.campaign import run_campaign
 from rashomon.harness.errors import BadInput
 from rashomon.harness.runs.replay import read_spec
 from rashomon.harness.spec import RunSpec

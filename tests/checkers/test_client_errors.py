@@ -10,6 +10,7 @@ import sys
 import threading
 from collections.abc import Sequence
 from contextlib import ExitStack
+from dataclasses import replace
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 from typing import Any
@@ -26,10 +27,10 @@ from rashomon.harness.checkers.client_advice import _QUESTIONS, _REMOVED, questi
 from rashomon.harness.checkers.client_errors import ClientErrors
 from rashomon.harness.checkers.client_observations import asked_replicas, requests_sent
 from rashomon.harness.checkers.error_counts import count_errors
-from rashomon.harness.checkers.linearizable.checker import NOT_JUDGED
 from rashomon.harness.checkers.models import MODELS
-from rashomon.harness.checkers.result import CheckResult
-from rashomon.harness.cli import check_client, run
+from rashomon.harness.checkers.result import CheckResult, Finding, RejectedOperation
+from rashomon.harness.cli import campaign as campaign_command
+from rashomon.harness.cli import check_client
 from rashomon.harness.cli.terminal import console
 from rashomon.harness.cli.verdict import print_verdict
 from rashomon.harness.errors import RunFailed
@@ -37,6 +38,7 @@ from rashomon.harness.history.events import Event
 from rashomon.harness.history.operation_errors import ENDED, OVERRUN, TOO_EARLY
 from rashomon.harness.report import make_report
 from rashomon.harness.report.parse_results import parse_results
+from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs import checked_clients
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.client import Client, Connections, RequestId
@@ -260,6 +262,10 @@ def test_the_line_of_a_client_in_python_is_named_too() -> None:
 MISTAKE = "IndexError (mistake in client.py:14): list index out of range"
 
 
+def as_finding(fields: dict[str, Any]) -> Finding:
+    return Finding(**{"checker": "linearizable", "sentence": "", **fields})
+
+
 def operation(f: str, key: str, error: str = "", kind: str = "info", replica: str = "n1") -> list[Event]:
     event: Event = {"process": 1, "f": f, "key": key, "replica": replica}
     end: Event = {**event, "type": kind, "error": error} if error else {**event, "type": "ok"}
@@ -458,15 +464,15 @@ def test_every_violation_has_a_question_about_the_client() -> None:
     known = {*ANOMALIES, "no progress", "replica crashed"}
     assert {anomaly for question in _QUESTIONS for anomaly in question.anomalies.split(", ")} <= known
     assert snapshot("though it was refused") in wording(
-        question_of_client({"anomaly": "lost write", "operations": [{"f": "cas"}]})
+        question_of_client(as_finding({"anomaly": "lost write", "operations": [{"f": "cas"}]}))
     )
     assert snapshot("(its status, its error fields)") in wording(
-        question_of_client({"anomaly": "lost write", "operations": []})
+        question_of_client(as_finding({"anomaly": "lost write", "operations": []}))
     )
-    assert wording(question_of_client({"anomaly": "of another checker"})).startswith(
+    assert wording(question_of_client(as_finding({"anomaly": "of another checker"}))).startswith(
         snapshot("does each method return")
     )
-    assert not question_of_client({"anomaly": "replica crashed"})
+    assert not question_of_client(as_finding({"anomaly": "replica crashed"}))
 
 
 def done(f: str, value: Any, result: Any, call: int) -> dict[str, Any]:
@@ -496,10 +502,10 @@ def done(f: str, value: Any, result: Any, call: int) -> dict[str, Any]:
     ],
 )
 def test_who_reads_nothing_is_first_asked_about_error_answers(operations: Sequence[Any], question: str) -> None:
-    asked = question_of_client({"anomaly": "lost write", "operations": operations})
+    asked = question_of_client(as_finding({"anomaly": "lost write", "operations": operations}))
     assert asked.replace(_REMOVED, "").startswith(question)
     assert (_REMOVED in asked) == question.startswith("can")
-    passed = question_of_client({"anomaly": "stale read", "operations": operations}, has_passed=True)
+    passed = question_of_client(as_finding({"anomaly": "stale read", "operations": operations}), has_passed=True)
     assert passed.startswith("can an error answer read as") == question.startswith("can")
     assert _REMOVED not in passed, "the check would have shown it"
     assert wording(passed).endswith(
@@ -509,19 +515,23 @@ def test_who_reads_nothing_is_first_asked_about_error_answers(operations: Sequen
 
 def test_what_the_check_of_a_client_has_excluded_is_not_asked_again() -> None:
     lost, stale, twice = ({"anomaly": anomaly} for anomaly in ("lost write", "stale read", "appended twice"))
-    assert snapshot("a redirect, a referral or an error field") in wording(question_of_client(lost, has_passed=True))
-    assert "transaction" in question_of_client(stale)
+    assert snapshot("a redirect, a referral or an error field") in wording(
+        question_of_client(as_finding(lost), has_passed=True)
+    )
+    assert "transaction" in question_of_client(as_finding(stale))
     for how in ({"has_passed": True}, {"is_http": True}):
-        assert wording(question_of_client(stale, **how)).startswith(snapshot("does a read ask for the newest value"))
-    assert snapshot("after an error answer of a follower") in wording(question_of_client(twice, has_passed=True)), (
-        "a single one is none"
-    )
-    assert not question_of_client(twice, is_http=True), "Rashomon sends nothing twice"
+        assert wording(question_of_client(as_finding(stale), **how)).startswith(
+            snapshot("does a read ask for the newest value")
+        )
+    assert snapshot("after an error answer of a follower") in wording(
+        question_of_client(as_finding(twice), has_passed=True)
+    ), "a single one is none"
+    assert not question_of_client(as_finding(twice), is_http=True), "Rashomon sends nothing twice"
     assert snapshot("never for an error answer") in wording(
-        question_of_client({"anomaly": "cas refused wrongly"}, has_passed=True)
+        question_of_client(as_finding({"anomaly": "cas refused wrongly"}), has_passed=True)
     )
-    assert "a status below 300" in question_of_client(lost, has_passed=True, is_http=True)
-    assert wording(question_of_client(stale, followers=["n2", "n3"])).startswith(
+    assert "a status below 300" in question_of_client(as_finding(lost), has_passed=True, is_http=True)
+    assert wording(question_of_client(as_finding(stale), followers=["n2", "n3"])).startswith(
         snapshot("n2 and n3 acknowledged all that is lost")
     )
 
@@ -609,6 +619,12 @@ def found(checker: str, anomaly: str = "failed write seen", **operation: Any) ->
     return checked(verdict="violation", as_expected=False, checks=[check], findings_total=1, cluster="local", case="")
 
 
+def rejected(workload: str, f: str, problem: str) -> RunResult:
+    """The result of a check in which an operation did not fit the model."""
+    check = CheckResult("linearizable", "unknown", "", rejected=RejectedOperation(f, problem))
+    return replace(parse_results(Path(), checked(workload={"name": workload})), checks=[check])
+
+
 def stuck(text: str, outcome: str = "info") -> dict[str, Any]:
     """The results of a check after which no operation succeeded any more, but ended with this error."""
     writes = {"ok": 30, "fail": 0, "info": 0, outcome: 30}
@@ -649,9 +665,7 @@ DOUBT = {
             snapshot("the client has failed its check: write: Timeout: though `timeout` is 1 s, which is in seconds"),
         ),
         (
-            checked(
-                checks=[{**DOUBT, "checker": "linearizable", "sentence": f"x {NOT_JUDGED}: a cas returns true, not 1"}]
-            ),
+            rejected("register", "cas", "a cas returns true, not 1"),
             0,
             ["mine"],
             snapshot(
@@ -659,11 +673,7 @@ DOUBT = {
             ),
         ),
         (
-            checked(
-                checks=[
-                    {**DOUBT, "checker": "linearizable", "sentence": f"x {NOT_JUDGED}: a read of a counter returns"}
-                ]
-            ),
+            rejected("counter", "read", "a read of a counter returns"),
             0,
             ["mine"],
             snapshot("a read of a counter returns. For a set, write `workloads: set` into a campaign"),
@@ -697,13 +707,14 @@ def test_a_client_that_can_not_carry_out_an_operation_begins_no_run_and_only_its
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
-    result: dict[str, Any],
+    result: dict[str, Any] | RunResult,
     code: int,
     names: list[str],
     output: str,
 ) -> None:
+    parsed = result if isinstance(result, RunResult) else parse_results(tmp_path, result)
+
     def run_case(out: Console, title: str, case: Any, results: Path, interrupt: threading.Event, show: Any) -> Any:
-        parsed = parse_results(results, result)
         show(out, parsed)
         return parsed, results
 
@@ -715,7 +726,7 @@ def test_a_client_that_can_not_carry_out_an_operation_begins_no_run_and_only_its
     assert check_client.check_new_clients(console(), cases, tmp_path, threading.Event()) == (code, names)
     assert output in wording(" ".join(capsys.readouterr().out.split()))
     assert len(list((tmp_path / checked_clients.PASSED).iterdir())) == (
-        result["verdict"] == "valid" and not names and not code
+        parsed.verdict == "valid" and not names and not code
     )
 
 
@@ -808,12 +819,12 @@ def test_valid_proves_nothing_if_the_client_has_failed_its_check(
         "faults": {},
         "operations": {"ok": 30, "fail": 0, "info": 0},
     }
-    monkeypatch.setattr(run, "run_case", lambda *_: (parse_results(folder, result), folder))
+    monkeypatch.setattr(campaign_command, "run_case", lambda *_: (parse_results(folder, result), folder))
     monkeypatch.setattr(check_client, "check_new_clients", lambda *_: (0, failed))
     (tmp_path / "mine.yaml").write_text(f"run: ls\nhttp: {{port: 80, operations: {{{OPERATIONS}}}}}\n")
     (tmp_path / "campaign.yaml").write_text("systems: mine.yaml\n")
     cases = load_campaign(tmp_path / "campaign.yaml")
-    assert run.run_campaign(cases, tmp_path / "results", threading.Event()) == code
+    assert campaign_command.run_campaign(cases, tmp_path / "results", threading.Event()) == code
     assert ("so `valid` proves nothing" in " ".join(capsys.readouterr().out.split())) == (code == 2)
 
 
@@ -871,7 +882,7 @@ def test_a_check_without_a_single_success_stops_the_run(
     monkeypatch.setattr(checked_clients, "state_folder", lambda: tmp_path)
     (tmp_path / "mine.yaml").write_text(f"run: ls\nhttp: {{port: 80, operations: {{{OPERATIONS}}}}}\n")
     (tmp_path / "campaign.yaml").write_text("systems: mine.yaml\n")
-    assert run.run_campaign(load_campaign(tmp_path / "campaign.yaml"), tmp_path, threading.Event()) == 3
+    assert campaign_command.run_campaign(load_campaign(tmp_path / "campaign.yaml"), tmp_path, threading.Event()) == 3
     output = " ".join(capsys.readouterr().out.split())
     assert f"none of its 5 operations succeeded: {result['client_errors'][0]['text']}" in output
     assert hint in output and snapshot("No run of the campaign was begun") in wording(output)
@@ -928,9 +939,9 @@ def test_a_system_that_ignores_the_expected_value_does_not_fail_the_check_of_its
 
 def test_a_lost_transaction_raises_no_question_about_the_isolation_level() -> None:
     operations = [{"f": "transaction", "type": "ok"}]
-    assert "isolation" in question_of_client({"anomaly": "write skew", "operations": operations})
+    assert "isolation" in question_of_client(as_finding({"anomaly": "write skew", "operations": operations}))
     assert snapshot("COMMIT has succeeded") in wording(
-        question_of_client({"anomaly": "lost write", "operations": operations})
+        question_of_client(as_finding({"anomaly": "lost write", "operations": operations}))
     )
 
 

@@ -18,6 +18,7 @@ from rashomon.faults.links import links_of
 from rashomon.faults.messages import MOST_TEST_MESSAGES, messages_to_distinguish
 from rashomon.faults.probing import MOST_PINGS
 from rashomon.harness.fault_catalogue import FAULTS, fault_problem, make_fault
+from rashomon.harness.history.faults import find_injections
 from rashomon.node.clock import SkewableClock
 from rashomon.node.registry import UnknownName
 from tests.support.fake_cluster import FakeCluster
@@ -471,6 +472,15 @@ def test_a_loss_of_power_says_what_was_lost() -> None:
     assert list(trial.fault.finish_injecting(trial.context, trial.injection)) == []
     assert trial.cluster.actions == ["kill n2", "lose n2"]
     assert trial.verify().detail == snapshot("1 of 1 replicas are down; n2 lost 214 bytes that were not synced")
+    event = {
+        "type": "ok",
+        "time": 0,
+        "process": "nemesis",
+        "f": "inject",
+        "number": 1,
+        "evidence": vars(trial.verify()),
+    }
+    assert find_injections([event])[0].lost_unsynced_data, "a history records the loss only in this text"
 
 
 def test_a_kill_alone_loses_nothing_that_was_written() -> None:

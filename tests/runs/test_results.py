@@ -10,6 +10,8 @@ from typing import Any
 
 import pytest
 
+from rashomon.harness.checkers.checker import CheckOptions
+from rashomon.harness.checkers.fault_evidence import FaultsChecker
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.cli.terminal import console
 from rashomon.harness.cli.verdict import print_verdict
@@ -160,3 +162,13 @@ def test_a_mistake_of_the_client_is_named_with_its_operations(capsys: pytest.Cap
     output = " ".join(capsys.readouterr().out.split())
     assert "1 read operation ended with IndexError (client.py:14): list index out of range" in output
     assert "ended with errors: 1 [red]\\u001b[31mTimeoutError[/]" in output
+
+
+def test_the_verdict_shows_the_evidence_of_triggered_faults(capsys: pytest.CaptureFixture[str]) -> None:
+    events = [
+        {**injection("ok", 1), "evidence": {"effective": True, "detail": "scheduled"}},
+        {**injection("ok", 2), "evidence": {"effective": True, "detail": "triggered"}, "after_ms": 0},
+    ]
+    print_verdict(console(), account(events=events, checks=[FaultsChecker().check(events, CheckOptions())]).results())
+    output = capsys.readouterr().out
+    assert "triggered" in output and "scheduled" not in output

@@ -215,17 +215,17 @@ def test_default_settings_find_a_store_that_ignores_the_expected_value_of_a_miss
     campaign = {"systems": "raft", "seeds": seed, "workloads": {"register": {"odd_values": 0}}}
     workload = make_workload(parse_campaign(campaign, Path("campaign.yaml"))[0])
     assert check(serial_history(workload), "register").verdict == "valid"
-    findings = check(serial_history(workload, "missing"), "register").as_json()["findings"]
+    findings = check(serial_history(workload, "missing"), "register").findings
     assert findings
     for finding in findings:
-        assert snapshot("the system ignored the expected value") in wording(finding["sentence"])
-        assert "client" not in finding["sentence"]
+        assert snapshot("the system ignored the expected value") in wording(finding.sentence)
+        assert "client" not in finding.sentence
         assert question_of_client(finding) == ""
 
 
 def test_a_cas_that_must_fail_is_also_sent_to_existing_keys() -> None:
-    findings = check(serial_history(register(odd_values=0), "existing"), "register").as_json()["findings"]
-    assert any(str(NEVER_WRITTEN) in finding["sentence"] and question_of_client(finding) for finding in findings)
+    findings = check(serial_history(register(odd_values=0), "existing"), "register").findings
+    assert any(str(NEVER_WRITTEN) in finding.sentence and question_of_client(finding) for finding in findings)
 
 
 def test_a_run_that_was_stored_without_failing_cas_sends_none() -> None:

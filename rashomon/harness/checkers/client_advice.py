@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 from rashomon.harness.checkers.anomalies import IGNORED_ON_MISSING_KEY
 from rashomon.harness.checkers.error_counts import READING_FUNCTIONS
 from rashomon.harness.checkers.liveness import CRASHED, NO_PROGRESS
+from rashomon.harness.checkers.result import Finding
 from rashomon.harness.history.operations import TRANSACTION
 
 _REFUSAL = "does it notice when a replica refuses an operation, as by a redirect, a referral or an error field?"
@@ -110,15 +111,15 @@ _ANY_QUESTION = _ClientQuestion(
 )
 
 
-def points_at_system(finding: Mapping[str, Any]) -> bool:
-    """Return whether a finding, as `results.json` has it, is a typical bug of systems, even of a single replica."""
-    return IGNORED_ON_MISSING_KEY in str(finding.get("sentence"))
+def points_at_system(finding: Finding) -> bool:
+    """Return whether a finding is a typical bug of systems, even of a single replica."""
+    return IGNORED_ON_MISSING_KEY in finding.sentence
 
 
 def question_of_client(
-    finding: Mapping[str, Any], has_passed: bool = False, is_http: bool = False, followers: Sequence[str] = ()
+    finding: Finding, has_passed: bool = False, is_http: bool = False, followers: Sequence[str] = ()
 ) -> str:
-    """Return what to ask about a client of the user's own before the system is blamed for a finding, as `results.json` has it;
+    """Return what to ask about a client of the user's own before the system is blamed for a finding;
     empty if the client can't be the cause.
 
     `has_passed` says whether the client has passed `rashomon check-client`, `is_http` whether it consists of HTTP requests.
@@ -126,9 +127,9 @@ def question_of_client(
     """
     if points_at_system(finding):
         return ""
-    anomaly = str(finding.get("anomaly"))
+    anomaly = finding.anomaly
     question = _QUESTION.get(anomaly, _ANY_QUESTION)
-    operations = finding.get("operations") or ()
+    operations = finding.operations
     if any(one.get("f") == TRANSACTION for one in operations):
         return _COMMIT_QUESTION if anomaly == "lost write" else _TRANSACTION_QUESTION
     nothing = _found_nothing(operations)

@@ -74,6 +74,15 @@ def _is_plain(value: Any) -> bool:
 
 
 @dataclass(frozen=True)
+class RejectedOperation:
+    """An operation that does not fit the model, such as a read whose result has the wrong type."""
+
+    f: str
+    problem: str
+    """What `Model.problem` returned."""
+
+
+@dataclass(frozen=True)
 class CheckResult:
     """The verdict of one checker on one history."""
 
@@ -90,6 +99,8 @@ class CheckResult:
     """How many acknowledged operations are gone, and when they were acknowledged, in words. Empty if none certainly is."""
     allowed: list[Finding] = field(default_factory=list)
     """Anomalies that occurred, but that the demanded consistency level allows. They do not affect the verdict."""
+    rejected: RejectedOperation | None = field(default=None, repr=False)
+    """The operation that prevented the check, if the verdict is `unknown` for that reason. Not part of `as_json`."""
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "sentence", round_times(self.sentence, are_compared=False))
@@ -112,7 +123,7 @@ class CheckResult:
     def as_json(self) -> dict[str, Any]:
         """Return the result as JSON values; `linearization` only if there is one."""
         result = asdict(replace(self, linearization=None))
-        del result["linearization"]
+        del result["linearization"], result["rejected"]
         for finding in (*result["findings"], *result["allowed"]):
             del finding["suggests_initial_value"]
         if self.linearization is not None:

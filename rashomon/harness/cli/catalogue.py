@@ -14,16 +14,12 @@ from rich.padding import Padding
 from rich.table import Table
 from rich.text import Text
 
-from rashomon.harness.campaign.load import describe_campaign, shipped_campaigns
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.isolation.models import describe_models
 from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.cli.terminal import console
 from rashomon.harness.errors import BadInput
-from rashomon.harness.explore.selftest.cases import tolerated_faults
 from rashomon.harness.fault_catalogue import FAULTS
-from rashomon.harness.systems.described import SHIPPED_SYSTEMS, described_system
-from rashomon.harness.workloads import WORKLOADS
 from rashomon.node.bugs import all_bugs
 from rashomon.node.machines import MACHINES
 from rashomon.node.protocol import Protocol
@@ -36,6 +32,8 @@ Entry = tuple[str, str, type[BaseModel] | None]
 
 def describe_protocol(name: str, protocol: type[Protocol]) -> str:
     """What the protocol promises, which faults it tolerates, and which machines it can replicate."""
+    from rashomon.harness.explore.selftest.cases import tolerated_faults  # slow to import
+
     lines = [protocol.promises, f"consistency: {protocol.consistency}", f"available without: {protocol.tolerates}"]
     if faults := tolerated_faults(name):
         lines.append(f"survives: {', '.join(faults)}")
@@ -71,7 +69,21 @@ def _entries(registry: Registry, describe: Callable[[str, Any], str]) -> Iterato
         yield name, description, _options(kind)
 
 
+def _campaigns() -> Iterator[Entry]:
+    from rashomon.harness.campaign.load import describe_campaign, shipped_campaigns  # slow to import
+
+    return ((name, describe_campaign(path), None) for name, path in shipped_campaigns().items())
+
+
+def _workloads() -> Iterator[Entry]:
+    from rashomon.harness.workloads import WORKLOADS  # slow to import
+
+    return _entries(WORKLOADS, lambda name, workload: str(workload.summary))
+
+
 def _systems() -> Iterator[Entry]:
+    from rashomon.harness.systems.described import SHIPPED_SYSTEMS, described_system  # slow to import
+
     yield from _entries(PROTOCOLS, describe_protocol)
     for path in sorted(SHIPPED_SYSTEMS.glob("*.yaml")):
         system = described_system(str(path))
@@ -79,12 +91,12 @@ def _systems() -> Iterator[Entry]:
 
 
 CATALOGUES: Mapping[str, Callable[[], Iterator[Entry]]] = {
-    "campaigns": lambda: ((name, describe_campaign(path), None) for name, path in shipped_campaigns().items()),
+    "campaigns": _campaigns,
     "systems": _systems,
     "bugs": lambda: ((f"{name} ({protocol})", bug.summary(), None) for protocol, name, bug in all_bugs()),
     "machines": lambda: _entries(MACHINES, lambda name, machine: _functions(machine.functions)),
     "faults": lambda: _entries(FAULTS, lambda name, fault: str(fault.summary)),
-    "workloads": lambda: _entries(WORKLOADS, lambda name, workload: str(workload.summary)),
+    "workloads": _workloads,
     "checkers": lambda: _entries(CHECKERS, lambda name, checker: str(checker.question)),
     "models": lambda: chain(_entries(MODELS, lambda name, model: _functions(model.functions)), describe_models()),
 }

@@ -17,7 +17,6 @@ from rich.markup import escape
 from rashomon.harness.campaign.load import Overrides, load_campaign, locate_system
 from rashomon.harness.checkers.client_advice import points_at_system, question_of_client
 from rashomon.harness.checkers.client_errors import ClientErrors
-from rashomon.harness.checkers.linearizable.checker import NOT_JUDGED
 from rashomon.harness.checkers.liveness import CRASHED, NO_PROGRESS, Liveness
 from rashomon.harness.cli.case import run_case
 from rashomon.harness.cli.options import interruptible, results_option
@@ -44,13 +43,8 @@ from rashomon.harness.spec import Named, RunSpec
 from rashomon.harness.systems.by_name import make_system
 
 _CAMPAIGN = Path(__file__).with_name("check_client.yaml")
-_NEEDS_OTHERS = re.compile(r"status 5\d\d|unavailable|quorum|majority|leader|replica", re.IGNORECASE)
-"""What a replica may say if it is alone, and wants to be one of several."""
-_OF_THE_SERVICE = re.compile(r"time(d )?out|no answer|refused|reset|disconnected", re.IGNORECASE)
-"""Errors of new connections. A connection that was torn long ago has others, such as a BrokenPipeError."""
 _CANNOT_RUN = re.compile(r"exit code 12[67]\b")
 """A shell could not find or run a program. More replicas would not help."""
-_TIMEOUT = re.compile(r"time(d )?out|no answer", re.IGNORECASE)
 
 
 _ALONE = (
@@ -148,7 +142,7 @@ def useless_operation(result: RunResult) -> str | None:
         error = next((error for error in result.client_errors if error.f == f), None)
         if counts.ok or counts.unsuccessful < MANY or error is None:
             continue
-        if error.is_mistake or not (error.typical.is_network_error or _NEEDS_OTHERS.search(error.text)):
+        if error.is_mistake or not (error.typical.is_network_error or error.typical.suggests_missing_replicas):
             return f"`{f}` never succeeds: {error.text}"
     if result.operations.ok:
         return None
@@ -159,7 +153,7 @@ def useless_operation(result: RunResult) -> str | None:
 
 def _has_timed_out(result: RunResult) -> bool:
     """Return whether the most frequent error is a timeout."""
-    return any(_TIMEOUT.search(error.text) and not error.is_mistake for error in result.client_errors[:1])
+    return any(error.typical.is_timeout and not error.is_mistake for error in result.client_errors[:1])
 
 
 def _hint(result: RunResult, case: RunSpec) -> str | None:
@@ -170,9 +164,9 @@ def _hint(result: RunResult, case: RunSpec) -> str | None:
     error = next((error for error in result.client_errors if not functions[error.f].ok), None)
     if error is None or error.typical.process_ended:
         return None
-    if not error.while_connecting or _NEEDS_OTHERS.search(error.text):
+    if not error.while_connecting or error.typical.suggests_missing_replicas:
         return _ALONE
-    if _TIMEOUT.search(error.text):
+    if error.typical.is_timeout:
         return (
             f"`connect` did not finish within {case.clients.timeout_seconds:g} s while {case.clients.concurrency} clients "
             "connected at once. Make it do less, or set a longer `clients: {timeout_seconds: ...}` in the campaign: `rashomon "
@@ -194,9 +188,10 @@ def mistake(result: RunResult) -> str | None:
     for check in result.checks:
         if check.checker == ClientErrors.name and check.verdict != "valid" and "traceback" not in check.statistics:
             return check.sentence
-        if problem := check.sentence.partition(f"{NOT_JUDGED}: ")[2]:
-            hint = ". For a set, write `workloads: set` into a campaign" if "of a counter" in problem else ""
-            return f"the result of a method is of the wrong type: {problem}{hint}"
+        if check.rejected is not None:
+            may_be_set = result.workload.name == "counter" and check.rejected.f == "read"  # both have `add` and `read`
+            hint = ". For a set, write `workloads: set` into a campaign" if may_be_set else ""
+            return f"the result of a method is of the wrong type: {check.rejected.problem}{hint}"
     for error in result.client_errors:
         if error.is_mistake and error.typical.timed_out_early:
             return f"{error.f}: {error.text}, which is in seconds"
@@ -205,9 +200,9 @@ def mistake(result: RunResult) -> str | None:
     findings = [finding for check in result.checks if check.checker != Liveness.name for finding in check.findings]
     if not findings:
         return _stuck(result)
-    if all(points_at_system(vars(finding)) for finding in findings):
+    if all(map(points_at_system, findings)):
         return None
-    findings = [finding for finding in findings if not points_at_system(vars(finding))]
+    findings = [finding for finding in findings if not points_at_system(finding)]
     operations = [operation for finding in findings for operation in finding.operations]
     for operation in operations:
         if operation["type"] == "fail" and operation.get("error"):
@@ -216,7 +211,7 @@ def mistake(result: RunResult) -> str | None:
                 f"it says that nothing happened after `{operation['error']}`, but the {operation['f']} was carried out all the "
                 f"same: {rollback}take this error out of `not_done`"
             )
-    question = question_of_client(vars(findings[0]))
+    question = question_of_client(findings[0])
     if is_http(result.system.name):
         question = "does each request do what its operation means, and is its `result` all that the operation returns?"
     return (
@@ -229,7 +224,7 @@ def _stuck(result: RunResult) -> str | None:
     """Return a sentence if the client goes on with connections that were torn; None if it doesn't, or the service may hang."""
     found = [finding.anomaly for finding in result.findings]
     errors = result.client_errors
-    if NO_PROGRESS not in found or CRASHED in found or not errors or _OF_THE_SERVICE.search(errors[0].text):
+    if NO_PROGRESS not in found or CRASHED in found or not errors or errors[0].typical.suggests_unreachable_service:
         return None
     is_listed = result.operations.by_function[errors[0].f].info < errors[0].count
     remedy = (

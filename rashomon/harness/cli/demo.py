@@ -8,9 +8,9 @@ from pathlib import Path
 import click
 
 from rashomon.harness.campaign.load import Overrides, find_campaign, load_campaign
+from rashomon.harness.cli.campaign import run_campaign
 from rashomon.harness.cli.compare import compare_systems
 from rashomon.harness.cli.options import interruptible, results_option
-from rashomon.harness.cli.run import run_campaign
 from rashomon.harness.cli.terminal import console
 from rashomon.harness.errors import EXIT_INTERRUPTED
 

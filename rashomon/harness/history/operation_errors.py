@@ -66,6 +66,11 @@ _PROGRAMMING_ERRORS = frozenset(
     }
 )
 
+# These match whole errors, whose messages come from the system under test and from the libraries of clients.
+_TIMEOUT = re.compile(r"time(d )?out|no answer", re.IGNORECASE)
+_UNREACHABLE = re.compile(r"time(d )?out|no answer|refused|reset|disconnected", re.IGNORECASE)
+_NEEDS_OTHER_REPLICAS = re.compile(r"status 5\d\d|unavailable|quorum|majority|leader|replica", re.IGNORECASE)
+
 
 class OperationError(NamedTuple):
     """The error that an operation ended with. `str` gives its stored form, and `parse` reads that form."""
@@ -138,6 +143,21 @@ class OperationError(NamedTuple):
     def is_network_error(self) -> bool:
         """Whether this is a kind of error that faults cause."""
         return not self.is_mistake and _NETWORK_ERROR.search(self.name) is not None
+
+    @property
+    def is_timeout(self) -> bool:
+        """Whether the error says that no response came in time."""
+        return _TIMEOUT.search(str(self)) is not None
+
+    @property
+    def suggests_unreachable_service(self) -> bool:
+        """Whether a new connection may end this way. One that was reset long ago fails otherwise, as with `BrokenPipeError`."""
+        return _UNREACHABLE.search(str(self)) is not None
+
+    @property
+    def suggests_missing_replicas(self) -> bool:
+        """Whether a replica may respond this way because it runs alone and needs others."""
+        return _NEEDS_OTHER_REPLICAS.search(str(self)) is not None
 
     @property
     def may_be_client_bug(self) -> bool:

@@ -314,7 +314,7 @@ def ask_about_client(result: RunResult, followers: Sequence[str] = ()) -> str:
     if result.verdict != "violation" or not findings or not is_own:
         return ""
     seen = plain_text(result.statistics(ClientErrors.name).get("question") or "")
-    question = seen or question_of_client(vars(findings[0]), result.client_checked, is_http(str(system)), followers)
+    question = seen or question_of_client(findings[0], result.client_checked, is_http(str(system)), followers)
     return f"First look at the client: {question}" if question else ""
 
 

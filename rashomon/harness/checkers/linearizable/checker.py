@@ -22,15 +22,13 @@ from rashomon.harness.checkers.linearizable.scheduler import (
 )
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.traits import traits_of
-from rashomon.harness.checkers.result import CheckResult, Finding, sort_findings
+from rashomon.harness.checkers.result import CheckResult, Finding, RejectedOperation, sort_findings
 from rashomon.harness.history.events import BadHistory, Event
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations, end_of, pair_events_in_parts
 
 if TYPE_CHECKING:
     from rashomon.harness.checkers.linearizable.explain.gone import Gone
 
-NOT_JUDGED = "can't be judged"
-"""In the sentence about an operation that the model doesn't know, or that no system answers so."""
 _MIN_MB_TO_EXPLAIN = 16  # left for findings, however much memory the verdicts took
 _MAX_KEYS_IN_SENTENCE = 5
 _MAX_UNDECIDED_IN_STATISTICS = 20
@@ -57,8 +55,8 @@ class Linearizable(Checker):
         seconds_judged = 0.0
         try:
             for record in pair_events_in_parts(history, options.model.partition, most_operations(limits)):
-                if (problem := _problem(record, options.model)) is not None:
-                    return self._unknown(problem)
+                if (rejection := self._rejection(record, options.model)) is not None:
+                    return rejection
                 began = time.monotonic()
                 parts.append(self._judge(record, options.model, budget.remaining(seconds_judged), history))
                 seconds_judged += time.monotonic() - began
@@ -69,8 +67,8 @@ class Linearizable(Checker):
 
     def check_record(self, record: PairedOperations, model: Model, limits: Limits) -> CheckResult:
         """Check operations, after asking the model whether it knows all of them."""
-        problem = _problem(record, model)
-        return self.check_validated_record(record, model, limits) if problem is None else self._unknown(problem)
+        rejection = self._rejection(record, model)
+        return self.check_validated_record(record, model, limits) if rejection is None else rejection
 
     def check_validated_record(self, record: PairedOperations, model: Model, limits: Limits) -> CheckResult:
         """Check operations of which none has a `model.problem`."""
@@ -132,6 +130,15 @@ class Linearizable(Checker):
                 sentence, linearization = f"{sentence}; the order itself was not found: {missing}", None
         return CheckResult(self.name, "valid", sentence, statistics=statistics, linearization=linearization)
 
+    def _rejection(self, record: PairedOperations, model: Model) -> CheckResult | None:
+        """Return the verdict `unknown` if an operation does not fit the model, else None."""
+        for operation in record.operations:
+            problem = model.problem(operation)
+            if problem is not None:
+                sentence = f"the operation of event {operation.index} can't be judged: {problem}"
+                return CheckResult(self.name, "unknown", sentence, rejected=RejectedOperation(operation.f, problem))
+        return None
+
     def _unknown(self, sentence: str) -> CheckResult:
         return CheckResult(self.name, "unknown", sentence)
 
@@ -148,14 +155,6 @@ class _Part:
     linearization: dict[str, list[HistoryOperation]] = field(default_factory=dict)
     no_linearization: str = ""
     """Why it wasn't found, and what to change."""
-
-
-def _problem(record: PairedOperations, model: Model) -> str | None:
-    for operation in record.operations:
-        problem = model.problem(operation)
-        if problem is not None:
-            return f"the operation of event {operation.index} {NOT_JUDGED}: {problem}"
-    return None
 
 
 def _join_statistics(parts: Sequence[dict[str, Any]]) -> dict[str, Any]:

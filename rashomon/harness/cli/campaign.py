@@ -1,0 +1,148 @@
+"""Runs the cases of a campaign one after the other, and prints a table of their verdicts."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Sequence
+from pathlib import Path
+
+from rich.console import Console
+from rich.markup import escape
+
+from rashomon.harness.campaign.checks import checker_names
+from rashomon.harness.campaign.expectation import Expectation
+from rashomon.harness.checkers.isolation import checker as isolation
+from rashomon.harness.cli.case import exit_code, print_network, run_case
+from rashomon.harness.cli.terminal import VERDICT_STYLE, console, plain_table
+from rashomon.harness.clusters.abilities import check_packages
+from rashomon.harness.errors import (
+    EXIT_AS_EXPECTED,
+    EXIT_UNKNOWN,
+    RashomonError,
+)
+from rashomon.harness.explore.executor import RemoteExecutor
+from rashomon.harness.explore.simulate_ahead import SimulateAhead
+from rashomon.harness.report import write_index, write_junit
+from rashomon.harness.run_result import FaultCounts, RunResult
+from rashomon.harness.runs.directories import check_results_writable
+from rashomon.harness.runs.simulated import simulate_here
+from rashomon.harness.sources import short_name
+from rashomon.harness.spec import RunSpec
+from rashomon.harness.systems.by_name import make_system
+
+_WIDE = 90
+"""From this width on the table keeps its figures on one line."""
+
+
+def run_campaign(
+    cases: Sequence[RunSpec], results: Path, interrupt: threading.Event, executor: RemoteExecutor | None = None
+) -> int:
+    """Run every case, also after one that failed. With an `executor`, simulated ones run there. Returns the exit code."""
+    out = console()
+    simulate = simulate_here if executor is None else SimulateAhead(executor, cases)
+    for kind in {case.cluster for case in cases}:
+        check_packages(kind)  # a missing one is reported before anything starts
+    if any("isolation" in checker_names(case) for case in cases):
+        isolation.check_packages()
+    failed_clients: list[str] = []
+    if any(make_system(name).client_interface is not None for name in {case.system.name for case in cases}):
+        from rashomon.harness.cli.check_client import check_new_clients
+
+        code, failed_clients = check_new_clients(out, cases, results, interrupt)
+        if code:
+            return code
+    check_results_writable(results)
+    print_network(out, cases)
+    finished: list[RunResult] = []
+    folders: list[Path] = []
+    code = EXIT_AS_EXPECTED
+    waiting = list(cases)
+    while waiting:
+        case = waiting.pop(0)
+        number = len(cases) - len(waiting)
+        outcome, folder = run_case(out, f"{case.campaign} {number}/{len(cases)}", case, results, interrupt, simulate)
+        seeds = [other for other in cases if case.differs_only_by_seed(other)] if case.until_violation else []
+        if len(seeds) > 1 and isinstance(outcome, RunResult) and not interrupt.is_set():
+            tried = f"{seeds.index(case) + 1} of {len(seeds)} seeds tried"
+            if outcome.verdict == "violation" and Expectation.of(case).is_decided_by(outcome.anomalies):
+                proved = _proof_seconds(outcome)
+                out.print(f"    {tried}" + (f"; the proof was complete after {proved:.1f} s" if proved else ""))
+                waiting = [other for other in waiting if other not in seeds]
+            elif case != seeds[-1]:
+                out.print(f"    {tried}; the next one follows")
+                continue
+        folders.append(folder)
+        if isinstance(outcome, RashomonError):
+            code = max(code, outcome.exit_code)
+        else:
+            finished.append(outcome)
+        if interrupt.is_set():
+            out.print(
+                f"[yellow]Interrupted[/]: this case was ended early, {len(waiting)} of {len(cases)} were not begun."
+            )
+            break
+    if finished:
+        _print_table(out, finished)
+    code = code or exit_code(finished, interrupt.is_set())
+    if failed_clients:
+        doubtful = [result for result in finished if result.verdict == "valid"]
+        proves_nothing = any(short_name(result.system.name) in failed_clients for result in doubtful)
+        out.print(
+            f"[yellow]First look at the client[/] of {escape(', '.join(failed_clients))}: its own check did not pass"
+            f"{', so `valid` proves nothing' if proves_nothing else ''}."
+        )
+        if proves_nothing and code == EXIT_AS_EXPECTED:
+            code = EXIT_UNKNOWN
+    _write_overview(out, folders, results)
+    return code
+
+
+def _proof_seconds(result: RunResult) -> float:
+    """Return when the first finding could be known: when the last of its operations had ended, in seconds of the run.
+
+    0 if no finding has operations, such as a standstill.
+    """
+    findings = [finding.operations for finding in result.findings]
+    ends = [max(operation["return"] or 0 for operation in operations) for operations in findings if operations]
+    return min(ends, default=0) / 1e9
+
+
+def _print_table(out: Console, results: Sequence[RunResult]) -> None:
+    """A row for each case."""
+    table = plain_table()
+    table.add_column("case", overflow="fold", ratio=1, min_width=14)
+    for column in ("verdict", "expected", "operations", "faults verified"):
+        table.add_column(column, no_wrap=out.width >= _WIDE)
+    for result in results:
+        counts = result.operations
+        table.add_row(
+            escape(result.case),
+            f"[{VERDICT_STYLE[result.verdict]}]{result.verdict}[/]",
+            "yes" if result.as_expected else f"[bold red]no: {escape(str(result.expectation))}[/]",
+            f"{counts.ok:,} ok, {counts.fail:,} fail, {counts.info:,} info",
+            _verified(result.faults),
+        )
+    out.print()
+    out.print(table)
+
+
+def _verified(faults: FaultCounts | None) -> str:
+    """`7 of 7`; in capitals if no fault had an effect, since such a run proves nothing."""
+    if faults is None or not faults.injected:
+        return "none injected"
+    if not faults.verified:
+        return f"[bold yellow]NO EFFECT (0 of {faults.injected})[/]"
+    ineffective = f", [yellow]{faults.ineffective} ineffective[/]" if faults.ineffective else ""
+    return f"{faults.verified} of {faults.injected}{ineffective}"
+
+
+def _write_overview(out: Console, folders: Sequence[Path], results: Path) -> None:
+    """Write the list of all runs of the campaign, and the JUnit file of those that ran just now."""
+    campaign = folders[0].parent
+    try:
+        write_junit(campaign, runs=folders)
+        index = write_index(campaign)
+        out.print(f"\nAll runs of this campaign: {index}", markup=False, soft_wrap=True)
+    except Exception as error:  # the verdicts are valid without the list
+        out.print(f"\nThe list of all runs could not be written: {type(error).__name__}: {error}", markup=False)
+    out.print(f"In a browser: rashomon serve {results}", markup=False, soft_wrap=True)
