@@ -633,7 +633,6 @@ def test_a_cluster_that_runs_already_is_judged_and_left_as_it_was(trial: Trial) 
                 f"""
                 systems: {{mine.yaml: {{serializable: {json.dumps(serializable)}}}}}
                 duration_seconds: 10
-                recovery_seconds: {RECOVERY_SECONDS}
                 workloads: {{register: {{processes_per_key: 10}}}}
                 faults:
                   both:
