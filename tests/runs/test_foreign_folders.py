@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import json
 import os
+import shutil
 import subprocess
 import sys
+from contextlib import nullcontext
 from pathlib import Path
 from typing import Any
 
@@ -18,9 +20,11 @@ from rashomon.harness.cli.main import main
 from rashomon.harness.errors import BadInput
 from rashomon.harness.report.server import make_app
 from rashomon.harness.runs.replay import compare_runs, find_code_again, read_spec
-from rashomon.harness.spec import FORMAT, NemesisSpec
+from rashomon.harness.spec import FORMAT, CodeFile, NemesisSpec
+from rashomon.harness.systems.described import SHIPPED_SYSTEMS
 from tests.support.sample_run import SampleRun, sample_spec, some_faults
 from tests.support.snapshots import message_contains, wording
+from tests.support.specs import spec_of
 
 CODE = 'print("code from a run folder")\nclass X: pass\n'
 
@@ -326,6 +330,15 @@ def test_aliases_that_multiply_are_refused(tmp_path: Path) -> None:
         assert snapshot("stand for too many values") in wording(result.output)
         (tmp_path / "run.yaml").write_text(bomb)
         assert snapshot("stand for too many values") in wording(rashomon("replay", tmp_path).output)
+
+
+@pytest.mark.parametrize("is_built_in", [True, False])
+def test_only_a_built_in_description_may_have_changed_since_the_run(tmp_path: Path, is_built_in: bool) -> None:
+    built_in = (SHIPPED_SYSTEMS / "etcd.yaml").resolve()
+    system = str(built_in if is_built_in else shutil.copy(built_in, tmp_path))
+    spec = spec_of().model_copy(update={"code": {system: CodeFile(path=system, sha256="0" * 64)}})
+    with nullcontext() if is_built_in else pytest.raises(BadInput, match="--trust"):
+        find_code_again(spec, tmp_path / "run", [system])
 
 
 def test_a_run_whose_system_is_not_described_any_more_says_where_copies_are(folder: Path, tmp_path: Path) -> None:

@@ -28,6 +28,7 @@ from rashomon.harness.runs.compare_simulated import Label, compare_simulated
 from rashomon.harness.runs.earlier_formats import ADDED_KEYS, translate_spec
 from rashomon.harness.sources import source_of
 from rashomon.harness.spec import FORMAT, CodeFile, RunSpec
+from rashomon.harness.systems.described import SHIPPED_SYSTEMS
 from rashomon.harness.workloads import make_workload
 from rashomon.harness.workloads.pacing import client_of
 from rashomon.harness.yaml_document import explain, read_document
@@ -125,6 +126,8 @@ def find_code_again(spec: RunSpec, folder: Path, names: Iterable[str], trust: bo
         if found is None or trust:
             continue  # without a file the import will fail, and say why
         path, sha256 = found
+        if path.parent == SHIPPED_SYSTEMS.resolve():
+            continue  # a built-in description is part of Rashomon, and may change with its version
         if known is None or (str(path), sha256) != (known.path, known.sha256) or path.is_relative_to(folder.resolve()):
             copies = f" (copies of what it used are in {folder / 'system'})" if source.copied_file else ""
             raise BadInput(
