@@ -71,7 +71,7 @@ def _select_steps(steps: Sequence[Fields], protocol: type[Protocol], narrator: N
             yield narrator.broadcast(time_ns, source, description, deliveries)
         deliveries_by_broadcast.clear()
 
-    for time_ns, simultaneous_steps in groupby(steps, key=lambda step: step["time"]):
+    for time_ns, simultaneous_steps in groupby(_without_start_logs(steps), key=lambda step: step["time"]):
         for step in simultaneous_steps:
             if is_send_between_replicas(step) and not is_background(step["message"], protocol):
                 fate = "lost" if (step["key"], time_ns) in lost else step.get("fate", "on time")
@@ -84,6 +84,15 @@ def _select_steps(steps: Sequence[Fields], protocol: type[Protocol], narrator: N
         yield from finish_broadcasts()
 
 
+def _without_start_logs(steps: Sequence[Fields]) -> Iterator[Fields]:
+    """Omit the log line that the simulator writes right after each start, since the start is shown already."""
+    previous = None
+    for step in steps:
+        if (previous, step["what"]) != ("start", "log"):
+            yield step
+        previous = step["what"]
+
+
 def _select_step(
     step: Fields, open_requests: dict[tuple[str, str, int], Fields], narrator: Narrator
 ) -> Line | _Append | None:
@@ -93,7 +102,7 @@ def _select_step(
         return narrator.replica_event(time_ns, replica, what, step.get("why", ""))
     if what == "append":
         return _Append(time_ns, replica, narrator.describe_record(step["record"]))
-    if what == "log" and not step["text"].startswith("starts"):
+    if what == "log":
         return narrator.log(time_ns, replica, step["text"])
     if what == "request":
         open_requests[replica, step["client"], step["sequence"]] = step["operation"]
