@@ -16,7 +16,7 @@ LOCAL_READS, SNAPSHOT_ENTRIES, STATE_KB = sys.argv[1] == "true", int(sys.argv[2]
 PEERS = [f"{name}:4321" for name in os.environ["REPLICAS"].split() if name != ME]
 
 
-class Store(SyncObjConsumer):  # type: ignore[misc]  # PySyncObj has no annotations
+class ReplicatedStore(SyncObjConsumer):  # type: ignore[misc]  # PySyncObj has no annotations
     def __init__(self) -> None:
         super().__init__()
         self.data: dict[str, Any] = {}  # snapshots have only what is set after `super().__init__()`
@@ -38,7 +38,7 @@ class Store(SyncObjConsumer):  # type: ignore[misc]  # PySyncObj has no annotati
         return True
 
 
-store = Store()
+store = ReplicatedStore()
 files = {"journalFile": "journal", "fullDumpFile": "dump"}
 settings = SyncObjConf(connectionRetryTime=0.5, logCompactionMinEntries=SNAPSHOT_ENTRIES, **files)
 replica = SyncObj(f"{ME}:4321", PEERS, settings, consumers=[store])

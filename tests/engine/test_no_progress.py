@@ -24,7 +24,8 @@ from rashomon.harness.runs.recheck import check_run
 from rashomon.harness.runs.run import NoProgress, run
 from tests.support.dictionary import Dictionary
 from tests.support.fake_service import FakeClusterWithService
-from tests.support.proxy import ProxyProcess, free_port
+from tests.support.ports import free_port
+from tests.support.proxy import ProxyProcess
 from tests.support.specs import spec_of
 
 CLIENT_SECONDS = 1.0  # a machine that is busy with other tests delays threads by some 100 ms

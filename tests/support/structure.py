@@ -11,13 +11,13 @@ from collections.abc import Iterator
 from functools import cache
 from typing import NamedTuple
 
+from rashomon.faults.cluster_kinds import CLUSTER_KINDS
 from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.fault_catalogue import FAULTS
 from rashomon.node.protocols import PROTOCOLS
 from tests.support import ROOT
 
 MAX_LINES = 500
-CLUSTER_KINDS = {"simulated", "local", "docker"}
 SYSTEM_CLASSES = {"DescribedSystem", "ShippedReplicas"}
 SYSTEM_FACTORIES = {"harness/systems/by_name.py", "harness/clusters/kinds.py"}
 MODEL_CLASSES = {path.partition(":")[2] for path in MODELS.paths.values()}
@@ -45,20 +45,21 @@ def sources() -> dict[str, str]:
 
 
 @cache
-def syntax_tree(path: str) -> ast.Module:
-    return ast.parse(sources()[path])
+def _parse(source: str) -> ast.Module:
+    return ast.parse(source)
 
 
 def special_cases() -> list[SpecialCase]:
-    found = set()
-    for path in sources():
-        if path.startswith(("harness/", "faults/")):
-            found |= {SpecialCase(kind, path, node.lineno) for kind, node in _special_nodes(path)}
-    return sorted(found)
+    paths = [path for path in sources() if path.startswith(("harness/", "faults/"))]
+    return sorted(case for path in paths for case in special_cases_in(path, sources()[path]))
 
 
-def _special_nodes(path: str) -> Iterator[tuple[str, ast.expr]]:
-    nodes = list(ast.walk(syntax_tree(path)))
+def special_cases_in(path: str, source: str) -> set[SpecialCase]:
+    return {SpecialCase(kind, path, node.lineno) for kind, node in _special_nodes(path, source)}
+
+
+def _special_nodes(path: str, source: str) -> Iterator[tuple[str, ast.expr]]:
+    nodes = list(ast.walk(_parse(source)))
     is_generic_checker = path.startswith("harness/checkers/") and not path.startswith("harness/checkers/models/")
     models = _imported_models(nodes) if is_generic_checker else set()
     for node in nodes:
@@ -120,7 +121,7 @@ def shared_class_names() -> dict[str, list[str]]:
     """The files of each top-level class name that is defined more than once."""
     paths_by_name = defaultdict(list)
     for path in sources():
-        for node in syntax_tree(path).body:
+        for node in _parse(sources()[path]).body:
             if isinstance(node, ast.ClassDef):
                 paths_by_name[node.name].append(path)
     return {name: paths for name, paths in sorted(paths_by_name.items()) if len(paths) > 1}
@@ -133,7 +134,7 @@ def import_graph() -> dict[str, set[str]]:
     }
     graph: dict[str, set[str]] = {module: set() for module in paths}
     for module, path in paths.items():
-        for node in ast.walk(syntax_tree(path)):
+        for node in ast.walk(_parse(sources()[path])):
             if isinstance(node, ast.ImportFrom) and node.module in paths:
                 names = (f"{node.module}.{alias.name}" for alias in node.names)
                 graph[module] |= {name if name in paths else node.module for name in names}

@@ -1,0 +1,98 @@
+"""Known exceptions to the structure that ARCHITECTURE.md describes. The lists may only shrink, and must be kept current."""
+
+from __future__ import annotations
+
+from collections import Counter
+from graphlib import TopologicalSorter
+
+import pytest
+
+from tests.support import structure
+
+pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("structure")]  # the tests share the parsed source
+
+# The number of lines of generic code that ask which part they are dealing with, by kind of part and file.
+SPECIAL_CASES = {
+    ("fault", "harness/campaign/validate.py"): 1,  # `join` and `leave` as methods of a client
+    ("fault", "harness/explore/selftest/attribution.py"): 1,  # the liveness check kills replicas
+    ("fault", "harness/explore/shrink/to_scenario.py"): 1,  # `kill` as a step of a trace
+    # These decide by a system's name, before it is loaded or where it must not be loaded.
+    ("system", "harness/campaign/load.py"): 2,
+    ("system", "harness/report/page.py"): 1,
+    ("system", "harness/runs/checked_clients.py"): 1,
+    ("system", "harness/sources.py"): 1,
+    ("system", "harness/campaign/validate.py"): 1,  # sets `RunContext.is_described` for users' faults
+    # Commands that exist only for systems that are described in YAML.
+    ("system", "harness/cli/check_client.py"): 1,
+    ("system", "harness/cli/explore_real.py"): 1,
+    ("system", "harness/cli/isolation.py"): 1,
+}
+
+LONG_FILES = {
+    "harness/campaign/load.py",
+    "harness/checkers/causal.py",
+    "harness/checkers/linearizable/search.py",
+    "harness/checkers/models/register/sentences.py",
+    "harness/checkers/models/revisions/fast.py",
+    "harness/clusters/programs/wire.py",
+    "harness/clusters/tracing/replay.py",
+    "harness/history/formats/rows.py",
+    "harness/simulator/network.py",
+    "harness/simulator/replica.py",
+    "harness/spec.py",
+    "harness/systems/programs/clients.py",
+    "node/protocols/multi_paxos.py",
+    "node/protocols/primary_backup.py",
+    "node/protocols/raft.py",
+    "node/protocols/read_only_replicas.py",
+}
+
+# Class names that are defined more than once, each time for the same concept.
+SHARED_CLASS_NAMES = {
+    "the parts that test one service or guarantee, which campaigns can name as module:Class": (
+        "Auction Bank Causal Counter KeyValue Lock Log Mailbox Queue Register Set Transactions WriteOnce"
+    ),
+    "the same seeded bug in several protocols": (
+        "AcceptedNotPersisted LocalReads MajorityOffByOne NoIdempotence PromiseNotPersisted RetriesAppliedTwice "
+        "SnapshotWithoutClients VersionsByClock"
+    ),
+    "the same bookkeeping in several protocols": "Candidacy PeerState Progress Proposal",
+    "a failed compare-and-set in clients that must each be a single file": "Changed",
+    "a stream of triggered faults, on real and on simulated replicas": "_TriggeredStream",
+}
+
+
+def test_generic_code_has_only_the_known_special_cases() -> None:
+    found = Counter((case.kind, case.path) for case in structure.special_cases())
+    assert dict(found) == SPECIAL_CASES, "declare a trait instead; `python -m tests.support.structure` shows the lines"
+
+
+def test_only_the_known_files_are_long() -> None:
+    assert set(structure.long_files()) == LONG_FILES, (
+        f"split a file of more than {structure.MAX_LINES} lines by its jobs"
+    )
+
+
+def test_classes_share_a_name_only_for_the_same_concept() -> None:
+    assert set(structure.shared_class_names()) == set(" ".join(SHARED_CLASS_NAMES.values()).split())
+
+
+def test_there_is_no_import_cycle() -> None:
+    graph = structure.import_graph()
+    assert set(TopologicalSorter(graph).static_order()) == set(graph)  # raises `CycleError` with the modules of a cycle
+
+
+@pytest.mark.parametrize(
+    ("kind", "source"),
+    [
+        ("model", "from rashomon.harness.checkers.models.queue import Queue\ntype(model) is Queue"),
+        ("model", "model.name == 'write-once'"),
+        ("system", "isinstance(system, DescribedSystem)"),
+        ("system", "is_described(name)"),
+        ("cluster", "spec.cluster in ('local', 'docker')"),
+        ("protocol", "{'raft': ('vote', 'append')}"),
+        ("fault", "('kill', 'wipe')"),
+    ],
+)
+def test_each_kind_of_special_case_is_recognized(kind: str, source: str) -> None:
+    assert [case.kind for case in structure.special_cases_in("harness/checkers/new.py", source)] == [kind]
