@@ -4,7 +4,7 @@ VENV := .venv
 BIN := $(VENV)/bin
 FAST_TIER := -q -n auto --maxprocesses 4 --dist worksteal -m "not slow and not long and not docker"
 
-.PHONY: demo test-fast test test-long coverage test-soundness test-fuzz test-false-alarms test-systems lint bench images clean help
+.PHONY: demo test-fast test test-long coverage update-snapshots test-soundness test-fuzz test-false-alarms test-systems lint bench images clean help
 
 help:  ## this list
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 18
@@ -32,6 +32,9 @@ test-long: $(VENV)/.dev  ## all other tests: long randomized and end-to-end test
 
 coverage: $(VENV)/.dev  ## branch coverage of the unit tests; htmlcov/index.html shows the lines
 	@$(BIN)/pytest $(FAST_TIER) --cov --cov-report term --cov-report html
+
+update-snapshots: $(VENV)/.dev  ## rewrite the messages that tests expect, after a change of wording
+	@scripts/update-snapshots
 
 test-soundness: $(VENV)/.dev  ## the checkers against brute force, at length
 	@RASHOMON_SOUNDNESS=$${RASHOMON_SOUNDNESS:-20000} $(BIN)/pytest -q -s --timeout 7200 tests/history/test_jsonl_readers.py \

@@ -6,6 +6,7 @@ import os
 import re
 import subprocess
 import sys
+import tomllib
 from collections.abc import Iterator
 from importlib import import_module
 from pathlib import Path
@@ -94,11 +95,19 @@ def test_commands_and_their_options_exist(page: Path) -> None:
         assert command in COMMANDS and option in options_of(command), f"rashomon {command} {option}"
 
 
-def test_files_exist_that_the_layout_names() -> None:
-    text = (ROOT / "CONTRIBUTING.md").read_text("utf-8")
-    paths = re.findall(r"`((?:harness|node|faults|tests|docs|campaigns)/[\w/.]*)`", text)
+def test_the_files_exist_that_the_developer_documentation_names() -> None:
+    text = (ROOT / "CONTRIBUTING.md").read_text("utf-8") + (ROOT / "ARCHITECTURE.md").read_text("utf-8")
+    paths = re.findall(r"`(\w+/[\w/.]*)`", text)
     assert len(paths) > 50
-    assert [path for path in paths if not (ROOT / path).exists()] == []
+    assert [path for path in paths if not (ROOT / path).exists() and not (ROOT / "harness" / path).exists()] == []
+
+
+def test_the_diagram_of_the_architecture_has_the_packages_in_the_order_of_the_layers() -> None:
+    listed = re.findall(r"^  (\w+)(?:/|\.py) ", (ROOT / "ARCHITECTURE.md").read_text("utf-8"), re.MULTILINE)
+    layers = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["tool"]["importlinter"]["contracts"][0][
+        "layers"
+    ]
+    assert listed == layers[: layers.index("spec") + 1]
 
 
 def test_nothing_suggests_a_package_of_this_name() -> None:
