@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 import yaml
+from inline_snapshot import snapshot
 
 from rashomon.harness.campaign.expectation import anomalies_of, anomaly_name
 from rashomon.harness.campaign.load import SHIPPED, load_campaign, parse_campaign
@@ -28,6 +29,7 @@ from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.replay import read_spec
 from rashomon.harness.runs.results import RunRecord, write_results
 from rashomon.harness.spec import RunSpec
+from tests.support.snapshots import wording
 
 LOST, STALE, INVARIANT = "lost write", "stale read", "a slot holds one decree"
 
@@ -80,23 +82,23 @@ def test_a_run_and_its_reports(tmp_path: Path, expect: str, found: list[str], co
 @pytest.mark.parametrize(
     ("expect", "sentence"),
     [
-        ("{violation: lost wirte}", "unknown anomaly 'lost wirte': did you mean 'lost write'?"),
-        ("{violation: lost write, tolerate: [stale-read]}", "did you mean 'stale read'?"),
-        ("lost write", "write `expect: {violation: lost write}`"),
-        ("{violation: []}", "`violation` takes the name of an anomaly"),
-        ("{violation: }", "`violation` takes the name of an anomaly"),
-        ("{violation: [[5]]}", "`violation` takes the name of an anomaly"),
-        ("{valid: lost write}", "only a violation has anomalies"),
-        ("{violations: lost write}", "did you mean 'violation'?"),
-        ("{tolerate: lost write}", "`expect` lacks `violation`"),
-        ("[violation]", "write valid, violation or unknown"),
+        ("{violation: lost wirte}", snapshot("unknown anomaly 'lost wirte': did you mean 'lost write'?")),
+        ("{violation: lost write, tolerate: [stale-read]}", snapshot("did you mean 'stale read'?")),
+        ("lost write", snapshot("write `expect: {violation: lost write}`")),
+        ("{violation: []}", snapshot("`violation` takes the name of an anomaly")),
+        ("{violation: }", snapshot("`violation` takes the name of an anomaly")),
+        ("{violation: [[5]]}", snapshot("`violation` takes the name of an anomaly")),
+        ("{valid: lost write}", snapshot("only a violation has anomalies")),
+        ("{violations: lost write}", snapshot("did you mean 'violation'?")),
+        ("{tolerate: lost write}", snapshot("`expect` lacks `violation`")),
+        ("[violation]", snapshot("write valid, violation or unknown")),
     ],
 )
 def test_a_mistake_is_rejected_with_its_line(tmp_path: Path, expect: str, sentence: str) -> None:
     (tmp_path / "bad.yaml").write_text(f"systems: raft\nexpect: {expect}\n")
     with pytest.raises(BadInput, match=r"bad\.yaml:2: ") as error:
         load_campaign(tmp_path / "bad.yaml")
-    assert sentence in str(error.value)
+    assert sentence in wording(str(error.value))
 
 
 def test_a_user_s_checker_chooses_its_own_names(tmp_path: Path) -> None:

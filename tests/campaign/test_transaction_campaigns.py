@@ -6,6 +6,7 @@ import threading
 from pathlib import Path
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.harness.campaign.checks import check_options, make_checkers
 from rashomon.harness.campaign.load import load_campaign
@@ -14,6 +15,7 @@ from rashomon.harness.cli.campaign import run_campaign
 from rashomon.harness.errors import BadInput
 from rashomon.harness.runs.replay import read_spec
 from rashomon.harness.spec import RunSpec
+from tests.support.snapshots import message_contains, wording
 from tests.support.typed_transactions import events
 
 CLIENT = """
@@ -70,24 +72,24 @@ def test_the_system_is_held_to_the_level_at_which_it_runs(
 @pytest.mark.parametrize(
     ("description", "campaign", "demand"),
     [
-        ("", "", "read-committed and no lost write, because neither the campaign nor the system's option"),
-        ("options: {isolation: repeatable read}", "", '"repeatable read", which is taken as read-committed'),
+        ("", "", snapshot("read-committed and no lost write, because neither the campaign nor the system's option")),
+        ("options: {isolation: repeatable read}", "", snapshot('"repeatable read", which is taken as read-committed')),
         (
             "options: {isolation: repeatable read}\nlevels: {repeatable read: snapshot-isolation}",
             "",
-            "which `levels` in its description maps to snapshot-isolation",
+            snapshot("which `levels` in its description maps to snapshot-isolation"),
         ),
         (
             "options: {isolation: serializable}",
             "checks: {options: {isolation: {level: repeatable-read}}}",
-            "because the campaign names that level; repeatable-read is taken as serializable",
+            snapshot("because the campaign names that level; repeatable-read is taken as serializable"),
         ),
     ],
 )
 def test_the_result_says_which_level_was_demanded_and_why(tmp_path, description, campaign, demand) -> None:
     (case,) = load(tmp_path, f"systems: mine.yaml\n{campaign}", description)
     history = [{**event, "time": time} for time, event in enumerate(events("+x1 | x=1"))]
-    assert demand in make_checkers(case)[0].check(history, check_options(case)).sentence
+    assert demand in wording(make_checkers(case)[0].check(history, check_options(case)).sentence)
 
 
 def test_a_campaign_can_demand_another_level(tmp_path: Path) -> None:
@@ -110,47 +112,51 @@ def test_transactions_go_to_the_leader_if_somebody_knows_it(tmp_path: Path) -> N
             "systems: mine.yaml\nworkloads: list-append",
             "",
             CLIENT.replace("transaction", "read"),
-            "Client has read; the workload list-append needs transaction",
+            snapshot("Client has read; the workload list-append needs transaction"),
         ),
         (
             "systems: mine.yaml",
             "",
             CLIENT.replace("self, steps", "self"),
-            "clients call transaction(steps), but it is defined as transaction(self)",
+            snapshot("clients call transaction(steps), but it is defined as transaction(self)"),
         ),
         (
             "systems: quorum\nworkloads: bank",
             "",
             CLIENT,
-            "quorum can't replicate 'transactions', only 'kv'",
+            snapshot("quorum can't replicate 'transactions', only 'kv'"),
         ),
         (
             "systems: mine.yaml\nchecks: {options: {isolation: {level: serialisable}}}",
             "",
             CLIENT,
-            "campaign.yaml:2: checker 'isolation', unknown isolation level 'serialisable': did you mean 'serializable'?",
+            snapshot(
+                "campaign.yaml:2: checker 'isolation', unknown isolation level 'serialisable': did you mean 'serializable'?"
+            ),
         ),
         (
             "systems: mine.yaml\nchecks: {options: {isolation: {levle: serializable}}}",
             "",
             CLIENT,
-            "unknown option of checker 'isolation': 'levle': did you mean 'level'?",
+            snapshot("unknown option of checker 'isolation': 'levle': did you mean 'level'?"),
         ),
-        ("systems: mine.yaml\nchecks: {options: {isolatoin: {}}}", "", CLIENT, "did you mean 'isolation'?"),
+        ("systems: mine.yaml\nchecks: {options: {isolatoin: {}}}", "", CLIENT, snapshot("did you mean 'isolation'?")),
         (
             "systems: mine.yaml\nchecks: {options: {faults: {level: causal}}}",
             "",
             CLIENT,
-            "checker 'faults' takes no options: remove 'level'",
+            snapshot("checker 'faults' takes no options: remove 'level'"),
         ),
         (
             "systems: mine.yaml\nscenario: {operations: [{at_seconds: 0, process: 0, replica: n1, f: transaction, key: '', "
             "value: [[r, x, null], [pop, x, null]]}]}",
             "",
             CLIENT,
-            'campaign.yaml:2: ["pop", "x", null] is no step of a transaction: write [r, x, null], [w, x, 1] or [append, x, 1]',
+            snapshot(
+                'campaign.yaml:2: ["pop", "x", null] is no step of a transaction: write [r, x, null], [w, x, 1] or [append, x, 1]'
+            ),
         ),
-        ("systems: mine.yaml", "levels: {serializable: best}", CLIENT, "unknown isolation level 'best'"),
+        ("systems: mine.yaml", "levels: {serializable: best}", CLIENT, snapshot("unknown isolation level 'best'")),
     ],
 )
 def test_what_can_not_work_is_refused_in_a_sentence(
@@ -158,12 +164,12 @@ def test_what_can_not_work_is_refused_in_a_sentence(
 ) -> None:
     with pytest.raises(BadInput) as error:
         load(tmp_path, campaign, description, client)
-    assert sentence in str(error.value)
+    assert sentence in wording(str(error.value))
 
 
 def test_a_missing_package_is_named_before_anything_starts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     cases = load(tmp_path, "systems: mine.yaml\ncluster: local")
     monkeypatch.setattr("rashomon.harness.checkers.isolation.checker.find_spec", lambda name: None)
-    with pytest.raises(BadInput, match="pip install scipy python-sat"):
+    with pytest.raises(BadInput, check=message_contains(snapshot("pip install scipy python-sat"))):
         run_campaign(cases, tmp_path / "results", threading.Event())
     assert not (tmp_path / "results").exists()

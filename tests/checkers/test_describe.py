@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from inline_snapshot import snapshot
+
 from rashomon.harness.checkers.describe import replace_whole_seconds, round_times, seconds
 
 
 def test_whole_seconds_are_found_again_in_any_wording() -> None:
     sentence = round_times(f'{seconds(3 * 10**9)}, "took 2.0 s" ({seconds(12 * 10**9)}) {seconds(1_500_000_000)}')
-    assert replace_whole_seconds(sentence, "event {}".format) == 'event 3, "took 2.0 s" (event 12) 1.500 s'
+    assert replace_whole_seconds(sentence, "event {}".format) == snapshot('event 3, "took 2.0 s" (event 12) 1.500 s')

@@ -6,6 +6,7 @@ import random
 import statistics
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.harness.checkers.checker import Limits
 from rashomon.harness.checkers.limits import Budget
@@ -15,6 +16,7 @@ from rashomon.harness.checkers.models.register import fast as near_linear
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations, set_positions_by_time
 from tests.support.brute import linearizable, linearizable_register_history, make_invalid, operation
+from tests.support.snapshots import wording
 
 MODEL = Register()
 
@@ -58,8 +60,10 @@ def test_stale_read() -> None:
     )
     assert finding.anomaly == "stale read"
     assert finding.sentence == (
-        "p7 began to read at 12.410 s and got 17 (n7), but p2's write of 18 (n2) had been acknowledged at 11.900 s and was "
-        "read by p4 (n4) by 12.020 s, and 17 was older (p1's write of 17 (n1) was acknowledged at 1.500 s)"
+        snapshot(
+            "p7 began to read at 12.410 s and got 17 (n7), but p2's write of 18 (n2) had been acknowledged at 11.900 s and was "
+            "read by p4 (n4) by 12.020 s, and 17 was older (p1's write of 17 (n1) was acknowledged at 1.500 s)"
+        )
     )
     assert processes(finding) == [1, 2, 7]
     assert finding.prefix_end == 12_500_000_000
@@ -86,8 +90,10 @@ def test_lost_write() -> None:
     )
     assert finding.anomaly == "lost write"
     assert finding.sentence == (
-        "p3 began to read at 5.000 s and got 17 (n3), but p2's write of 18 (n2) had been acknowledged at 4.000 s, "
-        "and 17 was older (p1's write of 17 (n1) was acknowledged at 2.000 s); 18 was never seen by anybody"
+        snapshot(
+            "p3 began to read at 5.000 s and got 17 (n3), but p2's write of 18 (n2) had been acknowledged at 4.000 s, "
+            "and 17 was older (p1's write of 17 (n1) was acknowledged at 2.000 s); 18 was never seen by anybody"
+        )
     )
 
 
@@ -100,13 +106,13 @@ def test_lost_write_that_was_seen_before() -> None:
         at(5, "read", None, 17, 9, 10),
     )
     assert finding.anomaly == "lost write"
-    assert finding.sentence.endswith("; 18 was never seen again")
+    assert wording(finding.sentence).endswith(snapshot("; 18 was never seen again"))
 
 
 def test_value_from_nowhere() -> None:
     finding = only_finding(at(1, "write", 17, None, 1, 2), at(2, "read", None, 99, 3, 4))
-    assert finding.anomaly == "value from nowhere"
-    assert finding.sentence == "p2 read 99 (n2) by 4.000 s, but nobody ever wrote 99"
+    assert finding.anomaly == snapshot("value from nowhere")
+    assert finding.sentence == snapshot("p2 read 99 (n2) by 4.000 s, but nobody ever wrote 99")
     assert processes(finding) == [2]
 
 
@@ -120,24 +126,26 @@ def test_a_write_that_failed_must_not_be_seen() -> None:
     refused = at(1, "write", 99, None, 1, 2)
     refused.type = "fail"
     finding = only_finding(at(2, "read", None, 99, 3, 4), failed=[refused])
-    assert finding.anomaly == "failed write seen"
-    assert "p1's write of 99 (n1) had been answered with a failure" in finding.sentence
+    assert finding.anomaly == snapshot("failed write seen")
+    assert snapshot("p1's write of 99 (n1) had been answered with a failure") in wording(finding.sentence)
 
 
 def test_value_from_the_future() -> None:
     finding = only_finding(at(1, "read", None, 5, 1, 2), at(2, "write", 5, None, 3, 4))
-    assert finding.anomaly == "value from the future"
-    assert finding.sentence == "p1 read 5 (n1) by 2.000 s, but p2's write of 5 (n2) began only at 3.000 s"
+    assert finding.anomaly == snapshot("value from the future")
+    assert finding.sentence == snapshot("p1 read 5 (n1) by 2.000 s, but p2's write of 5 (n2) began only at 3.000 s")
 
 
 def test_two_cas_from_one_value() -> None:
     finding = only_finding(
         at(1, "write", 5, None, 1, 2), at(2, "cas", [5, 6], True, 3, 5), at(3, "cas", [5, 7], True, 4, 6)
     )
-    assert finding.anomaly == "two CAS from one value"
+    assert finding.anomaly == snapshot("two CAS from one value")
     assert finding.sentence == (
-        "p2's cas 5 -> 6 (n2) succeeded at 5.000 s, and p3's cas 5 -> 7 (n3) succeeded at 6.000 s: both came right after "
-        "5, which was there only once"
+        snapshot(
+            "p2's cas 5 -> 6 (n2) succeeded at 5.000 s, and p3's cas 5 -> 7 (n3) succeeded at 6.000 s: both came right after "
+            "5, which was there only once"
+        )
     )
 
 
@@ -145,17 +153,17 @@ def test_two_cas_from_one_value_of_unknown_outcome() -> None:
     finding = only_finding(
         at(1, "cas", [None, 6], None, 1, None), at(2, "cas", [None, 7], True, 1, 2), at(3, "read", None, 6, 3, 4)
     )
-    assert finding.anomaly == "two CAS from one value"
-    assert "p1's cas null -> 6 (n1) succeeded, for p3 read 6 (n3) by 4.000 s" in finding.sentence
+    assert finding.anomaly == snapshot("two CAS from one value")
+    assert snapshot("p1's cas null -> 6 (n1) succeeded, for p3 read 6 (n3) by 4.000 s") in wording(finding.sentence)
 
 
 def test_cas_on_a_stale_value() -> None:
     finding = only_finding(
         at(1, "write", 5, None, 1, 2), at(2, "write", 6, None, 3, 4), at(3, "cas", [5, 7], True, 5, 6)
     )
-    assert finding.anomaly == "cas on a stale value"
-    assert finding.sentence.startswith(
-        "p3 began its cas 5 -> 7 at 5.000 s (n3), and it was carried out, but p2's write of 6 (n2)"
+    assert finding.anomaly == snapshot("cas on a stale value")
+    assert wording(finding.sentence).startswith(
+        snapshot("p3 began its cas 5 -> 7 at 5.000 s (n3), and it was carried out, but p2's write of 6 (n2)")
     )
 
 
@@ -169,15 +177,17 @@ def test_the_second_violation_of_a_chain_is_proved_without_the_first() -> None:
         at(2, "cas", [2, 5], True, 8, 9),
     ]
     found = [(one.anomaly, len(one.operations)) for one in judge(set_positions_by_time(history)).findings]
-    assert found == [("cas on a stale value", 3), ("cas on a stale value", 4)]
+    assert found == [(snapshot("cas on a stale value"), 3), (snapshot("cas on a stale value"), 4)]
 
 
 def test_cas_refused_wrongly() -> None:
     finding = only_finding(at(1, "write", 5, None, 1, 2), at(2, "cas", [5, 6], False, 3, 4))
-    assert finding.anomaly == "cas refused wrongly"
+    assert finding.anomaly == snapshot("cas refused wrongly")
     assert finding.sentence == (
-        "p2's cas 5 -> 6 (n2) was refused, but 5 had been put there by p1's write of 5 (n1), and no other value can have "
-        "been there between 3.000 s and 4.000 s"
+        snapshot(
+            "p2's cas 5 -> 6 (n2) was refused, but 5 had been put there by p1's write of 5 (n1), and no other value can have "
+            "been there between 3.000 s and 4.000 s"
+        )
     )
     assert processes(finding) == [1, 2]
 
@@ -192,14 +202,16 @@ def test_order_reversed() -> None:
     )
     assert finding.anomaly == "order reversed"
     assert finding.sentence == (
-        "p3 read 6 (n3) by 5.000 s and p4 read 5 (n4) after 6.000 s, but p3 read 5 (n3) by 3.000 s and p3 read 6 (n3) "
-        "after 4.000 s: 5 and 6 can't each have come first"
+        snapshot(
+            "p3 read 6 (n3) by 5.000 s and p4 read 5 (n4) after 6.000 s, but p3 read 5 (n3) by 3.000 s and p3 read 6 (n3) "
+            "after 4.000 s: 5 and 6 can't each have come first"
+        )
     )
 
 
 def test_cas_in_a_circle() -> None:
     finding = only_finding(at(1, "cas", [5, 6], True, 1, 5), at(2, "cas", [6, 5], True, 1, 5))
-    assert finding.anomaly == "cas in a circle"
+    assert finding.anomaly == snapshot("cas in a circle")
 
 
 def test_a_value_that_came_from_an_overwritten_one() -> None:
@@ -207,7 +219,7 @@ def test_a_value_that_came_from_an_overwritten_one() -> None:
         at(1, "cas", [None, 2], True, 1, 4), at(2, "write", 3, None, 2, 5), at(3, "read", None, 2, 6, 7)
     )
     assert finding.anomaly == "stale read"
-    assert "2 came in the place of null, which was older" in finding.sentence
+    assert snapshot("2 came in the place of null, which was older") in wording(finding.sentence)
 
 
 def test_every_key_that_fails_has_a_finding_and_there_are_not_too_many() -> None:
@@ -268,6 +280,6 @@ def test_a_failed_assertion_shows_the_operations_as_bars() -> None:
     with pytest.raises(AssertionError) as raised:
         judge(set_positions_by_time(history)).assert_valid()
     sentence, *bars = str(raised.value).splitlines()
-    assert sentence.startswith("stale read: p3 began to read at 5.000 s")
+    assert wording(sentence).startswith(snapshot("stale read: p3 began to read at 5.000 s"))
     assert [bar.split("|")[0].strip() for bar in bars] == ["p1 write x 17", "p2 write x 18", "p3 read x -> 17"]
     assert all("|-----|" in bar for bar in bars)

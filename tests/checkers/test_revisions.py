@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import random
-import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from pathlib import Path
@@ -11,6 +10,7 @@ from typing import Any
 
 import pytest
 from click.testing import CliRunner
+from inline_snapshot import snapshot
 
 from rashomon import check
 from rashomon.harness.checkers.checker import Limits
@@ -28,6 +28,7 @@ from rashomon.node.machines.kv import json_equal
 from tests.support import ROOT
 from tests.support.brute import linearizable, operation
 from tests.support.revision_store import VIOLATIONS, Store, long_store_history, with_gap
+from tests.support.snapshots import matches, wording
 from tests.support.soundness import history_count, report
 
 KEYS = ["a", "b", "c"]
@@ -203,9 +204,9 @@ def test_long_histories_are_decided_without_a_search(crashed: float) -> None:
 @pytest.mark.parametrize(
     ("violation", "anomaly"),
     [
-        ("old revision", "revision went back"),
+        ("old revision", snapshot("revision went back")),
         ("wrong value", "value changed"),
-        ("wrong transaction", "cas on a stale value"),
+        ("wrong transaction", snapshot("cas on a stale value")),
         ("gap", "revision missing"),
     ],
 )
@@ -221,9 +222,9 @@ def test_a_single_missing_revision_is_found_if_no_unknown_change_fits() -> None:
     history = with_gap(long_store_history(1000, 25, 0.01), missing=1)
     assert any(one.type == "info" and one.f in ("put", "delete", "txn") for one in history)
     (finding,) = Linearizable().check_record(PairedOperations(history), Revisions(), Limits()).findings
-    assert finding.sentence.startswith("nobody can have made the 2 missing revisions up to 417, as these"), (
-        finding.sentence
-    )
+    assert wording(finding.sentence).startswith(
+        snapshot("nobody can have made the 2 missing revisions up to 417, as these")
+    ), finding.sentence
 
 
 def test_a_gap_is_no_violation_if_revisions_may_jump() -> None:
@@ -267,42 +268,45 @@ PUT, PUT_AGAIN = ("put", "a", 5, 2), ("put", "a", 6, 3)
     [
         (
             [("put", "a", 5, 3)],
-            "revision missing: p0 put a = 5 at revision 3 by 1.000 s, but nobody can have made revision 2",
+            snapshot("revision missing: p0 put a = 5 at revision 3 by 1.000 s, but nobody can have made revision 2"),
         ),
         (
             [PUT, ("get", "a", None, [None, 0, 1])],
-            "revision went back: p0 put a = 5 at revision 2 by 1.000 s, but later, called at",
+            snapshot("revision went back: p0 put a = 5 at revision 2 by 1.000 s, but later, called at"),
         ),
         (
             [PUT, ("put", "b", 6, 2)],
-            "revision given twice: p0 put a = 5 at revision 2 (0.000 s to 1.000 s), and p1 put b = 6 at",
+            snapshot("revision given twice: p0 put a = 5 at revision 2 (0.000 s to 1.000 s), and p1 put b = 6 at"),
         ),
         (
             [PUT, ("get", "a", None, [7, 2, 2])],
-            "value from nowhere: p0 put a = 5 at revision 2 (0.000 s to 1.000 s), but p1 read a = 7",
+            snapshot("value from nowhere: p0 put a = 5 at revision 2 (0.000 s to 1.000 s), but p1 read a = 7"),
         ),
         (
             [PUT, PUT_AGAIN, ("get", "a", None, [5, 3, 3])],
-            "value changed: p1 put a = 6 at revision 3 (2.000 s to 3.000 s), but p2 read",
+            snapshot("value changed: p1 put a = 6 at revision 3 (2.000 s to 3.000 s), but p2 read"),
         ),
         (
             [PUT, PUT_AGAIN, ("get", "a", None, [5, 2, 3])],
-            "lost write: p1 put a = 6 at revision 3 (2.000 s to 3.000 s), but p2 read a",
+            snapshot("lost write: p1 put a = 6 at revision 3 (2.000 s to 3.000 s), but p2 read a"),
         ),
         (
             [PUT, ("range", "a", None, [{}, 2])],
-            "lost write: p0 put a = 5 at revision 2 (0.000 s to 1.000 s), but p1 read a = nothing",
+            snapshot("lost write: p0 put a = 5 at revision 2 (0.000 s to 1.000 s), but p1 read a = nothing"),
         ),
-        ([PUT, ("delete", "a", None, [False, 2])], "p1 found nothing to delete as a at revision 2"),
-        ([PUT, PUT_AGAIN, ("txn", "a", [2, "delete"], [True, 4])], "cas on a stale value: p1 put a = 6 at revision 3"),
+        ([PUT, ("delete", "a", None, [False, 2])], snapshot("p1 found nothing to delete as a at revision 2")),
+        (
+            [PUT, PUT_AGAIN, ("txn", "a", [2, "delete"], [True, 4])],
+            snapshot("cas on a stale value: p1 put a = 6 at revision 3"),
+        ),
         (
             [PUT, ("txn", "a", [2, "put", 6], [False, 5, 2, 2])],
-            "p1 expected revision 2 of a, and found 5 of revision 2",
+            snapshot("p1 expected revision 2 of a, and found 5 of revision 2"),
         ),
     ],
 )
 def test_findings_say_what_is_wrong(operations: list[tuple[str, str, Any, Any]], sentence: str) -> None:
-    assert sentence in told(*operations)
+    assert sentence in wording(told(*operations))
 
 
 def test_tuples_are_arrays() -> None:
@@ -318,22 +322,22 @@ def test_tuples_are_arrays() -> None:
 @pytest.mark.parametrize(
     ("wrong", "said"),
     [
-        (("put", None, 2), "null can't be put"),
-        (("put", 5, None), "a put returns the revision of the store"),
-        (("get", None, 5), r"a get returns \[value, revision of its last change"),
-        (("get", "a", [None, 0, 1]), "a get has no value of its own"),
-        (("range", 5, [{}, 1]), "the value of a range is the first key that doesn't belong to it"),
+        (("put", None, 2), snapshot("null can't be put")),
+        (("put", 5, None), snapshot("a put returns the revision of the store")),
+        (("get", None, 5), snapshot(r"a get returns \[value, revision of its last change")),
+        (("get", "a", [None, 0, 1]), snapshot("a get has no value of its own")),
+        (("range", 5, [{}, 1]), snapshot("the value of a range is the first key that doesn't belong to it")),
         (("range", None, [["a"], 1]), "a range returns"),
         (("delete", None, 2), "a delete returns"),
         (("txn", [2, 5], [True, 2]), "a txn takes"),
         (("txn", [2, "put", 5], [False, 2]), "a txn returns"),
-        (("cas", [1, 2], True), "has no function 'cas'"),
+        (("cas", [1, 2], True), snapshot("has no function 'cas'")),
     ],
 )
 def test_what_the_model_does_not_know_is_told(wrong: tuple[str, Any, Any], said: str) -> None:
     f, value, result = wrong
     problem = Revisions().problem(operation(0, f, value, result, 0, 1))
-    assert problem is not None and re.search(said, problem), problem
+    assert problem is not None and matches(said, problem), problem
 
 
 def test_the_command_takes_stores_whose_revisions_jump(tmp_path: Path) -> None:

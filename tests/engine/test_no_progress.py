@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import signal
 import socket
 import threading
@@ -12,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.faults.cluster import CLIENT, Condition, Link, Mode
 from rashomon.faults.toxiproxy import ProxyAddress, ToxiproxyNetwork
@@ -26,6 +26,7 @@ from tests.support.dictionary import Dictionary
 from tests.support.fake_service import FakeClusterWithService
 from tests.support.ports import free_port
 from tests.support.proxy import ProxyProcess
+from tests.support.snapshots import matches, wording
 from tests.support.specs import spec_of
 
 CLIENT_SECONDS = 1.0  # a machine that is busy with other tests delays threads by some 100 ms
@@ -64,9 +65,11 @@ def verdict_of_stored_run(folder: Path) -> str:
 def test_a_service_that_hangs_on_a_quick_machine_is_a_violation(tmp_path: Path) -> None:
     results = run_that_hangs(tmp_path, lambda cluster: None)
     assert results["verdict"] == "violation"
-    assert results["reason"].startswith("No operation succeeded within 1.5 s after everything was healed; each of ")
-    assert "ended with: no answer within 1 s; the harness's own pings took" in results["reason"]
-    assert "what was acknowledged can't be read: 0 of " in results["reason"]
+    assert wording(results["reason"]).startswith(
+        snapshot("No operation succeeded within 1.5 s after everything was healed; each of ")
+    )
+    assert snapshot("ended with: no answer within 1 s; the harness's own pings took") in wording(results["reason"])
+    assert snapshot("what was acknowledged can't be read: 0 of ") in wording(results["reason"])
     assert verdict_of_stored_run(tmp_path) == "violation"
 
 
@@ -88,9 +91,11 @@ def test_a_standstill_on_a_machine_that_was_measured_to_be_too_slow_is_unknown(t
 
     results = run_that_hangs(tmp_path, slow_down)
     assert results["verdict"] == "unknown"
-    assert re.search(
-        r"which proves nothing: a ping that only the harness itself had to answer took \d\.\d s, and clients wait 1 s: "
-        "use a quieter machine, or raise `clients.timeout_seconds`",
+    assert matches(
+        snapshot(
+            r"which proves nothing: a ping that only the harness itself had to answer took \d\.\d s, and clients wait 1 s: "
+            "use a quieter machine, or raise `clients.timeout_seconds`"
+        ),
         results["reason"],
     )
     assert verdict_of_stored_run(tmp_path) == "unknown"
@@ -103,7 +108,7 @@ def test_a_standstill_behind_a_link_that_lets_nothing_through_is_unknown(tmp_pat
 
     results = run_that_hangs(tmp_path, refuse)
     assert results["verdict"] == "unknown"
-    assert "the healed link client->n2 let no ping through (refused)" in results["reason"]
+    assert snapshot("the healed link client->n2 let no ping through (refused)") in wording(results["reason"])
 
 
 class NeverReady(FakeClusterWithService):
@@ -124,9 +129,9 @@ def test_replicas_that_run_after_a_kill_and_cannot_be_used_have_no_excuse(
     kill = {"fault": "kill", "options": {"target": "all"}, "for_seconds": 5.0}
     nemesis = {"name": "kill", "streams": [{"choices": [kill], "at_seconds": [0.1]}]}
     results = run_that_hangs(tmp_path, lambda cluster: None, NeverReady, nemesis=nemesis, duration_seconds=2.0)
-    assert "cleared by force: kill 1" in (tmp_path / "history.jsonl").read_text()
+    assert snapshot("cleared by force: kill 1") in wording((tmp_path / "history.jsonl").read_text())
     assert results["verdict"] == "violation"
-    assert "No operation succeeded within 1.5 s after everything was healed" in results["reason"]
+    assert snapshot("No operation succeeded within 1.5 s after everything was healed") in wording(results["reason"])
 
 
 @pytest.mark.slow

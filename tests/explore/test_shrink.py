@@ -15,6 +15,7 @@ from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
+from inline_snapshot import snapshot
 from rich.console import Console
 
 from rashomon.harness.cli import terminal
@@ -50,6 +51,7 @@ from rashomon.node.protocol import Protocol
 from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.protocols.multi_paxos import MultiPaxos
 from tests.simulator.test_simulation import Sulks, spec_of_alone
+from tests.support.snapshots import matches, message_contains, message_matches, wording
 
 MOST_ATTEMPTS = 400
 
@@ -297,25 +299,25 @@ def test_a_narrative_says_which_replica_did_what() -> None:
         {"what": "pause"},
     )
     assert lines == [
-        "n1 -> n2 n3: accept: slot 7 is p3's write k 17 (ballot 3.1); lost on the way to n3",
-        "n1 -> n3 n2: prepare ballot 3.1; 732 ms late at n3; again at n2 20 ms later",
+        snapshot("n1 -> n2 n3: accept: slot 7 is p3's write k 17 (ballot 3.1); lost on the way to n3"),
+        snapshot("n1 -> n3 n2: prepare ballot 3.1; 732 ms late at n3; again at n2 20 ms later"),
         "n1 is paused",
     ]
 
 
 def test_only_the_first_answer_to_a_request_is_shown() -> None:
     answer = {"what": "reply", "client": "p0", "sequence": 0, "outcome": {"type": "ok", "result": None}}
-    assert narrative(ASK, answer, answer) == ["p0 asks n1: read k", "n1 answers p0's read k: ok, null"]
+    assert narrative(ASK, answer, answer) == ["p0 asks n1: read k", snapshot("n1 answers p0's read k: ok, null")]
 
 
 def test_replicas_that_persist_the_same_record_share_a_line() -> None:
     writes = [
         {"what": "append", "replica": name, "record": {"type": "promise", "ballot": [3, 1]}} for name in ("n2", "n3")
     ]
-    assert narrative(*writes, ASK) == ["n2 n3 persist: promise ballot 3.1", "p0 asks n1: read k"]
+    assert narrative(*writes, ASK) == [snapshot("n2 n3 persist: promise ballot 3.1"), "p0 asks n1: read k"]
     assert narrative(writes[0], ASK, writes[1])[::2] == [
-        "n2 persists: promise ballot 3.1",
-        "n3 persists: promise ballot 3.1",
+        snapshot("n2 persists: promise ballot 3.1"),
+        snapshot("n3 persists: promise ballot 3.1"),
     ]
 
 
@@ -396,14 +398,14 @@ def long_run(seconds: float) -> RunSpec:
 def test_a_simulation_ends_in_the_middle_when_the_user_interrupts(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(shrink_module, "EXTRA_SECONDS", 0.0)
     asked = itertools.count()
-    with pytest.raises(KeyboardInterrupt, match="before a smaller run"):
+    with pytest.raises(KeyboardInterrupt, check=message_contains(snapshot("before a smaller run"))):
         shrink(long_run(36_000), FindingKind("linearizable", "lost write"), cancelled=lambda: next(asked) > 3)
 
 
 @pytest.mark.slow
 def test_a_simulation_ends_in_the_middle_when_the_time_is_up(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(shrink_module, "EXTRA_SECONDS", 0.0)
-    with pytest.raises(RunFailed, match=r"the time was up before .*: raise --time-limit"):
+    with pytest.raises(RunFailed, check=message_matches(snapshot(r"the time was up before .*: raise --time-limit"))):
         shrink(long_run(36_000), FindingKind("linearizable", "purple"), limit_seconds=1.0)
 
 
@@ -447,7 +449,9 @@ def test_only_the_beginning_of_a_long_run_is_simulated(tmp_path: Path, monkeypat
     command = ["shrink", str(tmp_path / "run"), "--results", str(tmp_path), "--time-limit", "2", "--kind", kind.anomaly]
     outcome = CliRunner().invoke(main, command)
     assert outcome.exit_code == 0, outcome.output
-    assert "of its 56,692 operations, those after the first such finding are left out" in outcome.output
+    assert snapshot("of its 56,692 operations, those after the first such finding are left out") in wording(
+        outcome.output
+    )
     assert ends[0] is not None and ends[0] < drawn.duration_seconds * 1e9
 
 
@@ -462,8 +466,8 @@ def test_the_first_sigterm_ends_the_command_and_it_shows_its_progress_until_then
     outcome = CliRunner().invoke(main, ["shrink", str(tmp_path), "--results", str(tmp_path), "--time-limit", "3600"])
     signals.join()
     assert outcome.exit_code == 130, outcome.output
-    assert re.search(r"simulating the run, \d+ of 3600 s", outcome.output), outcome.output
-    assert "interrupted before the run was simulated" in outcome.output
+    assert matches(snapshot(r"simulating the run, \d+ of 3600 s"), outcome.output), outcome.output
+    assert snapshot("interrupted before the run was simulated") in wording(outcome.output)
 
 
 @pytest.mark.slow
@@ -479,7 +483,7 @@ def test_what_an_interrupted_search_has_found_is_saved_whole(tmp_path: Path, mon
 
     monkeypatch.setattr(Shrinker, "_try", interrupted)
     outcome = CliRunner().invoke(main, ["shrink", str(tmp_path / "run"), "--results", str(tmp_path)])
-    assert outcome.exit_code == 130 and "tried; ended early" in outcome.output, outcome.output
+    assert outcome.exit_code == 130 and snapshot("tried; ended early") in wording(outcome.output), outcome.output
     (shrunk,) = tmp_path.glob("test/*-shrunk")
     assert kind.anomaly in (shrunk / "results.json").read_text("utf-8")
 
@@ -509,11 +513,11 @@ def test_the_command_prints_the_narrative_and_saves_a_run_that_can_be_replayed(t
 @pytest.mark.parametrize(
     ("changes", "arguments", "said"),
     [
-        ({"cluster": "local"}, [], "only simulated runs can be shrunk"),
+        ({"cluster": "local"}, [], snapshot("only simulated runs can be shrunk")),
         (
             {"nemesis": NemesisSpec(), "simulation": SimulationSpec(), "duration_seconds": 1.0},
             [],
-            "the run has no finding",
+            snapshot("the run has no finding"),
         ),
     ],
 )
@@ -524,7 +528,7 @@ def test_the_command_says_in_a_sentence_why_a_run_can_not_be_shrunk(
     folder.mkdir()
     spec(1, **changes).save(folder / "run.yaml")
     outcome = CliRunner().invoke(main, ["shrink", str(folder), *arguments])
-    assert outcome.exit_code == 3 and said in outcome.output
+    assert outcome.exit_code == 3 and said in wording(outcome.output)
 
 
 @pytest.mark.parametrize(

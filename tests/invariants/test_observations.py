@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.harness.invariants.observations import InvariantChecker, InvariantViolation
 from rashomon.node.observations import (
@@ -15,6 +16,7 @@ from rashomon.node.observations import (
     Observation,
 )
 from rashomon.node.protocol import Request
+from tests.support.snapshots import wording
 
 LAW = "an invariant"
 
@@ -73,21 +75,21 @@ def test_a_value_that_never_decreases_survives_a_kill() -> None:
     checker.killed("n1")
     assert not checker.violations
     tell(checker, ("n1", NeverDecreases(LAW, (3, 1), "ballot")))
-    assert sentences(checker) == ["n1 goes back from ballot 3.2 to ballot 3.1"]
+    assert sentences(checker) == [snapshot("n1 goes back from ballot 3.2 to ballot 3.1")]
 
 
 def test_a_token_belongs_to_one_replica() -> None:
     checker = tell(InvariantChecker(), ("n1", Exclusive(LAW, "ballot 3")), ("n1", Exclusive(LAW, "ballot 3")))
     assert not checker.violations
     tell(checker, ("n2", Exclusive(LAW, "ballot 3")))
-    assert sentences(checker) == ["ballot 3: n1 and n2 both use it"]
+    assert sentences(checker) == [snapshot("ballot 3: n1 and n2 both use it")]
 
 
 def test_a_token_belongs_to_one_incarnation_of_a_replica() -> None:
     checker = tell(InvariantChecker(), ("n1", Exclusive(LAW, "ballot 3")))
     checker.killed("n1")
     tell(checker, ("n1", Exclusive(LAW, "ballot 3")))
-    assert sentences(checker) == ["ballot 3: n1 uses it, and has used it before it was restarted"]
+    assert sentences(checker) == [snapshot("ballot 3: n1 uses it, and has used it before it was restarted")]
 
 
 def test_a_new_leader_knows_all_requests_acknowledged_before_its_candidacy() -> None:
@@ -100,8 +102,10 @@ def test_a_new_leader_knows_all_requests_acknowledged_before_its_candidacy() -> 
     assert not checker.violations
     tell(checker, ("n2", BecomesLeader(LAW, "ballot 3", {"c": 3})))
     assert sentences(checker) == [
-        "n2 leads with ballot 3 and has lost request 4 of c, which n1 had acknowledged: "
-        "the last request that it knows is 3"
+        snapshot(
+            "n2 leads with ballot 3 and has lost request 4 of c, which n1 had acknowledged: "
+            "the last request that it knows is 3"
+        )
     ]
 
 
@@ -109,14 +113,14 @@ def test_a_new_leader_knows_all_clients() -> None:
     checker = InvariantChecker()
     acknowledge(checker, "n1", "c", 4)
     tell(checker, ("n2", Exclusive(LAW, "ballot 3")), ("n2", BecomesLeader(LAW, "ballot 3", {})))
-    assert sentences(checker)[0].endswith("it knows no request of this client")
+    assert wording(sentences(checker)[0]).endswith(snapshot("it knows no request of this client"))
 
 
 @pytest.mark.parametrize("first", ["the belief", "the other's word"])
 def test_a_wrong_failure_detector_ends_the_invariants_that_rely_on_it(first: str) -> None:
     told: list[tuple[str, Observation]] = [("n1", IsMember(True)), ("n1", Excludes(("n2",))), ("n2", IsMember(True))]
     checker = tell(InvariantChecker(), *(told if first == "the belief" else reversed(told)))
-    assert checker.detector_wrong == "n1 believes at 0.000 s that n2 is dead; it isn't"
+    assert checker.detector_wrong == snapshot("n1 believes at 0.000 s that n2 is dead; it isn't")
     acknowledge(checker, "n1", "c", 4)
     tell(checker, ("n2", Exclusive(LAW, "reign")), ("n2", BecomesLeader(LAW, "reign", {}, assumes_detector=True)))
     assert not checker.violations
@@ -147,4 +151,4 @@ def test_after_a_lost_disk_no_invariant_is_checked() -> None:
     checker = tell(InvariantChecker(), ("n1", NeverDecreases(LAW, 3)))
     checker.wiped(2_500_000_000, "n1")
     tell(checker, ("n1", NeverDecreases(LAW, 1)))
-    assert not checker.violations and checker.void_reason == "n1 lost its disk at 2.500 s"
+    assert not checker.violations and checker.void_reason == snapshot("n1 lost its disk at 2.500 s")

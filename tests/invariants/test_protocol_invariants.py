@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from typing import Any
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.harness.invariants.monitor import InvariantMonitor
 from rashomon.harness.invariants.observations import InvariantChecker
@@ -21,6 +22,7 @@ from rashomon.node.protocols.causal import Causal
 from rashomon.node.protocols.leased_primary import LeasedPrimary
 from rashomon.node.protocols.multi_paxos import MultiPaxos
 from rashomon.node.protocols.raft import Raft
+from tests.support.snapshots import wording
 
 
 def write(value: int, key: str = "x") -> dict[str, Any]:
@@ -100,8 +102,8 @@ def test_a_decree_is_proposed_only_if_no_other_can_be_chosen() -> None:
     assert not cluster.send("n3", "n2", "accept", ballot=(2, 3), entries=[[1, B]], commit=0).violated
     cluster = accept(multi_paxos(), "n1 n2", 1, A).append("n2 n3", type="promise", ballot=(2, 3))
     cluster.send("n3", "n2", "accept", ballot=(2, 3), entries=[[1, B]], commit=0)
-    assert (
-        "may be chosen" in cluster.violated["a decree is proposed only if no other can be chosen under a lower ballot"]
+    assert snapshot("may be chosen") in wording(
+        cluster.violated["a decree is proposed only if no other can be chosen under a lower ballot"]
     )
 
 
@@ -115,17 +117,17 @@ def test_the_promise_of_a_replica_that_was_replaced_still_counts() -> None:
 def test_a_leader_needs_the_promises_of_a_majority() -> None:
     cluster = multi_paxos().append("n3", type="promise", ballot=(2, 3))
     cluster.send("n3", "n2", "accept", ballot=(2, 3), entries=[[1, B]], commit=0)
-    assert "which only n3 has promised" in next(iter(cluster.violated.values()))
+    assert snapshot("which only n3 has promised") in wording(next(iter(cluster.violated.values())))
 
 
 def test_a_promise_never_goes_back_not_even_by_a_snapshot() -> None:
     cluster = multi_paxos(ballot=(5, 1))
     assert cluster.append("n2", type="promise", ballot=(4, 2)).violated == {
-        "a promise never goes back": "n2 goes back from ballot 5.1 to ballot 4.2"
+        "a promise never goes back": snapshot("n2 goes back from ballot 5.1 to ballot 4.2")
     }
     cluster = multi_paxos(ballot=(5, 1))
     cluster.compact("n2", {"type": "snapshot", "applied": 0, "machine": {}, "clients": {}})
-    assert "replaces its journal" in cluster.violated["a promise never goes back"]
+    assert snapshot("replaces its journal") in wording(cluster.violated["a promise never goes back"])
 
 
 @pytest.mark.parametrize(
@@ -139,35 +141,37 @@ def test_a_promise_never_goes_back_not_even_by_a_snapshot() -> None:
 )
 def test_what_an_acceptor_tells_is_what_it_has_on_disk(told: tuple[str, dict[str, Any]]) -> None:
     cluster = accept(multi_paxos(), "n2", 1, A).send("n2", "n3", told[0], **told[1])
-    assert list(cluster.violated) == ["what an acceptor tells is what it has on disk"]
+    assert list(cluster.violated) == [snapshot("what an acceptor tells is what it has on disk")]
 
 
 def test_an_accepted_decree_stays_when_the_journal_is_replaced() -> None:
     cluster = accept(multi_paxos(), "n2", 1, A)
-    snapshot = {"type": "snapshot", "applied": 0, "machine": {}, "clients": {}}
-    cluster.compact("n2", snapshot, {"type": "promise", "ballot": (1, 1)})
-    assert list(cluster.violated) == ["what an acceptor tells is what it has on disk"]
+    compacted = {"type": "snapshot", "applied": 0, "machine": {}, "clients": {}}
+    cluster.compact("n2", compacted, {"type": "promise", "ballot": (1, 1)})
+    assert list(cluster.violated) == [snapshot("what an acceptor tells is what it has on disk")]
 
 
 def test_what_is_taken_for_decided_was_accepted_by_a_majority() -> None:
     cluster = accept(multi_paxos(), "n1", 1, A).send("n1", "n2", "commit", ballot=(1, 1), commit=1)
-    assert "slot 1 was accepted by n1 under ballot 1.1" in next(iter(cluster.violated.values()))
+    assert snapshot("slot 1 was accepted by n1 under ballot 1.1") in wording(next(iter(cluster.violated.values())))
 
 
 def test_a_ballot_belongs_to_one_incarnation() -> None:
     cluster = multi_paxos().send("n1", "n2", "prepare", ballot=(1, 1))
     cluster.judge.start(0, "n1", [{"type": "promise", "ballot": (1, 1)}])
     cluster.send("n1", "n2", "prepare", ballot=(1, 1))
-    assert list(cluster.violated) == ["a ballot belongs to one incarnation of one replica"]
+    assert list(cluster.violated) == [snapshot("a ballot belongs to one incarnation of one replica")]
 
 
 def test_answers_are_those_of_the_log_executed_in_order() -> None:
     cluster = accept(multi_paxos(), "n1 n2", 1, A)
     cluster.answer("n1", cluster.ask("n1", 1, f="write"), result=7)
-    assert "executed in the order of the log it returns nothing" in next(iter(cluster.violated.values()))
+    assert snapshot("executed in the order of the log it returns nothing") in wording(
+        next(iter(cluster.violated.values()))
+    )
     cluster = accept(multi_paxos(), "n1", 1, A)
     cluster.answer("n1", cluster.ask("n1", 1, f="write"))
-    assert "which is not decided" in next(iter(cluster.violated.values()))
+    assert snapshot("which is not decided") in wording(next(iter(cluster.violated.values())))
 
 
 def test_a_snapshot_has_what_the_log_gives() -> None:
@@ -178,7 +182,9 @@ def test_a_snapshot_has_what_the_log_gives() -> None:
 
     assert not snapshot({"x": 1}, {"c": [1, None]})
     for state in [({}, {"c": [1, None]}), ({"x": 1}, {})]:
-        assert list(snapshot(*state)) == ["a snapshot has the state and the clients' last requests that the log gives"]
+        assert list(snapshot(*state)) == [
+            snapshot("a snapshot has the state and the clients' last requests that the log gives")
+        ]
 
 
 # ---- Raft
@@ -206,16 +212,16 @@ def test_a_log_that_a_majority_has_keeps_all_invariants_of_raft() -> None:
 
 
 def test_a_replica_has_one_vote_in_a_term() -> None:
-    name = "a replica has one vote in a term"
-    assert name in raft().append("n2", type="term", term=1, voted="n3").violated
-    assert name in raft().send("n3", "n2", "voted", term=1, granted=True).violated
-    snapshot = {"type": "snapshot", "index": 1, "index_term": 1, "machine": {}, "clients": {}}
-    assert name in raft().compact("n2", snapshot, {"type": "term", "term": 1, "voted": None}).violated
+    name = snapshot("a replica has one vote in a term")
+    assert name in wording(raft().append("n2", type="term", term=1, voted="n3").violated)
+    assert name in wording(raft().send("n3", "n2", "voted", term=1, granted=True).violated)
+    compacted = {"type": "snapshot", "index": 1, "index_term": 1, "machine": {}, "clients": {}}
+    assert name in wording(raft().compact("n2", compacted, {"type": "term", "term": 1, "voted": None}).violated)
 
 
 def test_a_leader_has_the_votes_of_a_majority_and_is_the_only_one() -> None:
-    assert "a leader has the votes of a majority" in elect(raft(), "n3", 2, "n3").violated
-    assert "a term has one leader, in one incarnation" in elect(raft(), "n3", 1, "").violated
+    assert snapshot("a leader has the votes of a majority") in wording(elect(raft(), "n3", 2, "n3").violated)
+    assert snapshot("a term has one leader, in one incarnation") in wording(elect(raft(), "n3", 1, "").violated)
 
 
 def test_a_vote_is_given_only_to_a_log_that_is_up_to_date() -> None:
@@ -223,7 +229,7 @@ def test_a_vote_is_given_only_to_a_log_that_is_up_to_date() -> None:
     cluster.append("n3 n2", type="term", term=2, voted="n3")
     cluster.send("n3", "n2", "vote", term=2, last_index=1, last_term=1)
     cluster.send("n2", "n3", "voted", term=2, granted=True)
-    assert list(cluster.violated) == ["a vote is given only to a log that is at least as up to date"]
+    assert list(cluster.violated) == [snapshot("a vote is given only to a log that is at least as up to date")]
 
 
 def test_a_new_leader_has_every_committed_entry() -> None:
@@ -235,25 +241,26 @@ def test_entries_of_an_earlier_term_are_not_committed_by_counting() -> None:
     cluster = raft().append("n1", type="entries", first=2, entries=[[1, ["c", 1, write(1)]]])
     elect(cluster, "n1", 3, "n1 n2").append("n2", type="entries", first=2, entries=[[1, ["c", 1, write(1)]]])
     cluster.send("n1", "n2", "append", term=3, prev=2, prev_term=1, entries=[], commit=2, round=1)
-    assert "takes entry 2 as committed" in cluster.violated["an index holds one entry, which a majority has"]
+    assert snapshot("takes entry 2 as committed") in wording(
+        cluster.violated["an index holds one entry, which a majority has"]
+    )
 
 
 def test_a_committed_entry_is_never_replaced() -> None:
     cluster = raft().append("n1 n2", type="entries", first=2, entries=[[1, ["c", 1, write(1)]]])
     cluster.append("n2", type="term", term=2, voted=None).append("n2", type="entries", first=2, entries=[[2, None]])
-    assert "replaces entry 2, which is committed" in "".join(cluster.violated.values())
+    assert snapshot("replaces entry 2, which is committed") in wording("".join(cluster.violated.values()))
 
 
 def test_what_a_follower_acknowledges_equals_the_log_of_the_leader() -> None:
     cluster = raft().append("n2", type="entries", first=2, entries=[[1, ["c", 1, write(1)]]])
     elect(cluster, "n3", 2, "n3 n1").append("n2", type="term", term=2, voted=None)
     cluster.append("n3", type="entries", first=2, entries=[[2, None]])
-    assert "says in term 2 that its log equals that of n3" in "".join(
-        cluster.send("n2", "n3", "appended", term=2, match=2, round=1).violated.values()
+    assert snapshot("says in term 2 that its log equals that of n3") in wording(
+        "".join(cluster.send("n2", "n3", "appended", term=2, match=2, round=1).violated.values())
     )
-    assert (
-        "what a replica tells of its log is on its disk"
-        in raft().send("n2", "n1", "appended", term=1, match=9).violated
+    assert snapshot("what a replica tells of its log is on its disk") in wording(
+        raft().send("n2", "n1", "appended", term=1, match=9).violated
     )
 
 
@@ -264,14 +271,14 @@ def test_a_read_sees_what_was_acknowledged_before_it_came() -> None:
     assert not cluster.answer("n1", early, position=1).violated
     late = cluster.ask("n1", 3)
     assert list(cluster.answer("n1", late, position=1).violated) == [
-        "a read sees everything that was acknowledged before it came"
+        snapshot("a read sees everything that was acknowledged before it came")
     ]
 
 
 def test_no_read_is_answered_after_another_replica_was_elected_whatever_clocks_say() -> None:
-    name = "a replica answers no read after another one was elected"
+    name = snapshot("a replica answers no read after another one was elected")
     cluster = elect(raft("leased-primary"), "n2", 2, "n2 n3")
-    assert name in cluster.answer("n1", cluster.ask("n1", 1), position=1).violated
+    assert name in wording(cluster.answer("n1", cluster.ask("n1", 1), position=1).violated)
     cluster = elect(raft("leased-primary"), "n2", 2, "n2 n3")
     cluster.judge.clock_changed("n1", False, 1.5)  # beyond `max_drift`: a lease promises nothing
     assert not cluster.answer("n1", cluster.ask("n1", 1), position=1).violated
@@ -286,22 +293,26 @@ def test_members_change_one_at_a_time_and_after_a_commit_in_the_own_term() -> No
     cluster = raft().append("n1", type="entries", first=2, entries=[[1, members("n1", "n2")]])
     assert not cluster.violated
     cluster.append("n1", type="entries", first=3, entries=[[1, members("n1")]])
-    assert "those of entry 2 are not committed yet" in cluster.violated[name]
+    assert snapshot("those of entry 2 are not committed yet") in wording(cluster.violated[name])
     cluster = raft().append("n1", type="entries", first=2, entries=[[1, members("n1")]])
-    assert "n1, in place of n1 n2 n3" in cluster.violated[name]
+    assert snapshot("n1, in place of n1 n2 n3") in wording(cluster.violated[name])
     cluster = elect(raft(), "n2", 2, "n2 n3").append("n2", type="entries", first=2, entries=[[2, members("n1", "n2")]])
-    assert "no entry of its term 2 is committed yet" in cluster.violated[name]
+    assert snapshot("no entry of its term 2 is committed yet") in wording(cluster.violated[name])
 
 
 def test_a_majority_is_one_of_the_members_that_the_log_names() -> None:
     """Without n3, which is left, n1 and n2 must both have an entry, and vote."""
     cluster = raft().append("n1 n2", type="entries", first=2, entries=[[1, members("n1", "n2")]])
     cluster.append("n1 n3", type="entries", first=3, entries=[[1, None]])
-    assert "takes entry 3 as committed" in "".join(
-        cluster.send("n1", "n2", "append", term=1, prev=3, prev_term=1, entries=[], commit=3, round=1).violated.values()
+    assert snapshot("takes entry 3 as committed") in wording(
+        "".join(
+            cluster.send(
+                "n1", "n2", "append", term=1, prev=3, prev_term=1, entries=[], commit=3, round=1
+            ).violated.values()
+        )
     )
     cluster = raft().append("n1 n2", type="entries", first=2, entries=[[1, members("n1", "n2")]])
-    assert "only n2 voted for it" in "".join(elect(cluster, "n2", 2, "n2 n3").violated.values())
+    assert snapshot("only n2 voted for it") in wording("".join(elect(cluster, "n2", 2, "n2 n3").violated.values()))
 
 
 def test_a_replica_without_its_disk_is_another_one() -> None:
@@ -309,7 +320,7 @@ def test_a_replica_without_its_disk_is_another_one() -> None:
     cluster.judge.wiped(0, "n3", True)
     cluster.judge.start(0, "n3", [])
     cluster.append("n3", type="disk", number=7)
-    assert "only n2 voted for it" in "".join(elect(cluster, "n2", 2, "n2 n3").violated.values())
+    assert snapshot("only n2 voted for it") in wording("".join(elect(cluster, "n2", 2, "n2 n3").violated.values()))
 
 
 def test_a_newcomer_has_caught_up_and_snapshots_name_the_members() -> None:
@@ -317,14 +328,13 @@ def test_a_newcomer_has_caught_up_and_snapshots_name_the_members() -> None:
     cluster.judge.wiped(0, "n3", True)
     cluster.append("n3", type="disk", number=7)
     cluster.append("n1", type="entries", first=3, entries=[[1, members("n1", "n2", n3=7)]])
-    assert (
-        "the log of n3, which joins, ends with entry 0"
-        in cluster.violated["a replica becomes a member when it has caught up"]
+    assert snapshot("the log of n3, which joins, ends with entry 0") in wording(
+        cluster.violated["a replica becomes a member when it has caught up"]
     )
     cluster = raft().append("n1 n2", type="entries", first=2, entries=[[1, members("n1", "n2")]])
-    snapshot = {"type": "snapshot", "index": 2, "index_term": 1, "machine": {}, "clients": {}}
-    assert "names nobody as members, and the log names n1 n2" in "".join(
-        cluster.compact("n1", snapshot).violated.values()
+    compacted = {"type": "snapshot", "index": 2, "index_term": 1, "machine": {}, "clients": {}}
+    assert snapshot("names nobody as members, and the log names n1 n2") in wording(
+        "".join(cluster.compact("n1", compacted).violated.values())
     )
 
 
@@ -332,9 +342,8 @@ def test_a_replica_that_has_left_stands_only_if_it_could_win() -> None:
     cluster = raft().append("n1 n2", type="entries", first=2, entries=[[1, members("n1", "n2")]])
     cluster.append("n3", type="term", term=2, voted="n3")
     vote = {"term": 2, "last_index": 1, "last_term": 1}
-    assert (
-        "n3, which is no member, wants to be elected in term 2, and nobody said"
-        in (cluster.send("n3", "n2", "vote", **vote).violated["a replica that has left disturbs no leader"])
+    assert snapshot("n3, which is no member, wants to be elected in term 2, and nobody said") in (
+        wording(cluster.send("n3", "n2", "vote", **vote).violated["a replica that has left disturbs no leader"])
     )
 
 
@@ -387,10 +396,10 @@ def test_invariants_of_paxos() -> None:
     cluster.send("n2", "n3", "prepare-ok", key="x", n=(2, 3), n_a=(0, 0), v_a=None)
     cluster.append("n2", type="promise", key="x", n=(1, 2))
     assert list(cluster.violated) == [
-        "a value is proposed only if no other can be chosen under a lower number",
-        "a key has one value, which a majority has accepted under one number",
-        "what an acceptor tells is what it has on disk",
-        "the number promised for a key never goes back",
+        snapshot("a value is proposed only if no other can be chosen under a lower number"),
+        snapshot("a key has one value, which a majority has accepted under one number"),
+        snapshot("what an acceptor tells is what it has on disk"),
+        snapshot("the number promised for a key never goes back"),
     ]
 
 
@@ -410,12 +419,12 @@ def test_invariants_of_quorum() -> None:
     cluster.answer("n1", cluster.ask("n1", 1, f="write")).answer("n3", cluster.ask("n3", 2), result=1)
     assert not cluster.violated
     cluster.answer("n3", cluster.ask("n3", 3), result=None)
-    assert list(cluster.violated) == ["an operation meets everything that was finished before it came"]
+    assert list(cluster.violated) == [snapshot("an operation meets everything that was finished before it came")]
     cluster = stored("")
     cluster.answer("n3", cluster.ask("n3", 2), result=1)
-    assert list(cluster.violated) == ["what is answered is on the disks of a write quorum"]
+    assert list(cluster.violated) == [snapshot("what is answered is on the disks of a write quorum")]
     other = {"type": "copy", "key": "x", "copy": [(0, 3), ["x", 0]]}
-    assert "a copy never becomes older" in stored("n2").compact("n2", other).violated
+    assert snapshot("a copy never becomes older") in wording(stored("n2").compact("n2", other).violated)
 
 
 def test_invariants_of_two_phase_commit() -> None:
@@ -427,16 +436,16 @@ def test_invariants_of_two_phase_commit() -> None:
     cluster.append("n2", type="prepared", number=2, request=["c", 2, write(1)])
     cluster.append("n3", type="decision", number=1, commit=False, refused={})
     assert list(cluster.violated) == [
-        "a replica that has voted goes on only with the decision",
-        "a transaction is committed by all or by none",
+        snapshot("a replica that has voted goes on only with the decision"),
+        snapshot("a transaction is committed by all or by none"),
     ]
     cluster = prepared("n1 n2").append("n1", type="decision", number=1, commit=True, refused={})
-    assert list(cluster.violated) == ["what is committed is on the disk of every replica"]
+    assert list(cluster.violated) == [snapshot("what is committed is on the disk of every replica")]
     cluster = prepared("n1 n2 n3").append("n1 n2 n3", type="decision", number=1, commit=True, refused={})
     cluster.append("n1 n2 n3", type="prepared", number=2, request=["c", 1, write(1)])
     assert not cluster.violated
     cluster.append("n1", type="decision", number=2, commit=True, refused={})
-    assert list(cluster.violated) == ["a request is executed once"]
+    assert list(cluster.violated) == [snapshot("a request is executed once")]
 
 
 def test_a_primary_acknowledges_what_every_member_has_on_disk() -> None:
@@ -446,7 +455,7 @@ def test_a_primary_acknowledges_what_every_member_has_on_disk() -> None:
         return cluster.answer("n1", cluster.ask("n1", 1, f="write"))
 
     assert not primary("n1 n2").violated
-    assert list(primary("n1").violated) == ["what is acknowledged is on the disk of every member"]
+    assert list(primary("n1").violated) == [snapshot("what is acknowledged is on the disk of every member")]
 
 
 def test_the_snapshot_of_a_backup_has_all_clients() -> None:
@@ -462,7 +471,7 @@ def test_the_snapshot_of_a_backup_has_all_clients() -> None:
         return cluster.compact("n2", state).violated
 
     assert not compacted({"c": [1, None]})
-    assert "its new journal lacks that" in "".join(compacted({}).values())
+    assert snapshot("its new journal lacks that") in wording("".join(compacted({}).values()))
 
 
 def test_a_primary_shows_in_a_read_what_every_member_has_on_disk() -> None:
@@ -471,7 +480,9 @@ def test_a_primary_shows_in_a_read_what_every_member_has_on_disk() -> None:
     cluster.append("n1", type="entry", entry=["c", 1, None, ["x", 1]])
     assert not cluster.answer("n1", early).violated
     late = cluster.ask("n1", 2)
-    assert "which n2 lacks on its disk" in "".join(cluster.answer("n1", late, result=1).violated.values())
+    assert snapshot("which n2 lacks on its disk") in wording(
+        "".join(cluster.answer("n1", late, result=1).violated.values())
+    )
 
 
 def test_a_member_that_has_just_taken_over_had_what_the_old_primary_shows() -> None:
@@ -501,11 +512,11 @@ def test_invariants_of_causal_broadcast() -> None:
     cluster.answer("n2", cluster.ask("n2", 2), result=1)
     cluster.compact("n2", {"type": "state", "vector": {"n1": 1, "n2": 1, "n3": 0}, "counter": 3, "copies": {}})
     assert list(cluster.violated) == [
-        "an update is installed after all that it depends on",
-        "an update depends on all that its writer had",
-        "a write has a higher version than all that its replica has",
-        "a read returns the highest version that its replica has",
-        "what a replica has of another's updates never becomes less",
+        snapshot("an update is installed after all that it depends on"),
+        snapshot("an update depends on all that its writer had"),
+        snapshot("a write has a higher version than all that its replica has"),
+        snapshot("a read returns the highest version that its replica has"),
+        snapshot("what a replica has of another's updates never becomes less"),
     ]
 
 
@@ -525,11 +536,13 @@ def test_copies_install_the_updates_of_the_origin_under_their_numbers() -> None:
     cluster.answer("n2", cluster.ask("n2", 1, f="write")).answer("n3", cluster.ask("n3", 2), result=7)
     assert not cluster.violated
     cluster.append("n3", type="effect", effect=["x", 1], request=None)
-    assert cluster.violated == {"an update's number names one update": "update 1: n1 has x: 0 and n3 has x: 1"}
+    assert cluster.violated == {
+        "an update's number names one update": snapshot("update 1: n1 has x: 0 and n3 has x: 1")
+    }
 
 
 def test_the_origin_executes_a_request_once_before_it_is_acknowledged() -> None:
-    assert list(origin(("c", 1, None), ("c", 1, None)).violated) == ["a request is executed once"]
+    assert list(origin(("c", 1, None), ("c", 1, None)).violated) == [snapshot("a request is executed once")]
     cluster = origin(("c", 1, None))
     assert "nothing" in cluster.answer("n1", cluster.ask("n1", 1, f="cas"), result=True).violated[ANSWERS]
     cluster = origin()
@@ -539,7 +552,9 @@ def test_the_origin_executes_a_request_once_before_it_is_acknowledged() -> None:
 def test_a_new_journal_of_a_copy_has_all_its_updates() -> None:
     state = {"type": "state", "machine": {}, "clients": {}}
     assert not origin(None, None).compact("n1", {**state, "number": 2}).violated
-    assert list(origin(None, None).compact("n1", {**state, "number": 1}).violated) == ["a copy never goes back"]
+    assert list(origin(None, None).compact("n1", {**state, "number": 1}).violated) == [
+        snapshot("a copy never goes back")
+    ]
 
 
 # ---- every protocol
@@ -555,7 +570,9 @@ def test_a_request_that_was_refused_is_never_executed() -> None:
         return cluster.violated
 
     assert not refused(Outcome.info("unknown"), Outcome.fail("not the leader"))
-    assert "n3 refused request 1 of c (not the leader)" in "".join(refused(Outcome.fail("not the leader")).values())
+    assert snapshot("n3 refused request 1 of c (not the leader)") in wording(
+        "".join(refused(Outcome.fail("not the leader")).values())
+    )
 
 
 def test_a_request_has_one_result_for_ever() -> None:
@@ -567,7 +584,7 @@ def test_a_request_has_one_result_for_ever() -> None:
     cluster.answer("n1", cluster.ask("n1", 1, f="cas"), result=True)
     cluster.answer("n2", cluster.ask("n2", 2, f="cas"), result=False)
     assert cluster.violated == {
-        "a request has one result for ever": "n1 answered true to request 1 of c, and n2 answers false"
+        "a request has one result for ever": snapshot("n1 answered true to request 1 of c, and n2 answers false")
     }
 
 
@@ -622,7 +639,9 @@ class ReadsAlone(Raft):
 @pytest.mark.parametrize("name", ["leased-primary", f"{__name__}:CountsFromAnswer", f"{__name__}:ReadsAlone"])
 def test_a_lease_that_is_too_long_shows_without_any_fault(name: str) -> None:
     expected = (
-        [] if name == "leased-primary" else ["a read is answered only by a leader that a majority has just answered"]
+        []
+        if name == "leased-primary"
+        else [snapshot("a read is answered only by a leader that a majority has just answered")]
     )
     assert violated_in_simulation(name, 3, {}, cas=1, delay_ms=20) == expected
 
@@ -646,7 +665,7 @@ def test_a_replica_that_is_reachable_catches_up() -> None:
     """In every run some replicas are killed at the end, while the others go on."""
     assert not violated_in_simulation("multi-paxos", replicas=3, options={}, cas=1)
     violated = violated_in_simulation(f"{__name__}:TellsNothing", replicas=3, options={}, cas=1)
-    assert violated == ["a replica that is reachable catches up"]
+    assert violated == [snapshot("a replica that is reachable catches up")]
 
 
 def test_after_a_restart_the_state_is_what_it_was() -> None:
@@ -661,4 +680,4 @@ def test_after_a_restart_the_state_is_what_it_was() -> None:
 
     assert not restarted(5, "aaa").violated
     assert not restarted(6, "bbb").violated, "it has not applied its whole log yet"
-    assert list(restarted(5, "bbb").violated) == ["after a restart the state is what it was"]
+    assert list(restarted(5, "bbb").violated) == [snapshot("after a restart the state is what it was")]

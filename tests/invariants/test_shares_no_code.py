@@ -9,6 +9,7 @@ from types import ModuleType
 from typing import Any
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.harness import invariants
 from rashomon.harness.checkers import models
@@ -21,6 +22,7 @@ from rashomon.node.machines.counter import Counter
 from rashomon.node.machines.kv import KeyValue
 from rashomon.node.protocols.client_table import ClientTable
 from tests.support.simulations import simulated_spec
+from tests.support.snapshots import wording
 
 JUDGED = ("rashomon.node.protocols", "rashomon.node.machines", "rashomon.node.bugs")
 
@@ -86,22 +88,21 @@ def test_a_mistake_of_the_state_machine_is_seen_by_its_model(protocol: str) -> N
     broken = broken_invariants(
         system={"name": protocol}, machine=f"{__name__}:CountsOneTooMany", workload={"name": "counter"}
     )
-    assert "the state machine answers add" in broken["the state machine does what its model says"]
+    assert snapshot("the state machine answers add") in wording(broken["the state machine does what its model says"])
 
 
 @pytest.mark.parametrize("protocol", ["raft", "multi-paxos"])
 def test_a_snapshot_is_read_though_no_replica_needs_it(protocol: str) -> None:
     system = {"name": protocol, "options": {"snapshot_every": 5}}
     broken = broken_invariants(system=system, machine=f"{__name__}:ShortSnapshots")
-    assert (
-        "a replica that starts with the snapshot"
-        in broken["a snapshot has the state and the clients' last requests that the log gives"]
+    assert snapshot("a replica that starts with the snapshot") in wording(
+        broken["a snapshot has the state and the clients' last requests that the log gives"]
     )
 
 
 def test_the_verdict_says_if_there_is_no_model() -> None:
     sentence = broken_invariants(system={"name": "raft"}, workload={"name": f"{__name__}:WithoutModel"})
     assert sentence == {
-        "": "no invariant of raft was broken; kv has no model, so replicas were only compared with each other"
+        "": snapshot("no invariant of raft was broken; kv has no model, so replicas were only compared with each other")
     }
-    assert broken_invariants(system={"name": "raft"}) == {"": "no invariant of raft was broken"}
+    assert broken_invariants(system={"name": "raft"}) == {"": snapshot("no invariant of raft was broken")}

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon import Invariants, Protocol
 from rashomon.harness.explore.simulate_and_check import findings_of
@@ -22,6 +23,7 @@ from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.protocols.raft import Raft
 from tests.support.manual import code_blocks
 from tests.support.simulations import digest, simulated_spec
+from tests.support.snapshots import message_matches
 
 
 class UserRaft(Raft):
@@ -132,16 +134,16 @@ class Yields(Invariants):
     [
         (ExtendsRaft, "KeyError"),
         (PassesList, "are strings"),
-        (MessagesAsString, "must be a set"),
-        (NoMessages, "never be called"),
+        (MessagesAsString, snapshot("must be a set")),
+        (NoMessages, snapshot("never be called")),
         (Yields, "never run"),
-        (Protocol, "must be a subclass"),
-        ("OneVote", "must be a subclass"),
+        (Protocol, snapshot("must be a subclass")),
+        ("OneVote", snapshot("must be a subclass")),
         ("no_such_module:OneVote", "cannot import"),
     ],
 )
 def test_other_mistakes_are_bugs_in_the_invariants(declared: object, explanation: str) -> None:
-    with pytest.raises(InvariantsBug, match=explanation):
+    with pytest.raises(InvariantsBug, check=message_matches(explanation)):
         simulate_with(declared)
 
 
@@ -160,7 +162,7 @@ def test_recorded_actions_are_checked(tmp_path: Path, monkeypatch: pytest.Monkey
     log.close()
     monkeypatch.setattr(UserRaft, "invariants_class", OneVote)
     (violation,) = check_recorded_actions(SPEC, UserRaft, files, 2**63).violations
-    assert violation.sentence == "n1 votes for n2 and n3"
+    assert violation.sentence == snapshot("n1 votes for n2 and n3")
     monkeypatch.setattr(UserRaft, "invariants_class", ExtendsRaft)
     with pytest.raises(InvariantsBug):
         check_recorded_actions(SPEC, UserRaft, files, 2**63)

@@ -7,6 +7,7 @@ import random
 from typing import Any
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.harness.campaign.checks import check_options
 from rashomon.harness.campaign.load import Overrides, load_campaign
@@ -27,6 +28,7 @@ from tests.support.fake_clients import Clients
 from tests.support.fake_network import FakeNetwork, PacketFaults
 from tests.support.faulty_runs import FAST_OPTIONS
 from tests.support.simulations import simulated_spec
+from tests.support.snapshots import message_contains
 from tests.support.steps import value_at
 from tests.support.tiny_checker import unexplained_keys
 
@@ -108,7 +110,7 @@ def test_an_acknowledged_write_is_on_the_disk_of_every_replica() -> None:
 
 def test_a_backup_says_that_it_is_not_the_primary_and_who_is() -> None:
     outcome = network().call("n3", "c", 1, "write", "x", 5)
-    assert (outcome.type, outcome.error, outcome.leader) == ("fail", "not the primary", "n1")
+    assert (outcome.type, outcome.error, outcome.leader) == ("fail", snapshot("not the primary"), "n1")
 
 
 def test_a_backup_is_sent_the_effect_and_not_the_operation() -> None:
@@ -396,7 +398,7 @@ def test_a_hot_standby_answers_reads_and_nothing_else() -> None:
     net = network(reads="any")
     assert net.call("n1", "c", 1, "write", "x", 5).type == "ok"
     assert [net.call(name, "d", 1, "read").result for name in net.replicas] == [5, 5, 5]
-    assert net.call("n2", "e", 1, "write", "x", 6).error == "not the primary"
+    assert net.call("n2", "e", 1, "write", "x", 6).error == snapshot("not the primary")
     net.partition(["n3"], ["n1", "n2"])
     net.kill("n3")
     net.restart("n3")
@@ -653,7 +655,9 @@ def test_the_journal_is_compacted_and_still_holds_everything() -> None:
 
 
 def test_a_timeout_shorter_than_the_heartbeat_interval_is_refused_in_one_sentence() -> None:
-    with pytest.raises(ValueError, match="failure_timeout_seconds must be larger than heartbeat_seconds"):
+    with pytest.raises(
+        ValueError, check=message_contains(snapshot("failure_timeout_seconds must be larger than heartbeat_seconds"))
+    ):
         PrimaryBackup.Options(heartbeat_seconds=1.0)
 
 

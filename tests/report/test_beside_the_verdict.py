@@ -7,6 +7,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.cli.terminal import console
@@ -14,6 +15,7 @@ from rashomon.harness.cli.verdict import print_verdict
 from rashomon.harness.report import make_report
 from rashomon.harness.report.run_folder import read_results
 from rashomon.harness.runs.results import RunRecord, write_results
+from tests.support.snapshots import wording
 from tests.support.specs import spec_of
 
 TRANSACTION = {"process": 3, "f": "transaction", "value": [["w", "left", 1]], "type": "ok", "call": 1, "return": 2}
@@ -32,15 +34,15 @@ def test_both_are_in_the_results_the_summary_and_the_report(tmp_path: Path, caps
 
     print_verdict(console(), read_results(tmp_path, []))
     summary = capsys.readouterr().out
-    assert "n3 served no operation after healing" in summary
-    assert "allowed anomalies (no violations at this level): write skew" in summary
+    assert snapshot("n3 served no operation after healing") in wording(summary)
+    assert snapshot("allowed anomalies (no violations at this level): write skew") in wording(summary)
 
     page = make_report(tmp_path)[0].read_text()
     section = page.partition('<section id="allowed"')[2].partition("</section>")[0]
-    assert "write skew" in section and "left" in section and "They are not violations" in section
-    assert "n3 served no operation after healing" in page.partition("</header>")[0]
+    assert "write skew" in section and "left" in section and snapshot("They are not violations") in wording(section)
+    assert snapshot("n3 served no operation after healing") in wording(page.partition("</header>")[0])
     assert '<section id="findings"' not in page
-    assert "<h1>Only anomalies that the demanded level allows</h1>" in page
+    assert snapshot("<h1>Only anomalies that the demanded level allows</h1>") in wording(page)
 
 
 def test_results_of_earlier_versions_have_neither(tmp_path: Path) -> None:

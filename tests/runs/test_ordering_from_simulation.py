@@ -184,4 +184,4 @@ def test_a_bug_shows_on_local_replicas(tmp_path: Path) -> None:
     command = ["replay", str(folder), "--cluster", "local", "--times", "1", "--results", str(tmp_path)]
     ended = CliRunner().invoke(main, command)
     assert ended.exit_code == 0, ended.output
-    assert "1 of 1 runs on local replicas ended in a violation: lost write 1" in ended.output
+    assert snapshot("1 of 1 runs on local replicas ended in a violation: lost write 1") in wording(ended.output)

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.harness.checkers.checker import CheckOptions
 from rashomon.harness.checkers.fault_evidence import FaultsChecker
@@ -20,6 +21,7 @@ from rashomon.harness.history.events import Event
 from rashomon.harness.history.faults import find_injections
 from rashomon.harness.history.operations import count_operations
 from rashomon.harness.runs.results import RunRecord, count_faults, write_results
+from tests.support.snapshots import message_matches, wording
 from tests.support.specs import spec_of
 
 
@@ -75,16 +77,20 @@ VIOLATION = CheckResult("c", "violation", "something is wrong", [Finding("c", "l
 @pytest.mark.parametrize(
     ("fields", "verdict", "reason"),
     [
-        ({"checks": [VALID, VALID]}, "valid", "all is well"),
+        ({"checks": [VALID, VALID]}, "valid", snapshot("all is well")),
         ({"checks": [VALID, UNKNOWN]}, "unknown", "too large"),
         ({"checks": [UNKNOWN, VIOLATION, VALID]}, "violation", "x was lost"),
-        ({"checks": []}, "unknown", "no checker judged this run"),
-        ({"checks": [VALID], "events": []}, "unknown", "only 0 operations succeeded: fewer than 10 prove nothing"),
+        ({"checks": []}, "unknown", snapshot("no checker judged this run")),
+        (
+            {"checks": [VALID], "events": []},
+            "unknown",
+            snapshot("only 0 operations succeeded: fewer than 10 prove nothing"),
+        ),
         ({"checks": [VIOLATION], "events": []}, "violation", "x was lost"),
-        ({"checks": [VIOLATION], "tainted": "a restart"}, "unknown", "can't be trusted: a restart"),
-        ({"checks": [VIOLATION], "audit": ["a gap"]}, "unknown", "breaks the rules of histories: a gap"),
-        ({"checks": [VIOLATION], "error": "no disk"}, "unknown", "the run failed: no disk"),
-        ({"checks": [VALID], "events": [], "interrupted": True}, "unknown", "the run was ended early"),
+        ({"checks": [VIOLATION], "tainted": "a restart"}, "unknown", snapshot("can't be trusted: a restart")),
+        ({"checks": [VIOLATION], "audit": ["a gap"]}, "unknown", snapshot("breaks the rules of histories: a gap")),
+        ({"checks": [VIOLATION], "error": "no disk"}, "unknown", snapshot("the run failed: no disk")),
+        ({"checks": [VALID], "events": [], "interrupted": True}, "unknown", snapshot("the run was ended early")),
     ],
 )
 def test_a_doubtful_history_is_unknown_whatever_the_checkers_say(
@@ -92,7 +98,7 @@ def test_a_doubtful_history_is_unknown_whatever_the_checkers_say(
 ) -> None:
     results = account(**fields).results()
     assert results.verdict == verdict
-    assert reason in results.reason
+    assert reason in wording(results.reason)
     assert results.as_expected == (verdict == "valid")
 
 
@@ -101,14 +107,14 @@ def test_a_function_that_never_succeeds_proves_nothing() -> None:
     writes = [{**operation(kind, "write"), "error": "status\n 405"} for _ in range(20) for kind in ("invoke", "info")]
     results = account(events=[*reads, *writes], checks=[VALID]).results()
     assert results.verdict == "unknown"
-    assert results.reason.startswith("none of 20 write operations succeeded (status 405)")
+    assert wording(results.reason).startswith(snapshot("none of 20 write operations succeeded (status 405)"))
     assert account(events=[*reads, *writes[:-2]], checks=[VALID]).results().verdict == "valid"
     assert account(events=[*reads, *writes], checks=[VIOLATION]).results().verdict == "violation"
 
 
 def test_a_violation_says_how_many_operations_are_gone() -> None:
     check = replace(VIOLATION, gone="at least 7 acknowledged writes are gone")
-    assert account(checks=[VALID, check]).results().gone == "at least 7 acknowledged writes are gone"
+    assert account(checks=[VALID, check]).results().gone == snapshot("at least 7 acknowledged writes are gone")
     assert account(checks=[VIOLATION]).results().gone is None
     assert account(checks=[check], tainted="a restart").results().gone is None
 
@@ -129,7 +135,7 @@ def test_results_are_json_and_name_the_command_that_repeats_the_run(tmp_path: Pa
 
 
 def test_results_that_cannot_be_written_are_one_sentence(tmp_path: Path) -> None:
-    with pytest.raises(RunFailed, match=r"cannot write .*results\.json"):
+    with pytest.raises(RunFailed, check=message_matches(snapshot(r"cannot write .*results\.json"))):
         write_results(replace(account().results(), directory=tmp_path / "nowhere"))
 
 
@@ -153,15 +159,15 @@ def test_a_mistake_of_the_client_is_named_with_its_operations(capsys: pytest.Cap
         "f": "read",
         "error": "IndexError",
         "place": "client.py:14",
-        "text": "IndexError (client.py:14): list index out of range",
+        "text": snapshot("IndexError (client.py:14): list index out of range"),
         "is_mistake": True,
         "count": 1,
         "without_fault": 1,
     }
     print_verdict(console(), results)
     output = " ".join(capsys.readouterr().out.split())
-    assert "1 read operation ended with IndexError (client.py:14): list index out of range" in output
-    assert "ended with errors: 1 [red]\\u001b[31mTimeoutError[/]" in output
+    assert snapshot("1 read operation ended with IndexError (client.py:14): list index out of range") in wording(output)
+    assert snapshot("ended with errors: 1 [red]\\u001b[31mTimeoutError[/]") in wording(output)
 
 
 def test_the_verdict_shows_the_evidence_of_triggered_faults(capsys: pytest.CaptureFixture[str]) -> None:

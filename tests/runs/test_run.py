@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.harness.cli.options import interruptible
 from rashomon.harness.cli.replay import replay_run
@@ -30,6 +31,7 @@ from rashomon.harness.systems.death import Death
 from rashomon.harness.workloads.client_process import OutcomeCounts
 from tests.support import made_up_checkers, specs
 from tests.support.fake_service import FakeClusterWithService
+from tests.support.snapshots import message_contains, message_matches, wording
 
 ALWAYS_VALID = {"checkers": ["tests.support.made_up_checkers:AlwaysValid"]}
 KILLS = {
@@ -180,8 +182,12 @@ def test_statuses_are_sampled(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("death", "verdict", "reason"),
     [
-        (Death("n2", "exit code 5"), "violation", "n2 crashed: exit code 5"),
-        (Death("n2", "ended by SIGKILL", "it came from outside"), "unknown", "n2 died on its own: ended by SIGKILL"),
+        (Death("n2", "exit code 5"), "violation", snapshot("n2 crashed: exit code 5")),
+        (
+            Death("n2", "ended by SIGKILL", "it came from outside"),
+            "unknown",
+            snapshot("n2 died on its own: ended by SIGKILL"),
+        ),
         (Death("n2", "the disk is full", by_fault=True), "valid", ""),
     ],
 )
@@ -192,7 +198,7 @@ def test_a_death_counts_whatever_checkers_a_campaign_names(
     cluster.unreported_deaths = [death]
     results = execute(tmp_path / "run", spec_of(checks=ALWAYS_VALID), cluster)
     assert (results["verdict"], results["as_expected"]) == (verdict, verdict == "valid")
-    assert reason in results["reason"]
+    assert reason in wording(results["reason"])
 
 
 @pytest.mark.slow
@@ -209,7 +215,7 @@ def test_a_violation_may_be_expected(tmp_path: Path) -> None:
     checks = {"checkers": [*ALWAYS_VALID["checkers"], "tests.support.made_up_checkers:AlwaysViolation"]}
     results = execute(tmp_path / "run", spec_of(checks=checks, expect="violation"))
     assert (results["verdict"], results["as_expected"], results["findings_total"]) == ("violation", True, 2)
-    assert results["reason"] == "process 0 wrote something, of all things"
+    assert results["reason"] == snapshot("process 0 wrote something, of all things")
     results = execute(tmp_path / "again", spec_of(checks=checks))
     assert not results["as_expected"]
 
@@ -219,14 +225,14 @@ def test_a_crash_of_a_checker_is_unknown_and_the_others_still_judge(tmp_path: Pa
     results = execute(tmp_path / "run", spec_of(checks=checks))
     assert [check["verdict"] for check in results["checks"]] == ["unknown", "valid", "valid"]
     assert results["verdict"] == "unknown"
-    assert "the checker crashed" in results["reason"]
+    assert snapshot("the checker crashed") in wording(results["reason"])
 
 
 @pytest.mark.slow
 def test_a_run_with_too_few_operations_is_unknown(tmp_path: Path) -> None:
     results = execute(tmp_path / "run", spec_of(checks=ALWAYS_VALID, minimum_operations=1_000_000))
     assert results["verdict"] == "unknown"
-    assert "fewer than 1000000 prove nothing" in results["reason"]
+    assert snapshot("fewer than 1000000 prove nothing") in wording(results["reason"])
     checks = {"checkers": ["tests.support.made_up_checkers:AlwaysViolation"]}
     results = execute(tmp_path / "again", spec_of(checks=checks, minimum_operations=1_000_000))
     assert results["verdict"] == "violation", "but a violation is one after however few operations"
@@ -251,7 +257,7 @@ def test_a_history_that_cannot_be_read_is_not_judged(tmp_path: Path) -> None:
     watcher = Watcher("checking", lambda: (folder / "history.jsonl").write_text("nonsense\n{}\n", "utf-8"))
     results = execute(folder, spec_of(checks=ALWAYS_VALID), progress=watcher)
     assert results["verdict"] == "unknown"
-    assert "history.jsonl:1: not JSON" in results["audit"][0]
+    assert snapshot("history.jsonl:1: not JSON") in wording(results["audit"][0])
 
 
 def test_a_tainted_network_makes_the_verdict_unknown(tmp_path: Path) -> None:
@@ -265,7 +271,7 @@ def test_a_tainted_network_makes_the_verdict_unknown(tmp_path: Path) -> None:
     checks = {"checkers": ["tests.support.made_up_checkers:AlwaysViolation"]}
     results = execute(tmp_path / "run", spec_of(checks=checks), Tainted())
     assert results["verdict"] == "unknown"
-    assert "the proxies were restarted" in results["reason"]
+    assert snapshot("the proxies were restarted") in wording(results["reason"])
 
 
 # What fails
@@ -289,7 +295,7 @@ def test_logs_that_cannot_be_saved_are_only_noted(tmp_path: Path) -> None:
     cluster.failing.add("save_logs")
     results = execute(tmp_path / "run", spec_of(checks=ALWAYS_VALID), cluster)
     assert results["verdict"] == "valid"
-    assert any("logs could not be saved" in note for note in results["notes"])
+    assert snapshot("logs could not be saved") in wording("\n".join(results["notes"]))
 
 
 def test_a_disk_that_is_full_ends_the_run_with_a_sentence(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -303,11 +309,11 @@ def test_a_disk_that_is_full_ends_the_run_with_a_sentence(tmp_path: Path, monkey
 
     monkeypatch.setattr(os, "write", write)
     began = time.monotonic()
-    with pytest.raises(RunFailed, match="No space left on device"):
+    with pytest.raises(RunFailed, check=message_contains(snapshot("No space left on device"))):
         execute(tmp_path / "run", spec_of(checks=ALWAYS_VALID, duration_seconds=60, nemesis=KILLS))
     assert time.monotonic() - began < 30
     results = saved(tmp_path / "run")
-    assert "No space left on device" in results["error"]
+    assert snapshot("No space left on device") in wording(results["error"])
     assert {check["verdict"] for check in results["checks"]} == {"valid"}, "what there is is checked"
 
 
@@ -321,7 +327,7 @@ def test_a_bug_in_the_harness_is_reported_and_everything_is_healed(
     monkeypatch.setattr(Phases, "_heal", crash)
     cluster = FakeClusterWithService(3)
     spec = spec_of(checks=ALWAYS_VALID, nemesis=lasting_kill(), duration_seconds=1.0)
-    with pytest.raises(RunFailed, match="a bug in the harness"):
+    with pytest.raises(RunFailed, check=message_contains(snapshot("a bug in the harness"))):
         execute(tmp_path / "run", spec, cluster)
     assert [deed.split()[0] for deed in cluster.actions] == ["kill", "restart"]
     assert "ZeroDivisionError" in (tmp_path / "run" / "harness.log").read_text("utf-8")
@@ -342,16 +348,16 @@ def test_a_run_goes_on_when_progress_cannot_be_shown(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("changes", "words"),
     [
-        ({"workload": {"name": "registr"}}, "did you mean 'register'"),
+        ({"workload": {"name": "registr"}}, snapshot("did you mean 'register'")),
         ({"workload": {"name": "register", "options": {"reads": 1}}}, "reads"),
-        ({"checks": {"checkers": ["linear"]}}, "unknown checker 'linear'"),
-        ({"nemesis": {"name": "x", "streams": [{"choices": [{"fault": "kil"}]}]}}, "did you mean 'kill'"),
+        ({"checks": {"checkers": ["linear"]}}, snapshot("unknown checker 'linear'")),
+        ({"nemesis": {"name": "x", "streams": [{"choices": [{"fault": "kil"}]}]}}, snapshot("did you mean 'kill'")),
     ],
 )
 def test_bad_input_is_one_sentence(tmp_path: Path, changes: dict[str, Any], words: str) -> None:
-    with pytest.raises(BadInput, match=words):
+    with pytest.raises(BadInput, check=message_matches(words)):
         execute(tmp_path / "run", spec_of(**{"checks": ALWAYS_VALID, **changes}))
-    assert words in saved(tmp_path / "run")["error"]
+    assert words in wording(saved(tmp_path / "run")["error"])
 
 
 def run_that_does_not_recover(folder: Path, down: tuple[str, ...] = (), **changes: Any) -> dict[str, Any]:
@@ -372,8 +378,10 @@ def run_that_does_not_recover(folder: Path, down: tuple[str, ...] = (), **change
 def test_a_cluster_that_does_not_recover_is_a_violation_and_read_briefly(tmp_path: Path) -> None:
     results = run_that_does_not_recover(tmp_path / "run")
     assert results["verdict"] == "violation"
-    assert results["reason"].startswith("No operation succeeded within 0.5 s after everything was healed; each of ")
-    assert "what was acknowledged can't be read: 0 of " in results["reason"]
+    assert wording(results["reason"]).startswith(
+        snapshot("No operation succeeded within 0.5 s after everything was healed; each of ")
+    )
+    assert snapshot("what was acknowledged can't be read: 0 of ") in wording(results["reason"])
     assert results["seconds"]["recovery"] is None
 
 
@@ -381,23 +389,23 @@ def test_a_cluster_that_does_not_recover_is_a_violation_and_read_briefly(tmp_pat
 def test_a_standstill_that_may_have_other_causes_is_unknown(tmp_path: Path) -> None:
     rarely = {"concurrency": 3, "rate_per_second": 0.01}
     silent = run_that_does_not_recover(tmp_path / "silent", clients=rarely)
-    assert silent["verdict"] == "unknown" and "no client asked for anything" in silent["reason"]
+    assert silent["verdict"] == "unknown" and snapshot("no client asked for anything") in wording(silent["reason"])
     pinned = {"concurrency": 2, "mode": "pinned", "rate_per_second": 300}
     alone = run_that_does_not_recover(tmp_path / "alone", clients=pinned)
-    assert alone["verdict"] == "unknown" and "no client asked the other replicas" in alone["reason"]
+    assert alone["verdict"] == "unknown" and snapshot("no client asked the other replicas") in wording(alone["reason"])
     partly = run_that_does_not_recover(tmp_path / "partly", down=("n2",))
-    assert partly["verdict"] == "unknown" and "n2 did not run" in partly["reason"]
+    assert partly["verdict"] == "unknown" and snapshot("n2 did not run") in wording(partly["reason"])
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("error", "words"),
-    [(ENDED, "the client, or its library, has crashed it"), (OVERRUN, "lower `clients.concurrency`")],
+    [(ENDED, snapshot("the client, or its library, has crashed it")), (OVERRUN, "lower `clients.concurrency`")],
 )
 def test_a_standstill_of_the_clients_alone_is_unknown(tmp_path, monkeypatch, error, words) -> None:
     monkeypatch.setattr(OutcomeCounts, "commonest_error", lambda _: f"each of 9 operations ended with: {error}")
     results = run_that_does_not_recover(tmp_path / "run")
-    assert results["verdict"] == "unknown" and words in results["reason"]
+    assert results["verdict"] == "unknown" and words in wording(results["reason"])
 
 
 # Interruptions
@@ -537,9 +545,9 @@ def test_something_else_called_latest_is_left_alone(tmp_path: Path) -> None:
 
 def test_results_that_cannot_be_made_are_one_sentence(tmp_path: Path) -> None:
     (tmp_path / "results").write_text("", "utf-8")
-    with pytest.raises(RunFailed, match="cannot make a folder in"):
+    with pytest.raises(RunFailed, check=message_contains(snapshot("cannot make a folder in"))):
         make_run_folder(tmp_path / "results", spec_of())
-    with pytest.raises(RunFailed, match="cannot make a folder in"):
+    with pytest.raises(RunFailed, check=message_contains(snapshot("cannot make a folder in"))):
         check_results_writable(tmp_path / "results")
     check_results_writable(tmp_path / "other" / "results")
     assert list((tmp_path / "other" / "results").iterdir()) == []
@@ -556,8 +564,8 @@ def test_a_replay_has_the_same_faults_and_the_same_operations(tmp_path: Path) ->
     execute(tmp_path / "other", spec_of(checks=ALWAYS_VALID, nemesis=KILLS, duration_seconds=0.4, seed=2))
     comparison = compare_runs(tmp_path / "one", tmp_path / "two")
     assert comparison.same, comparison.sentences
-    assert comparison.sentences[0] == "the same schedule of 2 faults, of which both runs injected 2"
-    assert comparison.sentences[1].startswith("the same sequence of operations for each of ")
+    assert comparison.sentences[0] == snapshot("the same schedule of 2 faults, of which both runs injected 2")
+    assert wording(comparison.sentences[1]).startswith(snapshot("the same sequence of operations for each of "))
     assert not compare_runs(tmp_path / "one", tmp_path / "other").same
 
 
@@ -576,7 +584,7 @@ def test_a_run_with_other_operations_or_targets_differs(tmp_path: Path) -> None:
     path.write_text("\n".join([*lines[:place], json.dumps(event), *lines[place + 1 :]]))
     comparison = compare_runs(tmp_path / "one", tmp_path / "two")
     assert not comparison.same
-    assert any("in the one run and" in sentence for sentence in comparison.sentences)
+    assert snapshot("in the one run and") in wording("\n".join(comparison.sentences))
 
 
 def test_an_interrupted_replay_compares_nothing(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -585,22 +593,22 @@ def test_an_interrupted_replay_compares_nothing(tmp_path: Path, capsys: pytest.C
     interrupt.set()
     assert replay_run(tmp_path / "one", None, tmp_path / "results", interrupt) == 130
     output = capsys.readouterr().out
-    assert "Interrupted: the repetition was ended early" in output
+    assert snapshot("Interrupted: the repetition was ended early") in wording(output)
     assert "byte-identical" not in output
 
 
 @pytest.mark.parametrize(
     ("text", "words"),
     [
-        (None, "there is no such file"),
-        ("campaign: [", "not valid YAML"),
+        (None, snapshot("there is no such file")),
+        ("campaign: [", snapshot("not valid YAML")),
         ("campaign: x\n", "is missing"),
-        ("- 1", "not the specification of a run"),
+        ("- 1", snapshot("not the specification of a run")),
     ],
 )
 def test_a_run_that_cannot_be_repeated_is_one_sentence(tmp_path: Path, text: str | None, words: str) -> None:
     if text is not None:
         (tmp_path / "run.yaml").write_text(text, "utf-8")
-    with pytest.raises(BadInput, match=words) as error:
+    with pytest.raises(BadInput, check=message_matches(words)) as error:
         read_spec(tmp_path)
     assert "\n" not in str(error.value)

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from typing import Any
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.faults.cluster import ClusterError, DiskState
 from rashomon.harness.invariants.observations import InvariantChecker
@@ -18,6 +19,7 @@ from rashomon.node.machine import Operation
 from rashomon.node.observations import IsMember
 from rashomon.node.protocol import Message, Outcome, Protocol, Record, Request, Status
 from tests.support.simulations import simulated_spec
+from tests.support.snapshots import message_contains, wording
 
 SYNC_MS = 10
 
@@ -288,7 +290,7 @@ def test_an_exception_in_a_handler_ends_the_replica_before_its_output_leaves() -
     assert lab.cluster.state("n1") == "down"
     assert [outcome.type for _, outcome in lab.told] == ["ok", "info"]
     (death,) = lab.cluster.deaths()
-    assert death.sentence == "n1 crashed: a handler of the protocol raised RuntimeError: out of ink"
+    assert death.sentence == snapshot("n1 crashed: a handler of the protocol raised RuntimeError: out of ink")
     assert lab.cluster.deaths() == []
 
 
@@ -302,7 +304,7 @@ def test_a_replica_exits_when_its_disk_fails(disk: DiskState) -> None:
     assert [outcome.type for _, outcome in lab.told] == ["info"]
     assert lab["n2"].heard == []
     (death,) = lab.cluster.deaths()
-    assert death.by_fault and "cannot write the journal" in death.sentence
+    assert death.by_fault and snapshot("cannot write the journal") in wording(death.sentence)
     assert lab.cluster.probe_disk("n1").outcome == ("full" if disk.full else "failed")
 
 
@@ -345,7 +347,10 @@ def test_a_replica_that_does_not_come_back_says_why() -> None:
     lab.ask("a")
     lab.run(50)
     lab.cluster.kill("n1")
-    with pytest.raises(ClusterError, match="n1 did not start: a handler of the protocol raised ValueError: illegible"):
+    with pytest.raises(
+        ClusterError,
+        check=message_contains(snapshot("n1 did not start: a handler of the protocol raised ValueError: illegible")),
+    ):
         lab.cluster.restart("n1")
     assert lab.cluster.state("n1") == "down"
 
@@ -356,7 +361,7 @@ def test_a_request_to_a_replica_that_is_down_is_cut_as_behind_a_proxy() -> None:
     lab.ask("a")
     lab.run(50)
     [(_, outcome)] = lab.told
-    assert outcome == Outcome.info("connection closed before the answer")
+    assert outcome == Outcome.info(snapshot("connection closed before the answer"))
 
 
 def test_a_request_that_the_machine_does_not_know_is_refused() -> None:
@@ -364,7 +369,7 @@ def test_a_request_that_the_machine_does_not_know_is_refused() -> None:
     lab.ask("a", key="")
     lab.run(50)
     [(_, outcome)] = lab.told
-    assert outcome.type == "fail" and "kv needs a key" in str(outcome.error)
+    assert outcome.type == "fail" and snapshot("kv needs a key") in wording(str(outcome.error))
 
 
 def test_a_late_answer_is_dropped() -> None:
@@ -375,7 +380,7 @@ def test_a_late_answer_is_dropped() -> None:
     lab.cluster.resume("n1")
     lab.run(100)
     [(time, outcome)] = lab.told
-    assert outcome == Outcome.info("no answer within 2 s") and time == 2_000
+    assert outcome == Outcome.info(snapshot("no answer within 2 s")) and time == 2_000
     assert lab.durable == ["a"]
 
 

@@ -10,6 +10,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 import pytest
+from inline_snapshot import snapshot
 
 from rashomon.harness.campaign.checks import check_options
 from rashomon.harness.checkers import CHECKERS
@@ -22,6 +23,7 @@ from rashomon.harness.simulator.run import SimulationResult, simulate
 from rashomon.harness.spec import RunSpec
 from rashomon.node.protocol import Message, Protocol, Record, Request
 from tests.support.simulations import STORM, SingleReplica, simulate_twice, simulated_spec
+from tests.support.snapshots import message_contains, wording
 
 LIMITS = Limits(20.0, 512)
 
@@ -66,7 +68,9 @@ def test_a_calm_run_comes_up_works_recovers_and_is_read() -> None:
         assert verdict(spec, simulated, checker) == "valid"
     assert {sample["role"] for sample in simulated.statuses} >= {"leader", "follower"}
     assert simulated.coverage["sent"]["accept"] > 100
-    assert any("leads with ballot" in line for lines in simulated.logs.values() for line in lines)
+    assert snapshot("leads with ballot") in wording(
+        "\n".join(line for lines in simulated.logs.values() for line in lines)
+    )
 
 
 @pytest.mark.slow
@@ -233,7 +237,7 @@ def test_liveness_is_not_tested_where_no_replica_may_fail(replicas: int) -> None
     spec = simulated_spec(replicas=replicas, duration_seconds=0.5)
     result = CHECKERS["liveness"]().check(simulate(spec).events, check_options(spec, LIMITS))
     assert result.verdict == "valid"
-    assert result.sentence.startswith("not asked for: of ")
+    assert wording(result.sentence).startswith(snapshot("not asked for: of "))
 
 
 def test_packet_faults_end_before_liveness_is_tested() -> None:
@@ -258,7 +262,9 @@ def test_replicas_killed_for_the_liveness_test_are_restarted() -> None:
 
 def test_a_cluster_that_does_not_come_up_is_told_in_a_sentence() -> None:
     spec = simulated_spec(system={"name": f"{__name__}:Headless"})
-    with pytest.raises(RunFailed, match="not healthy within 20 s: no replica became leader"):
+    with pytest.raises(
+        RunFailed, check=message_contains(snapshot("not healthy within 20 s: no replica became leader"))
+    ):
         simulate(spec)
 
 
