@@ -175,14 +175,14 @@ def test_answers_are_those_of_the_log_executed_in_order() -> None:
 
 
 def test_a_snapshot_has_what_the_log_gives() -> None:
-    def snapshot(machine: Any, clients: Any) -> dict[str, str]:
+    def violated_by(machine: Any, clients: Any) -> dict[str, str]:
         cluster = accept(multi_paxos(), "n1 n2", 1, A)
         record = {"type": "snapshot", "applied": 1, "machine": machine, "clients": clients}
         return cluster.compact("n1", record, {"type": "promise", "ballot": (1, 1)}).violated
 
-    assert not snapshot({"x": 1}, {"c": [1, None]})
+    assert not violated_by({"x": 1}, {"c": [1, None]})
     for state in [({}, {"c": [1, None]}), ({"x": 1}, {})]:
-        assert list(snapshot(*state)) == [
+        assert list(violated_by(*state)) == [
             snapshot("a snapshot has the state and the clients' last requests that the log gives")
         ]
 
