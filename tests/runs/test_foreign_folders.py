@@ -341,6 +341,14 @@ def test_only_a_built_in_description_may_have_changed_since_the_run(tmp_path: Pa
         find_code_again(spec, tmp_path / "run", [system])
 
 
+def test_neither_a_module_nor_a_link_counts_as_a_built_in_description(tmp_path: Path) -> None:
+    link = tmp_path / "etcd.yaml"
+    link.symlink_to(SHIPPED_SYSTEMS / "etcd.yaml")
+    for name in ("rashomon.systems.etcd_client:Etcd", str(link)):
+        with pytest.raises(BadInput, match="--trust"):
+            find_code_again(spec_of(), tmp_path, [name])
+
+
 def test_a_run_whose_system_is_not_described_any_more_says_where_copies_are(folder: Path, tmp_path: Path) -> None:
     system = tmp_path / "moved" / "store.yaml"
     change(folder, system={"name": str(system), "options": {}, "stated": [], "bugs": []})

@@ -211,7 +211,7 @@ class Children:
         # `send_signal`, unlike `os.killpg`, can't hit another process that has got the pid since.
         self._processes[name].send_signal(number)
         if not wait_until(lambda: self.state(name) in (wanted, "down"), _STOP_SECONDS, poll_seconds=0.001):
-            raise ClusterError(f"{name} is not {wanted} {_STOP_SECONDS:.0f} s after {number.name}")
+            raise ClusterError(f"{name} is not {wanted} {_STOP_SECONDS:.0f} s after {number.name}", replica=name)
 
     def _end(self, name: str) -> None:
         """End a process that may be paused, without waiting for it."""

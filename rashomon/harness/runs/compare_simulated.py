@@ -120,4 +120,4 @@ def _shorten(line: bytes) -> str:
 def _was_interrupted(folder: Path) -> bool:
     problems: list[str] = []
     result = read_results(folder, problems)
-    return result.interrupted or bool(problems)  # without results, it ended before it wrote them
+    return result.interrupted or bool(problems) or not result.started  # without results, it ended before it wrote them

@@ -126,7 +126,7 @@ def find_code_again(spec: RunSpec, folder: Path, names: Iterable[str], trust: bo
         if found is None or trust:
             continue  # without a file the import will fail, and say why
         path, sha256 = found
-        if path.parent == SHIPPED_SYSTEMS.resolve():
+        if source.copied_file is not None and source.copied_file.parent == SHIPPED_SYSTEMS.resolve():
             continue  # a built-in description is part of Rashomon, and may change with its version
         if known is None or (str(path), sha256) != (known.path, known.sha256) or path.is_relative_to(folder.resolve()):
             copies = f" (copies of what it used are in {folder / 'system'})" if source.copied_file else ""

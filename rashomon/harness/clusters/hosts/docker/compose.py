@@ -20,7 +20,6 @@ from rashomon.harness.clusters.hosts.docker.context import engine_address
 
 FILE, LARGE_FILE = "docker-compose.yml", "docker-compose.nine.yml"
 _REPLICAS_IN_FILE = 5
-"""The number of replicas in the large file."""
 PROJECT = "rashomon"
 """The name of the compose project that the harness starts. Containers that run already may have another one."""
 _TAKEN = re.compile(r"([0-9.]+:\d+).*(?:address already in use|port is already allocated)")
