@@ -137,6 +137,7 @@ class Yields(Invariants):
         (MessagesAsString, snapshot("must be a set")),
         (NoMessages, snapshot("never be called")),
         (Yields, "never run"),
+        (type("Misspelled", (Invariants,), {"on_answer": print, "__module__": __name__}), "Misspelled.on_answer"),
         (Protocol, snapshot("must be a subclass")),
         ("OneVote", snapshot("must be a subclass")),
         ("no_such_module:OneVote", "cannot import"),
@@ -145,6 +146,11 @@ class Yields(Invariants):
 def test_other_mistakes_are_bugs_in_the_invariants(declared: object, explanation: str) -> None:
     with pytest.raises(InvariantsBug, check=message_matches(explanation)):
         simulate_with(declared)
+
+
+def test_invariants_under_a_similar_attribute_are_not_ignored() -> None:
+    with pytest.raises(InvariantsBug, match="`invariants_class`"):
+        invariants_of(type("Mine", (UserRaft,), {"invariants": OneVote}))
 
 
 def test_shrinking_does_not_take_a_bug_for_a_run_without_findings(monkeypatch: pytest.MonkeyPatch) -> None:

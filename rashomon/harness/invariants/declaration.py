@@ -27,9 +27,12 @@ def invariants_of(protocol: type[Protocol]) -> type[Invariants]:
     Raises `InvariantsBug` if the declaration is wrong.
     """
     declared: object = protocol.invariants_class
+    prefix = f"a bug in the invariants of {protocol.__name__}"
+    misplaced = getattr(protocol, "invariants", None)
+    if isinstance(misplaced, type) and issubclass(misplaced, Invariants):
+        raise InvariantsBug(f"{prefix}: the attribute is called `invariants_class`, not `invariants`")
     if declared is None:
         return Invariants
-    prefix = f"a bug in the invariants of {protocol.__name__}"
     if isinstance(declared, str) and ":" in declared:
         try:
             declared = _BY_PATH[declared]
@@ -59,4 +62,9 @@ def _find_problem(invariants: type[Invariants]) -> str | None:
         function = getattr(invariants, method)
         if inspect.isgeneratorfunction(function) or inspect.iscoroutinefunction(function):
             return f"{name}.{method} would never run: it must be a plain method, without `yield` or `async`"
+    built_in = next(base for base in invariants.__mro__ if base.__module__.startswith("rashomon."))
+    hooks = [method for method in dir(built_in) if method.startswith("on_")]
+    for method in dir(invariants):
+        if method.startswith("on_") and method not in hooks:
+            return f"{name}.{method} would never be called: rename it, or use one of {', '.join(hooks)}"
     return None
