@@ -21,6 +21,7 @@ MAX_LINES = 500
 SYSTEM_CLASSES = {"DescribedSystem", "ShippedReplicas"}
 SYSTEM_FACTORIES = {"harness/systems/by_name.py", "harness/clusters/kinds.py"}
 MODEL_CLASSES = {path.partition(":")[2] for path in MODELS.paths.values()}
+FAULT_NAME_ATTRIBUTES = {f"{path.partition(':')[2]}.name" for path in FAULTS.paths.values()}
 # "causal" also names a checker, a consistency level and a workload.
 PROTOCOL_NAMES = set(PROTOCOLS.paths) - {"causal"}
 # Fault names are looked for in the packages that treat all faults alike. Elsewhere, "kill" or "reset" may be another word.
@@ -65,6 +66,12 @@ def _special_nodes(path: str, source: str) -> Iterator[tuple[str, ast.expr]]:
     for node in nodes:
         if isinstance(node, ast.Name) and node.id in models:
             yield "model", node
+        if (
+            getattr(node, "attr", None) == "name"
+            and path.startswith("harness/")
+            and ast.unparse(node) in FAULT_NAME_ATTRIBUTES
+        ):
+            yield "fault", node
         if path not in SYSTEM_FACTORIES and _asks_for_system(node):
             yield "system", node
         for name in _compared_or_listed(node):

@@ -25,9 +25,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from rashomon.faults.processes import Wipe
 from rashomon.harness.checkers.checker import Checker, CheckOptions
 from rashomon.harness.checkers.result import CheckResult, Finding
+from rashomon.harness.fault_catalogue import recorded_fault_traits
 from rashomon.harness.history.events import HARNESS, NEMESIS, Event
 
 DIED = "died"
@@ -52,7 +52,7 @@ class Liveness(Checker):
         for event in _with_logs(history):
             f = event.get("f")
             if event.get("process") == NEMESIS:
-                wiped = wiped or (f == "inject" and event.get("fault") == Wipe.name)
+                wiped = wiped or (f == "inject" and recorded_fault_traits(str(event.get("fault"))).loses_data)
             elif f in (DIED, STALLED):
                 doubt = event.get("doubt") or (_AFTER_WIPE if wiped else None)
                 if doubt is None:

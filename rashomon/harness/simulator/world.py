@@ -10,9 +10,9 @@ from collections import deque
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
-from rashomon.faults.partitions import Partition
 from rashomon.faults.randomness import random_share_for
 from rashomon.harness.checkers.models.model import Model
+from rashomon.harness.fault_catalogue import recorded_fault_traits
 from rashomon.harness.invariants.monitor import Act, InvariantMonitor
 from rashomon.harness.invariants.observations import InvariantChecker, InvariantViolation, Silence
 from rashomon.harness.invariants.service import model_of
@@ -119,7 +119,7 @@ class World:
             model=model_of(spec.workload.name),
             overrides=spec.scenario.messages if spec.scenario else None,
             trace=trace,
-            allows_partitions=Partition.name in spec.allowed_faults,
+            allows_partitions=any(recorded_fault_traits(fault).isolation is not None for fault in spec.allowed_faults),
             stop_at_violation=stop_at_violation,
         )
 
