@@ -14,6 +14,7 @@ from pydantic import BaseModel, ValidationError
 
 from rashomon.faults.cluster_kinds import CLUSTER_KINDS
 from rashomon.faults.fault import Fault, RunContext
+from rashomon.harness.campaign.check_traits import explored_targets_problem, traits_problem
 from rashomon.harness.campaign.defaults import called_functions, can_serve, functions_of, workload_options
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import Checker
@@ -22,7 +23,7 @@ from rashomon.harness.clusters.abilities import has_networks
 from rashomon.harness.fault_catalogue import FAULTS, trigger_problem
 from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.history.values import show
-from rashomon.harness.sources import is_described, short_name
+from rashomon.harness.sources import is_described, short_name, source_of
 from rashomon.harness.spec import ChecksSpec, FaultChoice, Named, RunSpec, ScenarioFault, ScenarioOperation, Trigger
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.system import System
@@ -33,6 +34,7 @@ from rashomon.node.bugs import with_bugs
 from rashomon.node.machine import Machine
 from rashomon.node.machines import MACHINES
 from rashomon.node.protocol import SPARE
+from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.registry import UnknownName, unknown_name
 
 _BY_START = (
@@ -151,6 +153,8 @@ def check_system(name: str, options: Mapping[str, Any], bugs: Any) -> System:
         system = make_system(name)
     except UnknownName as error:
         raise validation_error(error) from error
+    if source_of(name).is_python_class and (problem := traits_problem(PROTOCOLS[name])):
+        raise validation_error(problem)
     check_options(system.Options, "system", name, options, more=["bugs"])
     if not isinstance(bugs, list) or not all(isinstance(bug, str) for bug in bugs):
         raise validation_error("`bugs` is a list of names such as [sync-skipped]: see `rashomon list bugs`", "bugs")
@@ -195,6 +199,8 @@ def find_class(registry: Mapping[str, Any], base: type, name: str, *place: str |
         raise validation_error(f"{name!r} can't be used here: derive the class from rashomon.{base.__name__}", *place)
     if missing := getattr(found, "__abstractmethods__", None):
         raise validation_error(f"{name!r} can't be used: it lacks {', '.join(sorted(missing))}", *place)
+    if problem := traits_problem(found):
+        raise validation_error(problem, *place)
     return found
 
 
@@ -324,6 +330,8 @@ def _check_fault(case: RunSpec, system: System, choice: FaultChoice | ScenarioFa
     )
     kind = FAULTS[choice.fault]
     if reason := kind(kind.Options.model_validate(choice.options)).unsupported_reason(context):
+        raise validation_error(reason, *place)
+    if reason := explored_targets_problem(kind, context):
         raise validation_error(reason, *place)
 
 

@@ -17,8 +17,8 @@ from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.files import write_atomically
 from rashomon.harness.spec import OCEAN_MS
 from rashomon.harness.studies.cost import FUNCTIONS, NEAR_MS, Variant, measure_cost, measure_milliseconds, variants_of
+from rashomon.harness.studies.protocols import check_protocol
 from rashomon.node.protocols import PROTOCOLS
-from rashomon.node.registry import unknown_name
 
 _COLOURS = {"write": "#2563eb", "read": "#d97706"}
 _NAME_WIDTH, _BAR_WIDTH, _LABEL_WIDTH, _ROW_HEIGHT, _TOP = 270, 330, 130, 34, 36  # pixels
@@ -58,8 +58,7 @@ def cost_command(systems: str | None, replicas: int, ocean_ms: float, results: P
         raise BadInput(f"--ocean-ms {ocean_ms:g} is less than a message takes nearby: give at least {NEAR_MS:g}")
     names = list(PROTOCOLS) if systems is None else systems.split(",")
     for name in names:
-        if name not in PROTOCOLS:
-            raise BadInput(f"--systems: {unknown_name('protocol', name, PROTOCOLS)}")
+        check_protocol(name, "--systems")
     out, variants = console(log_columns=120), variants_of(names)
     legend = (
         f"Round trips that the client waits for, and messages, are those between {replicas} replicas. A message between "

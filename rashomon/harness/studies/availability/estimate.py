@@ -12,8 +12,6 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
-from rashomon.harness.errors import BadInput
-from rashomon.harness.sources import source_of
 from rashomon.harness.spec import Named
 from rashomon.harness.studies.availability.failures import Episode, Failures
 from rashomon.harness.studies.availability.outages import (
@@ -24,9 +22,8 @@ from rashomon.harness.studies.availability.outages import (
     machine_for,
     measure,
 )
-from rashomon.node.protocol import Protocol
+from rashomon.harness.studies.protocols import check_protocol
 from rashomon.node.protocols import PROTOCOLS, protocol_traits
-from rashomon.node.registry import UnknownName
 
 YEAR_SECONDS = 365 * 86_400
 
@@ -66,12 +63,7 @@ def variants_of(systems: Iterable[str]) -> list[AvailabilityVariant]:
     """Return the rows for these protocols; for all shipped ones if there is none. Raises `BadInput`."""
     variants: list[AvailabilityVariant] = []
     for name in dict.fromkeys(systems) or PROTOCOLS.paths:
-        try:
-            found = PROTOCOLS[name] if source_of(name).is_python_class else None
-        except UnknownName as error:
-            raise BadInput(f"--system: {error} (only protocols can be simulated)") from error
-        if not (isinstance(found, type) and issubclass(found, Protocol)):
-            raise BadInput(f"--system {name}: only protocols can be simulated: name one such as raft")
+        check_protocol(name, "--system")
         machine_for(name)
         variants += _declared_variants(name)
     return variants
