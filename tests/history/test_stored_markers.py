@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from rashomon.harness.checkers.client_advice import points_at_system
+from rashomon.harness.checkers.result import Finding
 from rashomon.harness.history.events import FINAL_READS, WORK_OVER
 
 
@@ -12,5 +13,7 @@ def test_the_notes_that_divide_a_history_keep_their_text() -> None:
 
 def test_a_stored_finding_about_an_ignored_expected_value_is_recognized() -> None:
     phrase = "the system ignored the expected value of a cas on a key that had no acknowledged write yet"
-    assert points_at_system({"sentence": f"p1 replaced 1 -> 2 by cas: {phrase} (see the manual)"})
-    assert not points_at_system({"sentence": "p1 replaced 1 -> 2 by cas"})
+    assert points_at_system(
+        Finding("linearizable", "lost write", f"p1 replaced 1 -> 2 by cas: {phrase} (see the manual)")
+    )
+    assert not points_at_system(Finding("linearizable", "lost write", "p1 replaced 1 -> 2 by cas"))

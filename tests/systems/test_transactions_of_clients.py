@@ -12,6 +12,7 @@ from inline_snapshot import snapshot
 
 from rashomon.harness.cli.check_client import useless_operation
 from rashomon.harness.history.operation_errors import NO_ROLLBACK
+from rashomon.harness.report.parse_results import parse_results
 from rashomon.harness.systems.programs.clients import Session, load_class
 from tests.support.snapshots import wording
 
@@ -130,7 +131,7 @@ def test_a_class_that_does_not_roll_back_is_found_out(session: Session) -> None:
     )
     counts = {"by_function": {"transaction": {"ok": 1, "fail": 0, "info": 1}}}
     result = {"operations": counts, "client_errors": [{"f": "transaction", "text": answer}]}
-    assert useless_operation(result) == NO_ROLLBACK, "no run may begin"
+    assert useless_operation(parse_results(Path(), result)) == NO_ROLLBACK, "no run may begin"
 
 
 @pytest.mark.parametrize("session", [TAKES_ALL_AT_ONCE], indirect=True)
