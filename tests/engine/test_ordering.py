@@ -115,6 +115,30 @@ def test_another_leader_swaps_names_with_the_expected_one(stage: Stage) -> None:
     assert order.with_target({"share": 0.5}) == {"share": 0.5}
 
 
+@pytest.mark.parametrize("is_replaced_late", [False, True], ids=["before the first event", "before the first fault"])
+def test_a_first_leader_that_is_replaced_at_once_does_not_count(stage: Stage, is_replaced_late: bool) -> None:
+    order = stage.order(
+        ("lead", "n1", 0.0), ("invoke", 1, 0.5), ("inject", 1, 0.8), ("lead", "n2", 2.0), ("heal", 1, 3.0)
+    )
+    stage.leading = ["n2"]
+    assert order.seconds_left("invoke", 1) > 0
+    assert order.replica_of("n1") == "n2"
+    stage.leading = ["n2" if is_replaced_late else "n1"]
+    stage.seconds += 1
+    assert order.seconds_left("invoke", 1) == 0
+    assert order.replica_of("n1") == stage.leading[0]
+    order.record("invoke", 1)
+    stage.leading = ["n1"]
+    stage.seconds += 1
+    assert order.seconds_left("inject", 1) == 0
+    assert order.with_target({"target": "n1"}) == {"target": "n1"}
+    order.record("inject", 1)
+    stage.seconds += 1
+    order.seconds_left("heal", 1)
+    stage.seconds += 2
+    assert order.seconds_left("heal", 1) > 0, "the cut-off leader is not taken for its successor"
+
+
 def test_an_old_leader_that_still_believes_to_lead_does_not_count(stage: Stage) -> None:
     stage.leading = ["n2"]
     order = stage.order(("lead", "n1", 0.0), ("inject", 1, 0.0), ("lead", "n2", 1.0), ("invoke", 1, 1.5))

@@ -10,6 +10,9 @@ Each event waits until all events before it have happened, and then as long as i
 
 If another replica is elected than in the simulation, the two swap names. So if the scenario says that `n2` leads and `n3` is
 elected, `n2` in the scenario means the replica n3 from then on, and `n3` the replica n2.
+
+While a cluster starts, its first leader may be replaced at once, for example by a preferred replica that started late. So the
+first leader is looked up again right before the first event, and before the first fault.
 """
 
 from __future__ import annotations
@@ -18,6 +21,7 @@ import threading
 import time
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
+from itertools import takewhile
 from typing import Any
 
 from rashomon.faults.cluster import Cluster
@@ -59,6 +63,7 @@ class StepOrder:
         self._polled_at = self._waiting_since = _LONG_AGO
         self._known_leaders: frozenset[str] = frozenset()
         """The leaders at the last `lead` event."""
+        self._first_leader_checks = _places_to_check_first_leader(self._steps)
 
     def wait_for(self, what: str, number: int) -> Task[bool]:
         """Wait until the event may happen; returns whether to stop instead."""
@@ -76,7 +81,10 @@ class StepOrder:
                 place -= 1  # events of the same instant don't wait for each other
             if None in self._happened_at[:place]:
                 return _POLL_SECONDS
-            return max(0.0, self._last_time_before(place) + self._gap_before(place) - self._now())
+            left = max(0.0, self._last_time_before(place) + self._gap_before(place) - self._now())
+        if left == 0 and place in self._first_leader_checks:
+            self._check_first_leader(place)
+        return left
 
     def record(self, what: str, number: int) -> None:
         """The event has happened, or never will. Only the first call for an event counts."""
@@ -132,6 +140,16 @@ class StepOrder:
         finally:
             self._polling.release()
 
+    def _check_first_leader(self, place: int) -> None:
+        """Swap names if the first leader has been replaced. Concurrent events wait for the answer."""
+        with self._polling:
+            if place in self._first_leader_checks:
+                leaders = frozenset(self._leaders())
+                with self._lock:
+                    if self._match_leader(self._steps[0].replica, leaders):
+                        self._known_leaders = leaders
+                self._first_leader_checks.remove(place)
+
     def _match_leader(self, name: str, leaders: frozenset[str]) -> bool:
         """Return whether the replica of this name leads, after swapping names if another replica was elected instead."""
         replica = self._replicas.get(name, name)
@@ -143,6 +161,15 @@ class StepOrder:
             return False
         self._replicas[name], self._replicas[other] = self._replicas[other], replica
         return True
+
+
+def _places_to_check_first_leader(steps: Sequence[ScenarioStep]) -> set[int]:
+    """Return the places of the first event and the first fault, as far as they happen under the initial leader."""
+    if not steps or steps[0].event != "lead":
+        return set()
+    under_first_leader = list(takewhile(lambda place: steps[place].event != "lead", range(1, len(steps))))
+    faults = [place for place in under_first_leader if steps[place].event == "inject"]
+    return {*under_first_leader[:1], *faults[:1]}
 
 
 def step_order(spec: RunSpec, cluster: Cluster) -> StepOrder | None:
