@@ -268,7 +268,7 @@ def test_the_quick_and_the_general_reader_of_json_lines_agree(tmp_path: Path, mo
         file = tmp_path / "history"
         file.write_text("".join(json.dumps(event, default=str) + rng.choice(["\n", "\n\n"]) for event in damaged))
         quick = read(file)
-        accepted += quick.startswith("Transactions(")
+        accepted += quick.startswith("TransactionHistory(")
         with monkeypatch.context() as patch:
             patch.setattr("rashomon.harness.history.formats.reader.read_operations", lambda *arguments: None)
             assert read(file) == quick, f"seed {seed}"

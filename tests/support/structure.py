@@ -97,10 +97,9 @@ def _asks_for_system(node: ast.AST) -> bool:
         return node.attr == "is_described"
     if not (isinstance(node, ast.Call) and isinstance(node.func, ast.Name)):
         return False
-    names = {child.id for child in ast.walk(node) if isinstance(child, ast.Name)}
-    return node.func.id == "is_described" or (
-        node.func.id in ("isinstance", "issubclass") and bool(names & SYSTEM_CLASSES)
-    )
+    if node.func.id in ("isinstance", "issubclass"):
+        return any(isinstance(child, ast.Name) and child.id in SYSTEM_CLASSES for child in ast.walk(node))
+    return node.func.id == "is_described"
 
 
 def _compared_or_listed(node: ast.AST) -> list[ast.Constant]:
