@@ -13,7 +13,7 @@ import pytest
 from inline_snapshot import snapshot
 
 from rashomon.harness.campaign import load as campaign
-from rashomon.harness.campaign import validate as judge_case
+from rashomon.harness.campaign import validate
 from rashomon.harness.campaign.load import Overrides, load_campaign
 from rashomon.harness.errors import BadInput
 from rashomon.harness.runs.replay import read_spec
@@ -388,7 +388,7 @@ def test_too_many_cases_are_refused_at_once(tmp_path: Path, text: str) -> None:
 
 def test_the_system_of_many_cases_is_made_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     made: list[str] = []
-    monkeypatch.setattr(judge_case, "make_system", lambda name: made.append(name) or make_system(name))
+    monkeypatch.setattr(validate, "make_system", lambda name: made.append(name) or make_system(name))
     specs = load(tmp_path, f"{{systems: raft, faults: [none, kill], seeds: {list(range(1000))}}}")
     assert len(specs) == 2000
     assert [specs[999].seed, specs[1000].seed, specs[1000].case] == [999, 0, snapshot("raft, register, kill, seed 0")]

@@ -1,6 +1,6 @@
 """Campaigns: a YAML file becomes cases, each a `RunSpec`.
 
-This module reads the file; `complete_case` fills in the defaults, and `judge_case` refuses what can't work.
+This module reads the file; `defaults.py` fills in the defaults, and `validate.py` rejects what can't work.
 
 The whole language, by example::
 

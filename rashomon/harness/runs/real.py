@@ -108,7 +108,7 @@ class RealRun:
                 self._save_logs(cluster, history)
                 self._explain_stall(cluster, history)
                 if is_judged:
-                    self._judge_acts(history, until_ns)
+                    self._check_recorded_actions(history, until_ns)
 
     def _run_phases(self, cluster: RealCluster, system: System, workload: Workload, history: HistoryWriter) -> None:
         spec = self.spec
@@ -204,7 +204,7 @@ class RealRun:
                 size = f"the logs have {sum(cluster.log_sizes().values()) / 1e6:,.0f} MB"
                 history.append(observation(STALL_IN_LOGS, size, doubt=f"the disk of {folder} is full: free some space"))
 
-    def _judge_acts(self, history: HistoryWriter, until_ns: int) -> None:
+    def _check_recorded_actions(self, history: HistoryWriter, until_ns: int) -> None:
         """Judge what the replicas did, and write the result into the history, as a simulation does."""
         files = {replica: self.folder / "logs" / f"{replica}.acts.jsonl" for replica in self.spec.replica_names}
         if not all(path.exists() for path in files.values()):
