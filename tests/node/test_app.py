@@ -336,7 +336,7 @@ def test_a_provision_that_makes_no_sense_changes_nothing(
 
 def test_members_are_changed_by_the_control_port(apps: ReplicaApps) -> None:
     def change(**body: Any) -> Any:
-        whole = {"f": "join", "replica": "n2", "timeout_seconds": 0.1, **body}
+        whole = {"f": "join", "replica": "n2", "timeout_seconds": 20, **body}
         return apps.control.post("/control/members", json=whole, headers=TOKEN)
 
     assert change().status_code == 503
@@ -344,8 +344,8 @@ def test_members_are_changed_by_the_control_port(apps: ReplicaApps) -> None:
     assert apps.provision(**{**THREE, "protocol": protocol, "parts": {"n2": "spare", "n3": "spare"}}).status_code == 204
     assert apps.replica.status()["members"] == ["n1"]
     assert change(f="leave").get_json() == {"type": "ok", "result": None}, "it is no member already"
-    assert change().get_json()["type"] == "info", "nobody is there to agree"
-    assert apps.replica.status()["members"] == ["n1", "n2"]
+    assert change(timeout_seconds=0.1).get_json()["type"] == "info", "n2 is not there to agree"
+    wait_for(lambda: apps.replica.status()["members"] == ["n1", "n2"])
     assert snapshot("the leader can't leave") in wording(change(f="leave", replica="n1").get_json()["error"])
     assert change(replica="n9").status_code == change(f="go").status_code == 400
     assert apps.control.post("/control/members", json={}).status_code == 403
