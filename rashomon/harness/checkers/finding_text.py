@@ -22,6 +22,11 @@ _WIDEST_STEP = 6
 _WIDEST_LABEL = 36
 
 
+def first_line(sentence: str) -> str:
+    """Return the line of a finding's `sentence` that says what happened, without the details that follow it."""
+    return sentence.partition("\n")[0]
+
+
 def draw_bars(operations: Sequence[Mapping[str, Any]]) -> list[str]:
     """One line for each operation of a finding (see `rashomon.harness.checkers.result.Finding`).
 
