@@ -11,18 +11,20 @@ EXIT_INTERRUPTED = 130
 
 
 class RashomonError(Exception):
-    """The base class. The message is one sentence: what is wrong, where, and what to do."""
+    """Base class of errors that are shown to the user. The message says what is wrong, where, and what to do."""
 
     exit_code = EXIT_RUN_FAILED
 
 
 class BadInput(RashomonError):
-    """The user's input can't be used: a malformed campaign, an unknown name, an impossible combination."""
+    """Raised for invalid input, such as a malformed campaign or history, an unknown name, or incompatible options."""
 
     exit_code = EXIT_BAD_INPUT
 
 
 class RunFailed(RashomonError):
-    """The run itself failed: a port is taken, the Docker engine can't be reached, the disk is full."""
+    """Raised when a run cannot be carried out, for example because a port is taken, Docker is unreachable or the disk
+    is full.
+    """
 
     exit_code = EXIT_RUN_FAILED

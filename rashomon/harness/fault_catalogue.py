@@ -1,4 +1,4 @@
-"""All faults by name: their traits, and how to create a fault from its name and options."""
+"""The registry of faults, with functions that look up a fault's traits and create a fault from its name and options."""
 
 from __future__ import annotations
 
@@ -37,10 +37,10 @@ FAULTS = Registry(
     },
     groups=("rashomon.faults",),
 )
-"""By name. Your own fault is named as `package.module:Class`."""
+"""The fault classes by name. A user-defined fault is named as `package.module:Class`."""
 
 ISOLATE_LEADER = "isolate-leader"
-"""Stands in `ExploreSpec.triggers` where other faults have events: `partition: [isolate-leader]`."""
+"""A pseudo-event for `ExploreSpec.triggers`. `partition: [isolate-leader]` makes an exploration isolate the leader."""
 
 
 def fault_traits(name: str) -> FaultTraits:
@@ -49,9 +49,9 @@ def fault_traits(name: str) -> FaultTraits:
 
 
 def recorded_fault_traits(name: str) -> FaultTraits:
-    """Return the traits of a fault that a history or another stored file names.
+    """Return the traits of a fault that is named in a history or another stored file.
 
-    This imports no code of a user: a fault that is unknown or not imported yet has the default traits.
+    This function never imports user code. A fault that is unknown, or not yet imported, gets the default traits.
     """
     return declared_traits(FAULTS.trusted(name), FaultTraits)
 
@@ -62,7 +62,7 @@ def built_in_faults(category: Category) -> list[str]:
 
 
 def trigger_problem(name: str, events: Collection[str]) -> str | None:
-    """Return why an exploration cannot trigger the fault by these events, or None. Imports no code of a user."""
+    """Return why an exploration cannot trigger the fault with these events, or None if it can. Never imports user code."""
     traits = recorded_fault_traits(name)
     if traits.trigger_seconds is None:
         triggerable = [other for other in FAULTS.paths if fault_traits(other).trigger_seconds is not None]
@@ -85,7 +85,7 @@ def make_fault(name: str, options: Mapping[str, Any]) -> Fault:
 
 
 def fault_problem(name: str, options: Mapping[str, Any], run: RunContext) -> str | None:
-    """Return None if the fault can be injected in this run, else one sentence: why not, and what to use instead."""
+    """Return a sentence that says why the fault cannot be injected in this run and what to use instead, or None if it can."""
     try:
         return make_fault(name, options).unsupported_reason(run)
     except UnknownName as error:

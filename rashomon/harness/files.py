@@ -1,4 +1,4 @@
-"""Writing files atomically, whole or not at all; and refusing folders whose files lead elsewhere."""
+"""Helpers that write files atomically, and that reject run directories containing symbolic links."""
 
 from __future__ import annotations
 
@@ -15,8 +15,11 @@ from rashomon.harness.errors import BadInput
 
 @contextmanager
 def atomic_file(path: Path) -> Iterator[TextIO]:
-    """Open a text file (UTF-8) that takes the place of `path` when the block ends, or vanishes if the block raises."""
-    # A new name each time: another command may be writing the same file, and a link of that name could lead anywhere.
+    """Open a temporary UTF-8 file that replaces `path` when the block ends. If the block raises, the file is deleted
+    instead.
+    """
+    # The name is random, because another command may be writing the same file, and a symbolic link with a predictable
+    # name could redirect the write.
     unfinished = path.parent / (f".{path.name}.{secrets.token_hex(4)}.unfinished")
     try:
         with unfinished.open("x", encoding="utf-8", errors="replace", newline="") as file:
@@ -31,20 +34,25 @@ def atomic_file(path: Path) -> Iterator[TextIO]:
 
 
 LEAST_FREE_BYTES = 1_000_000
-"""With less, a disk counts as full."""
+"""A disk with less free space than this is considered full."""
 
 
 def write_atomically(path: Path, text: str) -> Path:
-    """Write the text, so that readers find the old file or the new one. Characters that UTF-8 can't hold become `?`."""
+    """Write `text` to `path` so that readers see either the old file or the complete new one.
+
+    Characters that cannot be encoded in UTF-8 are replaced by `?`.
+    """
     with atomic_file(path) as file:
         file.write(text)
     return path
 
 
 def refuse_links(folder: Path) -> None:
-    """Raise `BadInput` if the folder of a run holds a link, a device or a pipe. No run writes any.
+    """Raise `BadInput` if a run directory contains a symbolic link, a device or a pipe. Rashomon never creates these
+    there.
 
-    Who sends a folder to others could else make them read, and send back, files of theirs.
+    Otherwise, a run directory from someone else could make the recipient read private files and include them in a
+    report.
     """
     for place, folders, files in os.walk(folder):
         for path in (Path(place, name) for name in (*folders, *files)):

@@ -23,19 +23,24 @@ _NOT_STORED = ("directory", "injections")
 
 @dataclass(frozen=True)
 class Durations:
-    """How long the parts of a run took, in seconds. A duration is None if the run did not get that far."""
+    """How long each phase of a run took, in seconds. A duration is None if the run did not reach that phase."""
 
     setup: float | None = None
+    """The time that it took to start the cluster."""
     work: float | None = None
+    """The time during which clients sent operations and faults were injected."""
     recovery: float | None = None
-    """From the end of all healing until an operation succeeds that was sent after it."""
+    """The time from the healing of the last fault until the first success of an operation that was sent after the healing."""
     check: float | None = None
+    """The time that the checkers took."""
     report: float | None = None
+    """The time that it took to write the report."""
     total: float | None = None
+    """The duration of the whole run."""
     first_operation: float | None = None
-    """From the start of the run to the first success."""
+    """The time from the start of the run until the first successful operation."""
     after_last_operation: float | None = None
-    """From the last response to the end of the run."""
+    """The time from the last response until the end of the run."""
 
 
 @dataclass(frozen=True)
@@ -43,24 +48,31 @@ class FaultCounts:
     """How many faults were injected, and what the measurements of their effect showed."""
 
     injected: int = 0
+    """The total number of fault injections."""
     verified: int = 0
+    """The number of injections for which a measurement confirmed the effect."""
     ineffective: int = 0
+    """The number of injections for which a measurement showed no effect."""
     unverified: int = 0
+    """The number of injections that are neither verified nor ineffective, for example because nothing could be measured."""
 
 
 @dataclass(frozen=True)
 class LogWarning:
-    """A kind of warning or error that replicas logged only while the clients were running."""
+    """A group of similar warnings or errors that replicas logged only while the clients were running."""
 
     text: str
-    """The first line of this kind."""
+    """The first log line of the group."""
     count: int
+    """The number of log lines in the group."""
     may_be_more: bool
-    """Whether a log was too long to be read completely."""
+    """Whether `count` may be too low, because a log was too long to be read completely."""
     replicas: list[str]
+    """The replicas that logged these lines."""
     first_seconds: float
+    """When the group's first line was logged, in seconds since the start of the run."""
     faults: list[str]
-    """The faults that preceded the first line, such as `kill n3`."""
+    """The faults that preceded the group's first log line, such as `kill n3`."""
 
 
 @dataclass(frozen=True)
@@ -70,6 +82,7 @@ class SurvivingWrite:
     replicas: list[str]
     """The replicas that kept the write."""
     sentence: str
+    """A sentence that describes how the write survived the fault."""
 
 
 @dataclass(frozen=True)
@@ -80,72 +93,98 @@ class RunResult:
     """
 
     directory: Path
-    """The directory with the files of the run. Not stored."""
+    """The directory that holds the files of the run. This field is not stored in `results.json`."""
 
-    # The case, as in run.yaml.
+    # These fields describe the case, and are copied from run.yaml.
     campaign: str = ""
+    """The name of the campaign that the run belongs to."""
     case: str = ""
+    """The name of the case, such as `raft, register, kill, seed 1`."""
     seed: int | None = None
+    """The random seed of the run."""
     cluster: str = ""
+    """The kind of cluster: `local`, `docker` or `simulated`."""
     replicas: int | None = None
+    """The number of replicas."""
     system: SystemSpec = field(default_factory=lambda: SystemSpec(name=""))
+    """The system under test: its name, its options and its seeded bugs."""
     machine: str = ""
+    """The name of the replicated state machine. Empty if the workload has none."""
     workload: Named = field(default_factory=lambda: Named(name=""))
+    """The name and options of the workload."""
     nemesis: str = ""
+    """The name of the run's set of faults, such as `kill` or `none`."""
     expect: Verdict = "valid"
+    """The verdict that the campaign expects: `valid`, `violation` or `unknown`."""
 
     verdict: Verdict = "unknown"
+    """The verdict of the run: `valid`, `violation` or `unknown`."""
     as_expected: bool = False
+    """Whether the verdict and the anomalies match the campaign's `expect`. Always false if the run itself failed."""
     expected_anomalies: list[str] = field(default_factory=list)
+    """The anomalies that the campaign lists under `expect: {violation: ...}`. At least one of them must occur."""
     tolerated_anomalies: list[str] = field(default_factory=list)
+    """The anomalies that the campaign lists under `expect: {tolerate: ...}`. They may accompany an expected anomaly."""
     anomalies: list[str] = field(default_factory=list)
-    """The anomalies of a violation, by the names that `expect` uses."""
+    """The names of the anomalies that were found, as used in `expect`. Empty unless the verdict is `violation`."""
     mismatch: str | None = None
-    """How `anomalies` differ from the expected anomalies."""
+    """A sentence that says how the anomalies found differ from the expected ones. None if there is no such difference."""
     silent_replicas: list[str] = field(default_factory=list)
-    """The replicas that served no operation after healing."""
+    """The replicas that served no operation after all faults were healed. They do not affect the verdict."""
     reason: str = ""
-    """The reason for the verdict, in one sentence."""
+    """The reason for the verdict. For a violation this is the text of the first finding, which can have several lines."""
     rests_on: str | None = None
-    """The evidence behind the verdict `valid`; None for other verdicts."""
+    """A summary of the operations and faults that support a `valid` verdict. None for other verdicts."""
     caveats: list[str] = field(default_factory=list)
-    """Limitations of a verdict other than `violation`."""
+    """Warnings about what the run did not test or could not show. Empty if the verdict is `violation`."""
     headline: str = ""
-    """What happened and why, in at most ten words. Empty until the report is written."""
+    """A headline of a few words that says what happened in the run. Empty until the report is written."""
     question: str = ""
-    """What users should check in their client before they blame the system. Empty if there is nothing to check."""
+    """A question that helps users rule out a bug in their client before they blame the system. Empty if none applies."""
     client_checked: bool = False
-    """Whether the client has passed `rashomon check-client`."""
+    """Whether the system's client has passed `rashomon check-client`."""
     kept: SurvivingWrite | None = None
+    """Evidence from a simulated run that an acknowledged write survived a fault of the replica that acknowledged it.
+
+    None if the run has no such evidence.
+    """
     gone: str | None = None
-    """How many acknowledged operations were lost, and when they were acknowledged."""
+    """A sentence that says how many acknowledged operations were lost, and when they were acknowledged. None if none was."""
     interrupted: bool = False
-    """Whether the user ended the run early."""
+    """Whether the user stopped the run early, for example with Ctrl-C."""
     error: str | None = None
-    """Why the run itself failed."""
+    """Why the run itself failed, for example because the cluster did not start. None if the run did not fail."""
     tainted: str | None = None
-    """Why the network cannot be trusted."""
+    """Why the state of the network links is uncertain, for example after a proxy failed. If set, the verdict is `unknown`."""
     started: str = ""
-    """The start of the run, in ISO 8601 and UTC."""
+    """The time at which the run started, in ISO 8601 format and UTC."""
     seconds: Durations = field(default_factory=Durations)
+    """How long each phase of the run took, in seconds."""
     operations: OperationCounts = field(default_factory=OperationCounts)
+    """The number of operations with each outcome, in total and per function."""
     client_errors: list[ErrorCount] = field(default_factory=list)
-    """The 20 most frequent kinds of errors that operations ended with."""
+    """The 20 most frequent kinds of errors that operations ended with, and how often each occurred."""
     log_warnings: list[LogWarning] = field(default_factory=list)
-    """The 10 most frequent kinds."""
+    """The 10 most frequent kinds of warnings and errors that replicas logged only while the clients were running."""
     checks: list[CheckResult] = field(default_factory=list)
+    """The result of each checker, with its verdict, findings and statistics."""
     findings_total: int = 0
+    """The total number of findings from all checkers."""
     faults: FaultCounts | None = None
+    """How many faults were injected, and for how many of them an effect was measured."""
     audit: list[str] = field(default_factory=list)
-    """Why the history is malformed."""
+    """The ways in which the recorded history is malformed. If there are any, the verdict is `unknown`."""
     notes: list[str] = field(default_factory=list)
+    """Remarks by the harness about the run, such as that it ended early or that the report could not be written."""
     replay: str = ""
-    """The command that repeats the run."""
+    """The shell command that repeats the run."""
     versions: dict[str, str] = field(default_factory=dict)
     """The versions of Python, the operating system and the main packages."""
 
     injections: list[RecordedInjection] = field(default_factory=list, compare=False, repr=False)
-    """The injected faults. Not stored, and so empty in a result that was read from a file: the history has them."""
+    """The injected faults. They are stored only in the history, so this list is empty in a result read from
+    `results.json`.
+    """
 
     @property
     def expectation(self) -> Expectation:
@@ -158,12 +197,12 @@ class RunResult:
 
     @property
     def allowed(self) -> list[Finding]:
-        """The anomalies that occurred, but that the demanded isolation level allows."""
+        """The anomalies that occurred but are allowed by the required isolation level."""
         return [finding for check in self.checks for finding in check.allowed]
 
     @property
     def report(self) -> Path:
-        """The path of the HTML report. If the report could not be written, a note says why."""
+        """The path of the HTML report. If the report could not be written, `notes` says why."""
         return self.directory / "report.html"
 
     def statistics(self, checker: str) -> dict[str, Any]:

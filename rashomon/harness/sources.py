@@ -1,6 +1,6 @@
-"""Where the code behind a name comes from: Rashomon itself, a user's Python class, or the files that describe a system.
+"""Determines where the code for a name comes from: Rashomon itself, a user's Python class, or a system description.
 
-`source_of` looks only at the name, so it also works for stored runs whose code is gone or must not be imported.
+`source_of` looks only at the name, so it also works for stored runs whose code is missing or must not be imported.
 """
 
 from __future__ import annotations
@@ -14,10 +14,10 @@ from rashomon.node.registry import find_code
 
 
 class CodeSource:
-    """A registered name, such as `raft`."""
+    """The source of the code for a registered name, such as `raft`. Subclasses represent code outside Rashomon."""
 
     is_external = False
-    """Whether the name points to files, whose paths and digests a run has to record."""
+    """Whether the code is outside Rashomon, so that a run must record its path and checksum."""
     is_python_class = True
     """Whether the code is found on Python's import path."""
 
@@ -30,26 +30,28 @@ class CodeSource:
 
     @property
     def copied_file(self) -> Path | None:
-        """The main file, if each run keeps a copy of it and of the files that it names."""
+        """The main file of this source if each run keeps a copy of it and of the files that it refers to, or else None."""
         return None
 
     def locate(self, directory: Path) -> str | None:
-        """Return the name made independent of the working directory, or None if it contains no path."""
+        """Return the name as an absolute path, resolved against `directory`. Return None if the name is not a path."""
         return None
 
     def find(self) -> tuple[Path, str] | None:
-        """Return the main file and the SHA-256 of all files, without running any code. None if they are missing."""
+        """Return the main file and the SHA-256 of all files of this source, without running them. Return None if they
+        are missing.
+        """
         return find_code(self.name)
 
 
 class PythonSource(CodeSource):
-    """A class named as `package.module:Class`."""
+    """The source of a user's class, named as `package.module:Class`."""
 
     is_external = True
 
 
 class DescriptionSource(CodeSource):
-    """The path of a YAML file that describes a system."""
+    """The source of an external system, named by the path of its YAML description."""
 
     is_external = True
     is_python_class = False
@@ -83,17 +85,17 @@ def source_of(name: str) -> CodeSource:
 
 
 def is_described(system: str) -> bool:
-    """Whether the name of a system is the path of its description, a YAML file."""
+    """Return whether a system's name is the path of a YAML system description."""
     return system.endswith((".yaml", ".yml"))
 
 
 def short_name(system: str) -> str:
-    """Return what people call the system: `redis` if it is described in `redis.yaml`."""
+    """Return the display name of a system, such as `redis` for the description `redis.yaml`."""
     return source_of(system).short_name
 
 
 def files_of_system(path: Path) -> list[Path]:
-    """Return the YAML file of a described system, and those that it names: its client and its compose file, if they exist."""
+    """Return the path of a system description, followed by the client file and compose file that it names, if they exist."""
     try:
         description = yaml.safe_load(path.read_text("utf-8"))
         named = [str(description.get("client", "")).rpartition(":")[0], str(description.get("compose", ""))]

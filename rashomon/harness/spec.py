@@ -1,6 +1,7 @@
-"""The description of a run, as data: `RunSpec` has everything that is needed to repeat it, with all defaults filled in.
+"""Defines `RunSpec`, which holds everything that is needed to repeat a run, with all defaults filled in.
 
-campaign file  --load_campaign-->  a RunSpec for each case  --run-->  results/<campaign>/<time>-<case>/run.yaml
+`load_campaign` turns a campaign file into one `RunSpec` per case. Each run stores its spec as `run.yaml` in its
+directory. The descriptions of the fields are published as the reference of campaign keys.
 """
 
 from __future__ import annotations
@@ -30,18 +31,20 @@ from rashomon.node.protocol import SERVER, SPARE
 from rashomon.node.registry import unknown_name
 
 FORMAT = 2
-"""The number of the format of a run's files, as in `run.yaml`. Files without a number have format 1."""
+"""The format version of a run's files, as stored in `run.yaml`. A `run.yaml` without a version has format 1."""
 MAX_SCENARIO_OPERATIONS = 100_000
 
 
 class Spec(BaseModel):
-    """Data that can't be changed. Unknown fields are refused."""
+    """Base class of all parts of a run's specification. Instances are immutable, and unknown fields are rejected."""
 
     model_config = ConfigDict(extra="forbid", frozen=True, allow_inf_nan=False)
 
 
 class Named(Spec):
-    """A name with options: `{name: register, options: {processes_per_key: 3}}`."""
+    """The name of a system or workload together with its options, such as `{name: register, options:
+    {processes_per_key: 3}}`.
+    """
 
     name: str
     options: dict[str, Any] = Field(default_factory=dict)
@@ -57,7 +60,7 @@ class Named(Spec):
 
 
 class SystemSpec(Named):
-    """The system under test: a protocol with its options, and the seeded bugs that are switched on (`rashomon.node.bugs`)."""
+    """The system under test, with its options and its enabled seeded bugs."""
 
     bugs: list[str] = Field(default_factory=list)
 
@@ -68,7 +71,7 @@ class SystemSpec(Named):
 
 
 class FaultChoice(Spec):
-    """One fault that a stream may inject."""
+    """A fault, with its options and duration, that a `FaultStream` can inject."""
 
     fault: str
     options: dict[str, Any] = Field(default_factory=dict)
@@ -82,9 +85,10 @@ _REAL_KEYS = {"log", "file", "is_", "of"}
 
 
 class Trigger(Spec):
-    """An event of a replica after which a fault is injected.
+    """An event on a replica that causes a fault to be injected.
 
-    Of simulated replicas that is an `event`; of real ones a line of their `log`, or a change of a `file`.
+    On a local cluster, the trigger event is a line in the replica's log (`log`) or a change to one of its files
+    (`file`). On a simulated cluster, it is a message or a journal record (`event` and `kind`).
     """
 
     log: str = Field(
@@ -146,17 +150,18 @@ class Trigger(Spec):
 
     @model_serializer(mode="wrap")
     def _leave_out_unused(self, serialize: SerializerFunctionWrapHandler) -> dict[str, Any]:
-        """Only the keys of its kind: stored runs of simulated replicas don't have the others."""
+        """Serialize only the keys that apply to this kind of trigger. Stored simulated runs lack the keys of real
+        triggers.
+        """
         unused = {"event", "kind"} if self.is_of_real_replicas else _REAL_KEYS
         return {key.rstrip("_"): value for key, value in serialize(self).items() if key not in unused}
 
 
 class FaultStream(Spec):
-    """Injects faults again and again; each fault is drawn from `choices`. Faults may overlap. When they are injected:
+    """A schedule that injects faults repeatedly, choosing each fault at random from `choices`.
 
-    at_seconds       at these times, counted from the start of the clients
-    every_seconds    at intervals that differ by up to 20 %, drawn by the seed; for the first time after `first_seconds`
-    trigger          after certain events of replicas, and never while the last fault of this stream is active
+    The injection times are periodic (`every_seconds`), fixed (`at_seconds`), or determined by events on the replicas
+    (`trigger`). Faults may overlap in time.
     """
 
     choices: list[FaultChoice] = Field(min_length=1)
@@ -167,7 +172,7 @@ class FaultStream(Spec):
 
 
 class NemesisSpec(Spec):
-    """The faults of a run, and a name for them in tables."""
+    """The nemesis of a run: the faults that it injects, and their schedules."""
 
     name: str = "none"
     streams: list[FaultStream] = Field(default_factory=list)
@@ -179,9 +184,10 @@ class NemesisSpec(Spec):
 
 
 class GrownSpec(Spec):
-    """A part of a spec that has got keys since the first runs of this format were saved.
+    """Base class for parts of a spec that gained fields after the current file format was introduced.
 
-    At their defaults these keys are left out. So a run that doesn't have them is not taken for a file that was cut.
+    The fields listed in `added` are omitted from `run.yaml` while they have their default values. An older `run.yaml`
+    that lacks them is therefore not mistaken for a truncated file.
     """
 
     added: ClassVar[tuple[str, ...]]
@@ -196,7 +202,7 @@ class GrownSpec(Spec):
 
 
 class ClientsSpec(GrownSpec):
-    """How many clients there are, and how they send operations."""
+    """The number of clients, and how they send operations."""
 
     added = ("bursts_at",)
 
@@ -233,16 +239,16 @@ class ClientsSpec(GrownSpec):
 
     @property
     def least_replicas(self) -> int:
-        """How many replicas there must be, so that there is the one that the campaign names."""
+        """The smallest cluster size that includes the replica named in `mode`. It is 1 if `mode` names no replica."""
         return 1 if self.replica is None else int(self.replica[1:])
 
     def use_all(self, replicas: int) -> bool:
-        """Whether each of so many replicas is sent operations as long as none succeeds."""
+        """Return whether the clients eventually try every replica of a cluster of this size while operations keep failing."""
         return self.mode == "leader" or (self.mode == "pinned" and self.concurrency >= replicas)
 
 
 class ChecksSpec(GrownSpec):
-    """The checkers of a run, and the limits of each."""
+    """The checkers that verify a run, with their options and resource limits."""
 
     added = ("options",)
 
@@ -257,11 +263,14 @@ class ChecksSpec(GrownSpec):
     )
 
 
-OCEAN_MS = 40.0  # one way across the Atlantic
+OCEAN_MS = 40.0  # the one-way delay across the Atlantic
 
 
 class SimulationSpec(GrownSpec):
-    """How network, disks and clocks of a simulated cluster behave while no fault is active. Default: a fast local network."""
+    """The behavior of a simulated cluster's network, disks and clocks while no fault is active.
+
+    The defaults describe a fast and reliable local network.
+    """
 
     added = ("minority", "old_answers", "last_requests", "places", "between_places_ms")
 
@@ -336,7 +345,7 @@ class SimulationSpec(GrownSpec):
     @field_validator("between_places_ms", mode="before")
     @classmethod
     def _check_distances(cls, between: Any) -> Any:
-        # Pydantic would report a mistake once for each of the two types.
+        # Without this validator, pydantic would report a bad value twice, once for each type of the union.
         for pair, ms in between.items() if isinstance(between, dict) else [("", between)]:
             if not isinstance(pair, str) or type(ms) not in (int, float) or not 0 <= ms <= 60_000:
                 raise ValueError(
@@ -345,7 +354,7 @@ class SimulationSpec(GrownSpec):
         return between
 
     def distance_ms(self, source: str, target: str) -> float:
-        """Return how much longer than `delay_ms` a message takes between two replicas, because of their places."""
+        """Return the extra delay, in addition to `delay_ms`, of a message between two replicas at different sites."""
         here, there = (
             next((place for place, replicas in self.places.items() if end in replicas), None)
             for end in (source, target)
@@ -359,7 +368,7 @@ class SimulationSpec(GrownSpec):
 
 
 class ExploreSpec(GrownSpec):
-    """What `rashomon explore` may draw for each run of a case. Other commands ignore it. See `docs/explore.md`."""
+    """Restricts what `rashomon explore` randomizes in the runs of a case. Other commands ignore these settings."""
 
     added = ("bursts",)
 
@@ -400,7 +409,7 @@ class ExploreSpec(GrownSpec):
 
 
 class ScenarioOperation(Spec):
-    """One operation of a scenario. It begins later if its process has another operation open at that time."""
+    """One operation of a scenario. If its client is still waiting for an earlier operation, it starts when that one ends."""
 
     at_seconds: float = Field(ge=0, description="from the start of the clients")
     process: int = Field(ge=0)
@@ -415,7 +424,7 @@ class ScenarioOperation(Spec):
 
 
 class ScenarioFault(Spec):
-    """One injection of a scenario."""
+    """One fault of a scenario, with fixed times for its injection and healing."""
 
     fault: str
     options: dict[str, Any] = Field(default_factory=dict)
@@ -425,7 +434,7 @@ class ScenarioFault(Spec):
 
 
 class ScenarioStep(Spec):
-    """One event in the order that real replicas have to keep: see `rashomon.harness.engine.ordering`."""
+    """One entry in the order of events that is enforced when a scenario runs on real replicas."""
 
     event: Literal["invoke", "complete", "inject", "heal", "lead"] = Field(
         description="an operation begins (`invoke`) or ends, a fault is injected or healed, a replica becomes leader"
@@ -436,7 +445,10 @@ class ScenarioStep(Spec):
 
 
 class ScenarioSpec(Spec):
-    """A list of all operations and faults of a run, which replaces the drawn ones. Every shrunk run has a scenario."""
+    """An explicit list of all operations and faults of a run, used instead of randomly generated ones.
+
+    You can write a scenario by hand, and `rashomon shrink` produces one as its result.
+    """
 
     name: str = Field(default="scenario", max_length=80, description="what happens, in a few words")
     operations: list[ScenarioOperation] = Field(default_factory=list, max_length=MAX_SCENARIO_OPERATIONS)
@@ -454,19 +466,19 @@ class ScenarioSpec(Spec):
     )
 
     def operations_by_time(self) -> list[ScenarioOperation]:
-        """The operations in the order of their times. `ScenarioStep.number` counts them from 1."""
+        """Return the operations sorted by start time. `ScenarioStep.number` is a position in this list, counted from 1."""
         return sorted(self.operations, key=lambda operation: operation.at_seconds)
 
 
 class CodeFile(Spec):
-    """The file of a class that doesn't come with Rashomon, as it was when the run began."""
+    """The path and checksum of a user's source file or system description at the start of a run."""
 
     path: str
     sha256: str = Field(description="of the file, after those of the packages around it")
 
 
 class RunSpec(GrownSpec):
-    """Everything that is needed to repeat a run."""
+    """The complete specification of a run, with everything that is needed to repeat it. It is stored as `run.yaml`."""
 
     added = ("parts", "patient_final_reads", "expected_anomalies", "tolerated_anomalies")
 
@@ -516,7 +528,7 @@ class RunSpec(GrownSpec):
 
     @property
     def allowed_faults(self) -> frozenset[str]:
-        """The kinds of faults that the run, or its campaign, has."""
+        """The names of all faults that occur in this run, or in the case from which it was generated."""
         drawn = {choice.fault for stream in self.nemesis.streams for choice in stream.choices}
         listed = {fault.fault for fault in self.scenario.faults} if self.scenario else set()
         return frozenset(self.nemesis.allowed) | drawn | listed
@@ -538,32 +550,37 @@ class RunSpec(GrownSpec):
 
     @property
     def part_of(self) -> dict[str, str]:
-        """The part of each replica, by its name."""
+        """Maps each replica's name to its part of the cluster, such as `server` or `spare`."""
         parts = [part for part, count in self.parts.items() for _ in range(count)]
         return dict(zip(self.replica_names, [*parts, *[SERVER] * self.replicas], strict=False))
 
     @property
     def first_members(self) -> tuple[str, ...]:
-        """The replicas that are members when the cluster begins: all that aren't spare."""
+        """The replicas that are members of the cluster when it starts, which excludes spare replicas."""
         return tuple(replica for replica, part in self.part_of.items() if part != SPARE)
 
     def differs_only_by_seed(self, other: RunSpec) -> bool:
         return self.model_copy(update={"seed": other.seed, "case": other.case}) == other
 
     def code_of_others(self) -> Iterator[str]:
-        """Yield the names that stand for code: `package.module:Class`, and the path of a described system."""
+        """Yield each name in this spec that refers to external code: a `package.module:Class`, or a system
+        description's path.
+        """
         faults = [choice.fault for stream in self.nemesis.streams for choice in stream.choices]
         faults += [fault.fault for fault in self.scenario.faults] if self.scenario is not None else []
         names = self.system.name, *self.system.bugs, self.machine, self.workload.name, *faults, *self.checks.checkers
         yield from (name for name in dict.fromkeys(names) if source_of(name).is_external)
 
     def as_yaml(self) -> str:
-        """As in `run.yaml`."""
+        """Return the spec as YAML, in the format of `run.yaml`."""
         data = {"format": FORMAT, **self.model_dump(mode="json")}
         return yaml.safe_dump(data, sort_keys=False, allow_unicode=True)
 
     def save(self, path: Path) -> None:
-        """Write `run.yaml`, with the files of the code that the run uses. `runs.replay.read_spec` reads it."""
+        """Write the spec to `path`, adding the paths and checksums of the external code that the run uses.
+
+        `runs.replay.read_spec` reads the file back.
+        """
         found = {name: source_of(name).find() for name in self.code_of_others()}
         code = {name: CodeFile(path=str(one[0]), sha256=one[1]) for name, one in found.items() if one is not None}
         write_atomically(path, self.model_copy(update={"code": code}).as_yaml())

@@ -1,4 +1,4 @@
-"""YAML files that pydantic models check. Each error is one sentence with its line: `my.yaml:7: unknown key 'faluts'`."""
+"""Reads YAML files for validation with pydantic, and reports errors with line numbers: `my.yaml:7: unknown key 'faluts'`."""
 
 from __future__ import annotations
 
@@ -15,9 +15,9 @@ from rashomon.harness.errors import BadInput
 from rashomon.node.registry import UnknownName, renamed, unknown_name
 
 _MAX_REPEATED_VALUES = 10_000
-"""Values that aliases (`*name`) may add to a file: a few lines of them can stand for more than fits into memory."""
+"""The maximum number of values that YAML aliases (`*name`) may add. A few nested aliases could otherwise exhaust memory."""
 MAX_FILE_BYTES = 16 * 2**20
-"""Larger files are rejected without being read to their end."""
+"""The size limit of a YAML file. Larger files are rejected without being read completely."""
 _MERGE = "tag:yaml.org,2002:merge"
 _NO_BREAK = ":\xa0"
 _NO_BREAK_SENTENCE = "the space after a colon is a no-break space (U+00A0): type an ordinary one"
@@ -25,18 +25,18 @@ _HINTS = {
     "but got '{'": "; a text with braces needs quotes",
     "character '`'": "; if this is the ``` of Markdown, remove the line",
 }
-"""What to say of a problem that YAML names by its characters only."""
+"""Hints to append to obscure errors of the YAML parser, keyed by a substring of the parser's message."""
 
 KeyPath = tuple[str | int, ...]
 """Keys and indexes that lead to a value, such as `("cases", 0, "faults")`."""
 
 
 Problem = str | UnknownName
-"""What is wrong with a value. An `UnknownName` is passed on as it is, so that a caller can replace a `RenamedWord`."""
+"""An error message about a value. An `UnknownName` stays an object, so that a caller can detect and fix a `RenamedWord`."""
 
 
 class DocumentError(BadInput):
-    """A problem in a YAML file: `campaigns/x.yaml:7: problem`. `line` is None if it is unknown."""
+    """An error in a YAML file, printed as `campaigns/x.yaml:7: problem`. `line` is None if the line is unknown."""
 
     def __init__(self, path: Path, line: int | None, problem: Problem) -> None:
         super().__init__(path, line, problem)
@@ -64,15 +64,19 @@ class Document:
     """A parsed YAML file: `data`, and the line of every value in it."""
 
     def __init__(self, path: Path, text: str, number_keys: Sequence[str] = (), most_items: int | None = None) -> None:
-        """`number_keys`: the mappings whose keys may be whole numbers. `most_items`: how many words a list may have."""
+        """Parse `text`.
+
+        `number_keys` names the mappings that may have integer keys. `max_items` limits the number of scalars in a list.
+        """
         self.path = path
         self.text = text
         self.words_in_braces: dict[KeyPath, str] = {}
-        """Each `{word}`. YAML makes a mapping of it, though a text with braces may be meant."""
+        """Each occurrence of `{word}`, by key path. YAML parses it as a mapping, but the user may have meant a string."""
         self._number_keys = number_keys
         self._most_items = most_items
         self._lines: dict[KeyPath, int] = {(): 1}
-        self._values_left = len(text) + _MAX_REPEATED_VALUES  # without aliases each value takes a character at least
+        # Without aliases, each value takes at least one character of the text.
+        self._values_left = len(text) + _MAX_REPEATED_VALUES
         try:
             self.data: Any = self._parse(text)
         except yaml.MarkedYAMLError as error:
@@ -133,7 +137,7 @@ class Document:
             return [self._read(item, (*place, index), loader) for index, item in enumerate(node.value)]
         try:
             return loader.construct_object(node, deep=True)
-        except ValueError as error:  # a date with a 13th month, a number of 5,000 digits
+        except ValueError as error:  # for example, a date with month 13 or a number with 5,000 digits
             raise self.error(f"this value can't be read: {str(error).partition(';')[0]}", place) from error
 
     def _read_merged(self, node: yaml.Node, place: KeyPath, loader: yaml.SafeLoader) -> dict[str, Any]:
@@ -146,10 +150,11 @@ class Document:
         return merged
 
     def line(self, place: Iterable[str | int]) -> int:
-        """Return the line of the value at `place`, or of the innermost value that contains it and is in the file.
+        """Return the line number of the value at the key path `place`, or of the innermost enclosing value in the file.
 
-        A place in a model may differ from the place in the file: `kill: {every_seconds: -1}` becomes a stream with a list of
-        choices. So steps that aren't in the file are skipped, and the only key of a mapping may be left out of `place`.
+        A path in a pydantic model can differ from the path in the file. For example, `kill: {every_seconds: -1}`
+        becomes a stream with a list of choices. Steps that do not exist in the file are therefore skipped, and the path
+        may omit the key of a mapping that has only one key.
         """
         found: KeyPath = ()
         for step in place:
@@ -173,7 +178,9 @@ class Document:
 
 
 def read_document(path: Path, number_keys: Sequence[str] = (), most_items: int | None = None) -> Document:
-    """Read a YAML file, as `Document` says. Raises `BadInput`."""
+    """Read and parse a YAML file. The parameters are those of `Document`. Raises `BadInput` if the file is unreadable
+    or invalid.
+    """
     try:
         with path.open("rb") as file:
             data = file.read(MAX_FILE_BYTES + 1)
@@ -193,14 +200,14 @@ def read_document(path: Path, number_keys: Sequence[str] = (), most_items: int |
 
 
 def validation_error(sentence: object, *place: str | int) -> ValidationError:
-    """Return an error to raise in a validator. `place` is the path to the mistake, inside the validated value."""
+    """Return an error for a pydantic validator to raise. `key_path` locates the problem inside the validated value."""
     problem = sentence if isinstance(sentence, UnknownName) else str(sentence)
     error = PydanticCustomError("problem", "{sentence}", {"sentence": problem})
     return ValidationError.from_exception_data("problem", [InitErrorDetails(type=error, loc=place, input=None)])
 
 
 def explain(error: ValidationError, model: type[BaseModel]) -> tuple[Problem, KeyPath]:
-    """Return one sentence that says what is wrong with the data for `model`, and the place."""
+    """Turn a pydantic error for `model` into a one-sentence message and the key path of the offending value."""
     first = min(
         error.errors(), key=lambda one: one["type"] != "extra_forbidden"
     )  # a misspelt key explains a missing one
@@ -230,7 +237,7 @@ def explain(error: ValidationError, model: type[BaseModel]) -> tuple[Problem, Ke
 
 
 def _keys_at(model: type[BaseModel], place: KeyPath) -> Iterator[str]:
-    """Yield the keys that `model` has at a place inside it."""
+    """Yield the keys that `model` allows at a key path inside it."""
     inner: Any = model
     for step in place:
         if hasattr(inner, "model_fields"):

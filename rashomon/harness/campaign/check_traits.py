@@ -1,7 +1,7 @@
 """Validates the `traits` that a protocol, fault or workload declares.
 
-A mistake in them would otherwise be silent, or show up in the middle of an exploration: a misspelled option value, for example,
-would remove the fault from every run.
+An error in the traits would otherwise go unnoticed, or appear in the middle of an exploration. For example, a
+misspelled option value would remove the fault from every run.
 """
 
 from __future__ import annotations
@@ -27,7 +27,10 @@ _RECORD_BY_BASE: Mapping[type, type[Traits]] = {Protocol: ProtocolTraits, Fault:
 
 
 def traits_problem(part: Any) -> str | None:
-    """Describe the first mistake in the traits of a user's class, or return None. Tests validate the built-in classes."""
+    """Describe the first error in the traits of a user's class, or return None if there is no error.
+
+    Built-in classes are skipped, because the test suite validates them.
+    """
     if not _is_users(part):
         return None
     problem = next(find_problems(part), None)
@@ -35,7 +38,7 @@ def traits_problem(part: Any) -> str | None:
 
 
 def find_problems(part: Any) -> Iterator[str]:
-    """Yield the mistakes in the traits that exactly this class declares."""
+    """Yield a message for each error in the traits that the class itself declares. Inherited traits are ignored."""
     record = next((record for base, record in _RECORD_BY_BASE.items() if issubclass(part, base)), None)
     traits = vars(part).get("traits")
     if record is None or traits is None:
@@ -55,7 +58,10 @@ def find_problems(part: Any) -> Iterator[str]:
 
 
 def explored_targets_problem(fault: Any, run: RunContext) -> str | None:
-    """Return a sentence if the run has none of the targets that the fault's traits list, so an exploration would omit it."""
+    """Return an error message if none of the targets in a user-defined fault's traits exists in this run, or else None.
+
+    Without this check, an exploration would silently omit the fault.
+    """
     targets = declared_traits(fault, FaultTraits).option_values.get("target", ()) if _is_users(fault) else ()
     problems = [target_problem(target, run) for target in targets]
     return f"{fault.__name__}.traits: `option_values`: {problems[0]}" if problems and all(problems) else None
@@ -66,7 +72,7 @@ def _is_users(part: object) -> bool:
 
 
 def _is_meant_as_traits(value: object, record: type[Traits]) -> bool:
-    """A class may have an unrelated attribute called `traits`, which is no mistake."""
+    """Return whether `value` looks like an attempt to declare traits, rather than an unrelated attribute named `traits`."""
     if isinstance(value, dict):
         return any(field.name in value for field in fields(record))
     return value is record or isinstance(value, Traits)

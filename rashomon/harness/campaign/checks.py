@@ -1,4 +1,4 @@
-"""Which checkers judge a run, and with which options."""
+"""Selects the checkers of a run and their options, and runs them."""
 
 from __future__ import annotations
 
@@ -20,18 +20,17 @@ from rashomon.node.protocols import PROTOCOLS
 
 
 def usual_checkers(spec: RunSpec) -> tuple[str, ...]:
-    """Return the names of the checkers of the workload, and of every run on such a cluster."""
+    """Return the names of the default checkers of a run: the workload's checkers and those for this kind of cluster."""
     of_cluster = SIMULATION_CHECKERS if spec.cluster_kind.has_virtual_time else (Liveness.name,)
     return (*WORKLOADS[spec.workload.name].checkers, *of_cluster)
 
 
 def checker_names(spec: RunSpec) -> tuple[str, ...]:
-    """Return the names of the checkers that the campaign names, or else the usual ones.
+    """Return the names of the checkers to run: those that the campaign lists, or else the defaults.
 
-    `liveness` is always among them, and `client` if the client isn't Rashomon's own.
-
-    A campaign names checkers because of what its system promises to clients. No system promises that its replicas crash, and
-    a client that misreads answers makes every other verdict doubtful.
+    The list always includes `liveness`, because no system is allowed to crash, regardless of its consistency model. For
+    an external system it also includes `client`, because a client that misreads responses makes every other verdict
+    doubtful.
     """
     names = tuple(spec.checks.checkers) or usual_checkers(spec)
     has_own_client = not spec.cluster_kind.has_virtual_time and spec.system.name not in PROTOCOLS.paths
@@ -40,9 +39,9 @@ def checker_names(spec: RunSpec) -> tuple[str, ...]:
 
 
 def make_checkers(spec: RunSpec, without: Collection[str] = ()) -> list[Checker]:
-    """Return the checkers of a run, each with its own options. Those named by `without` are left out.
+    """Create the checkers of a run with their options, skipping those whose names are in `without`.
 
-    Raises `rashomon.node.registry.UnknownName` if there is no such checker.
+    Raises `rashomon.node.registry.UnknownName` if a checker does not exist.
     """
     checkers: list[Checker] = []
     for name in checker_names(spec):
@@ -56,9 +55,9 @@ def make_checkers(spec: RunSpec, without: Collection[str] = ()) -> list[Checker]
 
 
 def check_options(spec: RunSpec, limits: Limits | None = None) -> CheckOptions:
-    """Return the options of all checkers of a run, with the limits of the campaign unless others are given.
+    """Return the options that all checkers of a run share. If `limits` is given, it replaces the campaign's limits.
 
-    Raises `rashomon.node.registry.UnknownName` if the workload names no known model.
+    Raises `rashomon.node.registry.UnknownName` if the workload names an unknown model.
     """
     model = WORKLOADS[spec.workload.name].model
     return CheckOptions(
@@ -72,9 +71,10 @@ def check_options(spec: RunSpec, limits: Limits | None = None) -> CheckOptions:
 
 
 def run_checkers(checkers: Iterable[Checker], history: Sequence[Event], options: CheckOptions) -> list[CheckResult]:
-    """Return the result of each checker. Every verdict on a run is made here.
+    """Run each checker on the history and return the results. All checking of runs goes through this function.
 
-    A violation that may be due to the client is only `unknown`; the checker `client` says when that is the case.
+    If the `client` checker finds that a violation may be caused by a bug in the client, the violation is downgraded to
+    `unknown`.
     """
     checkers = list(checkers)
     results = [run_checker(checker, history, options) for checker in checkers]
@@ -88,10 +88,11 @@ def run_checkers(checkers: Iterable[Checker], history: Sequence[Event], options:
 
 
 def _without_client_errors(result: CheckResult, checker: Checker, client: CheckResult) -> CheckResult:
-    """Return what is left of a violation if the client's own errors prove nothing. `client` is the result of that checker.
+    """Remove the findings that a bug in the client could explain. The verdict becomes `unknown` if no finding remains.
 
-    Built-in checkers take an operation that ended with an error for an unknown outcome, so their findings hold whatever the
-    error was. The exception is `no progress`. A user's checker may accuse the system of the error itself.
+    `client` is the result of the `client` checker. Built-in checkers treat an operation that raised an exception as
+    indeterminate, so their findings hold regardless of the exception, except for `no progress`. A user's checker,
+    however, may blame the system for the exception itself.
     """
     if (doubt := client.statistics.get("doubt")) and result.checker not in SIMULATION_CHECKERS:
         return replace(

@@ -1,6 +1,6 @@
-"""Completes the cases of a campaign: whatever the file leaves open gets the default that fits the system.
+"""Fills in every setting that a campaign file omits, using defaults that suit the system under test.
 
-So a saved run stays the same when a default changes.
+Because all defaults are stored with a run, a later change to a default does not affect saved runs.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ _Chosen = TypeVar("_Chosen", Named, FaultChoice)
 
 
 def complete_case(case: RunSpec, system: System) -> RunSpec:
-    """Return the case with every option of its system, workload, faults and clients."""
+    """Return the case with all defaults filled in for its system, workload, faults, clients and checkers."""
     case = case.model_copy(update={"system": _complete(case.system, system.Options)})
     streams = [
         stream.model_copy(
@@ -47,10 +47,11 @@ def complete_case(case: RunSpec, system: System) -> RunSpec:
 
 
 def complete_scenario(case: RunSpec, stated: Mapping[str, Any]) -> RunSpec:
-    """Return a case that has a scenario with all options of its faults, and with limits that fit a few operations.
+    """Fill in the defaults for a case that has a scenario.
 
-    `stated` has the keys of the campaign that are meant for this scenario: those limits stay. If operations say what their
-    outcome has to be, the checker `scenario` is added to the usual ones.
+    A scenario has only a few operations, so `minimum_operations` and `simulation.liveness_seconds` are set to 0 unless
+    they occur in `stated`, the campaign entry that contains the scenario. If any operation has an expected outcome and
+    the campaign lists no checkers, the `scenario` checker is added to the default checkers.
     """
     assert case.scenario is not None
     faults = [
@@ -68,9 +69,9 @@ def complete_scenario(case: RunSpec, stated: Mapping[str, Any]) -> RunSpec:
 
 
 def usual_workload(system: System, machine: str | None) -> Named:
-    """Return the workload of a case that names none: `register`, or the first one of the state machine.
+    """Return the workload for a case that names none: the first workload of `machine` if given, or else `register`.
 
-    If the client of a described system can't serve it, the one that fits this client best.
+    If an external system's client lacks the methods for that workload, return the workload that best fits the client.
     """
     names = [name for name in WORKLOADS.paths if WORKLOADS[name].machine == machine] if machine else []
     usual = names[0] if names else "register"
@@ -81,9 +82,10 @@ def usual_workload(system: System, machine: str | None) -> Named:
 
 
 def distinct_workloads(system: System) -> list[str]:
-    """Return the workloads that the client of a described system can serve, the usual one first.
+    """Return the workloads that an external system's client supports, starting with the default workload.
 
-    A method has one meaning: of `counter` and `set`, which both call `add`, only the one that fits best is named.
+    A client method can have only one meaning. So if two workloads call the same method, as `counter` and `set` both
+    call `add`, only the better fit is returned.
     """
     chosen = [usual_workload(system, None).name]
     for name in _by_fit(system, getattr(system, "methods", None) or set()):
@@ -94,23 +96,26 @@ def distinct_workloads(system: System) -> list[str]:
 
 
 def _by_fit(system: System, methods: Set[str]) -> list[str]:
-    """Return the workloads that can be served with these methods, first the one that fits them best."""
+    """Return the workloads that a client with these methods supports, with the best fit first."""
 
     def fit(name: str) -> tuple[int, int, bool]:
         functions = set(functions_of(name))
-        return len(functions & methods), -len(functions - methods), name == "list-append"  # finds more than `bank`
+        # Ties go to `list-append`, because it detects more anomalies than `bank`.
+        return len(functions & methods), -len(functions - methods), name == "list-append"
 
     return sorted((name for name in WORKLOADS.paths if can_serve(system, name, methods)), key=fit, reverse=True)
 
 
 def functions_of(workload: str) -> Sequence[str]:
-    """Return the functions that a system has to have for all operations of the workload."""
+    """Return the names of all functions that a system needs in order to support every operation of the workload."""
     machine = WORKLOADS[workload].machine
     return [*MACHINES[machine].functions] if machine else [TRANSACTION]
 
 
 def can_serve(system: System, workload: str, methods: Set[str]) -> bool:
-    """Return whether the clients of a workload can change and see something, where only these methods can be called."""
+    """Return whether a client with these methods can run the workload, including at least one operation that observes
+    state.
+    """
     try:
         called = {
             function for function, _ in called_functions(workload, workload_options(system, Named(name=workload)))
@@ -123,7 +128,7 @@ def can_serve(system: System, workload: str, methods: Set[str]) -> bool:
 def called_functions(
     workload: str, options: Mapping[str, Any], concurrency: int = 3, seed: int = 0
 ) -> set[tuple[str, int]]:
-    """Return the functions that the clients of a workload call, each with the number of its arguments."""
+    """Return the functions that a workload calls, as pairs of name and argument count, by sampling its operations."""
     kind: type[Workload] = WORKLOADS[workload]
     clients = kind(kind.Options.model_validate(options), concurrency, seed)
     planned = [clients.plan(process, number) for process in range(3) for number in range(100)]
@@ -138,10 +143,13 @@ def called_functions(
 
 
 def workload_options(system: System, workload: Named) -> dict[str, Any]:
-    """Return the options of a workload with every default. Raises `ValidationError` if the system leaves it nothing to do.
+    """Return the workload's options with defaults that suit the system.
 
-    Odd values are left out if the system might not take them, and so are functions that the client of a described system lacks.
-    Its replicas may answer reads from their own copies, which clients notice best on `shared_keys`.
+    Unusual test values (`odd_values`) are disabled if the system may not accept them. For an external system, functions
+    that its client lacks are disabled. `shared_keys` is enabled for it too, because that best reveals replicas that
+    serve reads from a stale local copy.
+
+    Raises `ValidationError` if the system supports none of the workload's operations.
     """
     kind: type[Workload] = WORKLOADS[workload.name]
     model = kind.Options
@@ -161,10 +169,12 @@ def workload_options(system: System, workload: Named) -> dict[str, Any]:
 
 
 def _complete_clients(case: RunSpec, system: System) -> ClientsSpec:
-    """Return the clients, which stay with their replicas by default if the system never names its leader.
+    """Return the client settings, with `mode` defaulting to `pinned` if the system does not redirect clients to its
+    leader.
 
-    Clients that move on after each failure would soon all ask the same replica, and couldn't see that the replicas
-    disagree. Only transactions that write go to the leader, if it is known who that is.
+    Clients that switched replicas after each failure would soon all use the same replica, and could not notice that
+    replicas disagree. The exception is a workload with transactions on a system whose leader can be identified, where
+    the default remains `leader`.
     """
     if not system.redirects_to_leader and "mode" not in case.clients.model_fields_set:
         has_leader = system.leader_role is not None and WORKLOADS[case.workload.name].has_transactions()
@@ -173,7 +183,7 @@ def _complete_clients(case: RunSpec, system: System) -> ClientsSpec:
 
 
 def _complete_checks(case: RunSpec, system: System) -> ChecksSpec:
-    """Return the checks. Unless the campaign names a `level`, checkers that have one demand that at which the system runs."""
+    """Return the checker settings, with each checker's `level` option defaulting to the system's isolation level."""
     options = dict(case.checks.options)
     level = system.isolation_level(case.system.options)
     for name in checker_names(case):
@@ -185,7 +195,7 @@ def _complete_checks(case: RunSpec, system: System) -> ChecksSpec:
 
 
 def _complete(chosen: _Chosen, model: type[BaseModel]) -> _Chosen:
-    """Return what the campaign has chosen with all of its options, and the names of those that it states."""
+    """Return a system or fault with its default options filled in, and with `stated` listing the options set explicitly."""
     update = {"options": _with_defaults(model, chosen.options), "stated": sorted(chosen.options)}
     return chosen.model_copy(update=update)
 

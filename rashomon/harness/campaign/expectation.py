@@ -1,13 +1,15 @@
-"""What a case expects: a verdict, and perhaps the anomalies of a violation.
+"""The expected outcome of a case: a verdict and, optionally, the anomalies of a violation.
 
     expect: violation                                         any violation
     expect: {violation: lost write}                           a lost write, and no other anomaly
     expect: {violation: [lost write, stale read]}             at least one of these, and no other anomaly
-    expect: {violation: lost write, tolerate: stale read}     a lost write; stale reads may come with it
+    expect: {violation: lost write, tolerate: stale read}     a lost write, possibly with stale reads
 
-A broken invariant is the cause of an anomaly rather than a second anomaly, and only some clusters can see it. So it is always
-tolerated. A case that wants to see one expects `broken invariant`. Likewise, `lists differ` is tolerated if a lost write is
-expected: a list that loses an append and is then appended to again contradicts its earlier reads by necessity.
+A broken invariant is always tolerated. It is the cause of an anomaly rather than a second anomaly, and only some
+clusters can detect it. To require one, a case expects `broken invariant`.
+
+`lists differ` is tolerated whenever a lost write is expected. A list that loses an append necessarily contradicts
+earlier reads as soon as it grows again.
 """
 
 from __future__ import annotations
@@ -26,7 +28,7 @@ from rashomon.harness.yaml_document import validation_error
 from rashomon.node.registry import unknown_name
 
 BROKEN_INVARIANT = "broken invariant"
-"""The name under which a campaign expects any finding of the checker `invariants`."""
+"""The anomaly name that a campaign uses to expect any finding of the `invariants` checker."""
 KNOWN_ANOMALIES = frozenset({*ANOMALIES, *OTHER_ANOMALIES, *get_args(Contradiction), BROKEN_INVARIANT})
 
 _FORMS = "write valid, violation or unknown, or name anomalies, as in `expect: {violation: lost write}`"
@@ -37,9 +39,9 @@ class Expectation(NamedTuple):
 
     verdict: Verdict = "valid"
     anomalies: tuple[str, ...] = ()
-    """At least one of these has to be found. Empty: any violation is expected."""
+    """The anomalies of which at least one must be found. If empty, any violation is accepted."""
     tolerated: tuple[str, ...] = ()
-    """These may be found too."""
+    """The anomalies that may be found in addition to the expected ones."""
 
     @classmethod
     def of(cls, spec: RunSpec) -> Expectation:
@@ -64,11 +66,15 @@ class Expectation(NamedTuple):
         return [name for name in dict.fromkeys(found) if name not in accepted] if self.anomalies else []
 
     def is_decided_by(self, found: Collection[str]) -> bool:
-        """Return whether a search can stop at a violation with these anomalies: not if all of them are merely tolerated."""
+        """Return whether a search can stop at a violation with these anomalies. It continues if all of them are only
+        tolerated.
+        """
         return not self.anomalies or any(name in self.anomalies for name in found) or bool(self.unexpected(found))
 
     def mismatch(self, found: Collection[str]) -> str | None:
-        """Return how the anomalies of a violation differ from the expected ones; None if they don't, or if none was found."""
+        """Describe how the anomalies found differ from the expected ones. Return None if they match or if nothing was
+        found.
+        """
         if not self.anomalies or not found:
             return None
         if not any(name in self.anomalies for name in found):
@@ -84,7 +90,7 @@ def anomaly_name(checker: str, anomaly: str) -> str:
 
 
 def anomalies_of(checks: Iterable[CheckResult]) -> list[str]:
-    """Return the names of the anomalies that are violations. A violation without findings has the name of its checker."""
+    """Return the names of the anomalies in all violations. A violation without findings is named after its checker."""
     names = [
         anomaly_name(check.checker, anomaly)
         for check in checks
@@ -95,9 +101,11 @@ def anomalies_of(checks: Iterable[CheckResult]) -> list[str]:
 
 
 def _final_name(finding: Finding, check: CheckResult) -> str:
-    """Return the anomaly of a finding, except that a stale read of a key whose last writes are gone is a lost write.
+    """Return the anomaly name of a finding, reclassifying a stale read as a lost write if the key's last writes were
+    lost.
 
-    A key has a single finding, for its first contradiction. That may be a stale read even if the final reads prove a loss.
+    A checker reports only the first contradiction on each key. That can be a stale read even if the final reads prove
+    that data was lost.
     """
     gone = check.statistics.get("gone")
     is_gone = isinstance(gone, dict) and finding.key in gone.get("by_key", ())
@@ -131,7 +139,7 @@ def _parse_names(expect: dict[str, Any], key: str) -> tuple[str, ...]:
 
 
 def check_anomaly_names(case: RunSpec) -> None:
-    """Reject anomalies that no built-in checker reports, unless the case has another checker, which chooses its own names."""
+    """Reject anomaly names that no built-in checker reports. Any name is accepted if the case uses a user-defined checker."""
     lists: dict[str, Sequence[str]] = {"violation": case.expected_anomalies, "tolerate": case.tolerated_anomalies}
     unknown = [(key, name) for key, names in lists.items() for name in names if name not in KNOWN_ANOMALIES]
     if unknown and all(is_built_in(CHECKERS[name]) for name in checker_names(case)):

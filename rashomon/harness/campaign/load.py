@@ -105,7 +105,7 @@ _log = logging.getLogger(__name__)
 
 SHIPPED = Path(rashomon.__file__).parent / "campaigns"
 LATEST = "latest"
-"""The link to the newest run, beside the folders of campaigns."""
+"""The name of the symbolic link in the results directory that points to the newest run."""
 MOST_CASES = 10_000
 MOST_REPLICAS_IN_ALL = 25
 _KEYS_OF_SYSTEMS = ("run", "http", "client", "compose", "addresses")
@@ -134,7 +134,9 @@ def _parse_axis(value: Any, info: ValidationInfo) -> Any:
 
 
 def _parse_name_and_options(item: Any, kind: str) -> tuple[str, dict[str, Any]]:
-    """`kill` as `("kill", {})`, and `{kill: {target: n1}}` as `("kill", {"target": "n1"})`."""
+    """Split an item into its name and options: `kill` gives `("kill", {})`, and `{kill: {target: n1}}` includes the
+    target.
+    """
     if isinstance(item, str):
         return item, {}
     if isinstance(item, dict) and len(item) == 1:
@@ -145,7 +147,7 @@ def _parse_name_and_options(item: Any, kind: str) -> tuple[str, dict[str, Any]]:
 
 
 _Chosen = tuple[SystemSpec, System]
-"""A system as the campaign states it, and made with its default options: to ask what it supports."""
+"""A system as the campaign specifies it, and an instance with default options that is used to query its capabilities."""
 
 
 def _parse_system(item: Any) -> _Chosen:
@@ -170,7 +172,7 @@ def _parse_seed(item: Any) -> int:
 
 
 def _parse_nemesis(item: Any) -> NemesisSpec:
-    """Parse an item of the axis `faults`: `none`, a fault, or a name with several faults."""
+    """Parse an item of the `faults` axis: `none`, a single fault, or a named group of faults."""
     if item == "none" or item is None:
         return NemesisSpec()
     if isinstance(item, str):
@@ -200,9 +202,10 @@ def _parse_nemesis(item: Any) -> NemesisSpec:
 
 
 def _parse_stream(item: Any, delay: float = 0.0) -> FaultStream:
-    """Parse a fault with its schedule, or a `mix`. The first injection is `delay` intervals later than usual.
+    """Parse a fault with its schedule, or a `mix`.
 
-    So several faults of one nemesis don't all begin at the same time.
+    The first injection is postponed by `delay`, a fraction of the interval, so that the faults of one nemesis do not
+    all start at the same time.
     """
     if isinstance(item, dict) and "mix" in item:
         return _parse_mix(item)
@@ -219,7 +222,7 @@ def _parse_stream(item: Any, delay: float = 0.0) -> FaultStream:
 
 
 def _parse_mix(content: Mapping[str, Any]) -> FaultStream:
-    """Parse several faults with one schedule: one fault at a time, drawn by weight."""
+    """Parse a `mix`: several faults that share a schedule, from which each injection is chosen at random by weight."""
     parts = content["mix"]
     if not isinstance(parts, list) or not parts:
         raise validation_error("`mix` is a list of faults", "mix")
@@ -233,7 +236,7 @@ def _parse_mix(content: Mapping[str, Any]) -> FaultStream:
         raise validation_error(
             "`weight` belongs to a fault inside `mix`, as in `mix: [kill: {weight: 3}, pause]`", "weight"
         )
-    if "for_seconds" in content:  # the default of the faults that don't have their own
+    if "for_seconds" in content:  # the default for faults that do not set their own duration
         shared = FaultChoice.model_validate({"fault": "", "for_seconds": content["for_seconds"]}).for_seconds
         choices = [
             choice if "for_seconds" in choice.model_fields_set else choice.model_copy(update={"for_seconds": shared})
@@ -263,7 +266,7 @@ def _make_stream(choices: Sequence[FaultChoice], schedule: Mapping[str, Any]) ->
 
 
 def _parse_choice(item: Any) -> tuple[FaultChoice, dict[str, Any]]:
-    """Parse a fault with its options. Returns it and its schedule."""
+    """Parse a fault with its options. Return the fault and the keys that belong to its schedule."""
     name, given = _parse_name_and_options(item, "fault")
     options = {key: value for key, value in given.items() if key not in _TIMING}
     check_fault_options(name, options)
@@ -276,7 +279,10 @@ def _parse_choice(item: Any) -> tuple[FaultChoice, dict[str, Any]]:
 
 
 class _CampaignEntry(BaseModel):
-    """The keys of a campaign file and of each entry of its `cases`."""
+    """The keys that are allowed both at the top level of a campaign file and in each entry of `cases`.
+
+    Fields without a description are described by the `RunSpec` field of the same name.
+    """
 
     model_config = ConfigDict(extra="forbid", strict=True)
 
@@ -304,7 +310,7 @@ class _CampaignEntry(BaseModel):
 
 
 class _File(BaseModel):
-    """The keys that only the top of a campaign file has."""
+    """The keys that are allowed only at the top level of a campaign file."""
 
     model_config = ConfigDict(strict=True)
 
@@ -314,7 +320,7 @@ class _File(BaseModel):
 
 
 class Overrides(BaseModel):
-    """What the command line changes in every case. None changes nothing."""
+    """Command-line values that replace the campaign's values in every case. A field that is None replaces nothing."""
 
     cluster: Literal["local", "docker", "simulated"] | None = None
     seed: int | None = None
@@ -323,10 +329,13 @@ class Overrides(BaseModel):
     systems: list[str] | None = None
     workloads: list[Any] | None = None
     defaults: Callable[[str], Mapping[str, Any]] | None = None
-    """Returns for the name of a system the keys that an entry gets if it doesn't have them."""
+    """A function that maps a system's name to default values for the keys that a campaign entry omits."""
 
     def by_system(self, entry: dict[str, Any]) -> Iterator[tuple[int, dict[str, Any]]]:
-        """The entry once for each of its systems, with the number of the system; unchanged without `defaults`."""
+        """Split an entry into one entry per system, apply `defaults` to each, and yield it with the system's index.
+
+        If `defaults` is None, yield the entry unchanged with index 0.
+        """
         systems = entry.get("systems")
         if self.defaults is None or not systems:
             yield 0, entry
@@ -337,7 +346,7 @@ class Overrides(BaseModel):
 
     def apply(self, entry: dict[str, Any]) -> dict[str, Any]:
         changes = self.model_dump(exclude_none=True, exclude={"defaults"})
-        if entry.get("scenario"):  # the times and replicas of its steps are fixed
+        if entry.get("scenario"):  # a scenario has fixed times and replica names
             changes = {key: value for key, value in changes.items() if key not in ("duration_seconds", "replicas")}
         if "seed" in changes:
             changes["seeds"] = changes.pop("seed")
@@ -350,7 +359,10 @@ def shipped_campaigns() -> dict[str, Path]:
 
 
 def find_campaign(path: Path) -> Path:
-    """`path`, or the shipped campaign of that name, such as `quickstart`. Raises `BadInput` if there is none."""
+    """Resolve a campaign argument, which is either a path or the name of a built-in campaign such as `quickstart`.
+
+    Raises `BadInput` if a bare name matches neither a file nor a built-in campaign.
+    """
     if path.exists():
         return path
     campaigns = shipped_campaigns()
@@ -373,21 +385,26 @@ def describe_campaign(path: Path) -> str:
 
 
 def load_campaign(path: Path, overrides: Overrides | None = None) -> list[RunSpec]:
-    """Return the cases of a campaign file, in the order of the file.
+    """Return the cases of a campaign file, in the order in which the file lists them.
 
-    An old word is taken for the new one, which a line of the log names. Raises `BadInput`, one sentence with file and line, if
-    anything in the file can't be used.
+    A key or name that has since been renamed is accepted, with a warning that gives the new name. Raises `BadInput`
+    with the file name and line number if the file contains an error.
     """
     return _load(read_document(path, most_items=MOST_CASES), overrides)[1]
 
 
 def parse_campaign(data: Mapping[str, Any], path: Path) -> list[RunSpec]:
-    """Return the cases of a campaign as if it were in this file. Raises `BadInput`."""
+    """Return the cases of a campaign given as a mapping, as if it had been read from `path`. Raises `BadInput` if it is
+    invalid.
+    """
     return _load(Document(path, yaml.safe_dump(dict(data), sort_keys=False)), None)[1]
 
 
 def names_described_system(path: Path) -> bool:
-    """Return whether the file describes a system, or is a campaign with such a system. Raises `BadInput` if it is no YAML."""
+    """Return whether the file is a system description, or a campaign that tests an external system.
+
+    Raises `BadInput` if the file is not valid YAML.
+    """
     data = _read_campaign_or_system(path)
     cases = data.get("cases")
     entries = [entry for entry in [data, *(cases if isinstance(cases, list) else ())] if isinstance(entry, dict)]
@@ -402,7 +419,7 @@ def _is_description(data: Mapping[str, Any]) -> bool:
 
 
 def _as_name(text: str) -> str:
-    """Return a `name` that a campaign may have."""
+    """Convert a string into a valid campaign name."""
     name = re.sub(r"[^A-Za-z0-9._-]+", "-", text)[:80]
     return "explored" if name == LATEST else name
 
@@ -413,15 +430,16 @@ def _read_campaign_or_system(path: Path) -> dict[str, Any]:
 
 
 def campaign_entries(path: Path) -> list[dict[str, Any]]:
-    """Return the keys that a campaign states, as a campaign of its own for each system of each entry of `cases`.
+    """Split a campaign file into single-system campaigns, one for each system of each entry of `cases`.
 
-    Described systems have their whole paths. A description stands for a campaign that names nothing else. Raises `BadInput`
-    as `load_campaign` does.
+    Each result holds only the keys that the file sets, and names external systems by absolute path. If the file is a
+    system description, the result is one campaign that names only that system. Raises `BadInput` if the file is
+    invalid.
     """
     if _is_description(_read_campaign_or_system(path)):
         if not is_described(path.name):
             raise BadInput(f"{path}: the name of a file that describes a system ends with .yaml: rename it")
-        make_system(str(path.resolve()))  # says what is wrong with it, and in which line
+        make_system(str(path.resolve()))  # raises an error with a line number if the description is invalid
         return [{"name": _as_name(path.stem), "systems": str(path.resolve())}]
     document, cases = _load(read_document(path, most_items=MOST_CASES), None)
     top = {key: value for key, value in document.data.items() if key not in _File.model_fields}
@@ -434,7 +452,9 @@ def campaign_entries(path: Path) -> list[dict[str, Any]]:
 
 
 def _load(document: Document, overrides: Overrides | None) -> tuple[Document, list[RunSpec]]:
-    """Return the document with new words in place of old ones, and its cases."""
+    """Load a campaign, replacing renamed keys and names by their current spelling. Return the updated document and its
+    cases.
+    """
     path = document.path
     while True:
         try:
@@ -448,10 +468,10 @@ def _load(document: Document, overrides: Overrides | None) -> tuple[Document, li
 
 
 def _with_new_word(text: str, error: DocumentError) -> str | None:
-    """Return the text of a campaign with a new word in place of the old one that the error names.
+    """If the error is about a renamed key or name, return the campaign's text with the current spelling substituted.
 
-    Returns None if the error names none, or if it isn't clear what is meant: the line has the word twice, or its values have
-    changed as well.
+    Return None for any other error, and if the replacement would be ambiguous: the old name occurs twice on its line,
+    or the allowed values were renamed as well.
     """
     word = error.problem
     if not isinstance(word, RenamedWord) or error.line is None or word.old == "acknowledge":
@@ -509,7 +529,11 @@ def _cases_of(document: Document, path: Path, overrides: Overrides | None) -> li
 
 
 def _split_parts(entry: dict[str, Any]) -> tuple[dict[str, Any], dict[str, int]]:
-    """Return the entry with the number of all replicas, and how many have which part: none if they are all servers."""
+    """Handle the per-part form of `replicas`, such as `{server: 3, spare: 2}`.
+
+    Return the entry with `replicas` set to the total, and the count per part. The counts are empty if all replicas are
+    servers.
+    """
     parts = entry.get("replicas")
     if isinstance(parts, list):
         raise validation_error(
@@ -535,16 +559,17 @@ def _split_parts(entry: dict[str, Any]) -> tuple[dict[str, Any], dict[str, int]]
 
 
 def locate_system(name: str, folder: Path) -> str:
-    """Return the whole path of a described system: of a file, named as seen from `folder`, or of a shipped one.
+    """Return the absolute path of a system description, given a path relative to `directory` or a built-in system's
+    name.
 
-    Other names stay as they are.
+    Any other name, such as the name of a protocol, is returned unchanged.
     """
     shipped = SHIPPED_SYSTEMS / f"{name}.yaml"
     return source_of(name).locate(folder) or (str(shipped) if shipped.is_file() else name)
 
 
 def _locate_systems(entry: dict[str, Any], folder: Path) -> dict[str, Any]:
-    """Return the entry with the whole path of each described system."""
+    """Return the campaign entry with each external system named by the absolute path of its description."""
 
     def locate(item: Any) -> Any:
         if isinstance(item, dict):
@@ -563,9 +588,11 @@ def _locate_systems(entry: dict[str, Any], folder: Path) -> dict[str, Any]:
 def _make_cases(
     campaign: str, entry: _CampaignEntry, own: Mapping[str, Any], parts: Mapping[str, int], most: int
 ) -> Iterator[RunSpec]:
-    """Yield a case for each combination of the axes: `most` at most.
+    """Yield a case for each combination of the entry's axes. Raise a validation error if there are more than
+    `max_cases`.
 
-    `own` is the entry without the keys from the top of the file. `parts` says how many replicas have which part.
+    `own_keys` holds the entry's keys without those inherited from the top level. `parts` is the number of replicas per
+    part.
     """
     _check_entry(entry, own)
     nemeses = entry.faults if entry.scenario is None else [NemesisSpec(name=entry.scenario.name)]
@@ -597,7 +624,7 @@ def _make_cases(
 
 
 def _check_entry(entry: _CampaignEntry, own: Mapping[str, Any]) -> None:
-    """Refuse keys that exclude each other, clusters that a system doesn't have, and unknown checkers."""
+    """Reject mutually exclusive keys, kinds of clusters that a system does not support, and unknown checkers."""
     if entry.until_violation and entry.expect.verdict != "violation":
         raise validation_error("`until_violation` needs `expect: violation`", "until_violation")
     if (limit := CLUSTER_KINDS[entry.cluster].max_replicas) is not None and entry.replicas > limit:
@@ -617,7 +644,10 @@ def _check_entry(entry: _CampaignEntry, own: Mapping[str, Any]) -> None:
 
 
 def _count_replicas(entry: _CampaignEntry, named: SystemSpec, system: System, *place: str | int) -> int:
-    """Return how many replicas the case has. Some systems have a number of their own; `check-client` uses one of them."""
+    """Return the number of replicas of a case. If the system fixes that number, the campaign must not contradict it.
+
+    A single replica is always allowed, because `rashomon check-client` uses just one.
+    """
     number = system.replicas
     if number is None or entry.replicas == 1:
         return entry.replicas
@@ -627,7 +657,7 @@ def _count_replicas(entry: _CampaignEntry, named: SystemSpec, system: System, *p
 
 
 def _with_unique_names(cases: Sequence[RunSpec]) -> list[RunSpec]:
-    """Add ` (2)`, ` (3)` and so on to repeated names: such cases differ in something that names don't say."""
+    """Make case names unique, by adding the client settings that differ, or else a suffix such as ` (2)`."""
     cases = _name_clients(cases)
     counts: dict[str, int] = {}
     unique = []
@@ -638,7 +668,9 @@ def _with_unique_names(cases: Sequence[RunSpec]) -> list[RunSpec]:
 
 
 def _name_clients(cases: Sequence[RunSpec]) -> list[RunSpec]:
-    """Add to names what the clients of cases with the same name differ in: `raft, register, kill, clients(mode=n2), seed 1`."""
+    """Extend identical case names with the client settings that differ, as in `raft, register, kill, clients(mode=n2),
+    seed 1`.
+    """
     values: dict[tuple[str, str], set[Any]] = {}
     for case in cases:
         for key, value in case.clients:

@@ -1,6 +1,7 @@
-"""Judges the cases of a campaign before anything is started: names that exist, options that they take, parts that fit together.
+"""Validates the cases of a campaign before anything starts: names must exist, and options and parts must fit together.
 
-Each function raises pydantic's `ValidationError` with one sentence, and with the place of the mistake in the campaign.
+Each `check_` function raises pydantic's `ValidationError` with a one-sentence message and the location of the error in
+the campaign.
 """
 
 from __future__ import annotations
@@ -47,11 +48,11 @@ _NO_FAULTS = {
 }
 _STEPS = ("r", "w", "append")
 _OF_THE_CLUSTER = {"connect", "close", "role", "members", "join", "leave"}
-"""Methods of a client's class that are no operations."""
+"""The methods of a client class that manage connections or the cluster, as opposed to performing operations."""
 
 
 def check_case(case: RunSpec) -> None:
-    """Refuse names and options in a saved case that no campaign could have."""
+    """Validate a case that was loaded from a stored run. Reject names and options that a campaign could not contain."""
     system = check_system(case.system.name, case.system.options, case.system.bugs)
     check_workload(case.workload.name, case.workload.options)
     if case.machine:
@@ -72,9 +73,10 @@ def check_case(case: RunSpec) -> None:
 
 
 def check_fit(case: RunSpec, system: System, system_number: int, nemesis_number: int) -> None:
-    """Refuse a new case whose system can't have its workload, its faults, or the options that `explore` may draw.
+    """Reject a case if its system does not support its workload, its faults or its `explore` settings.
 
-    The numbers are the places of the system and of the faults in the campaign.
+    `system_number` and `nemesis_number` are indexes into the campaign's `systems` and `faults`, used to locate the
+    error.
     """
     _check_clients(case, "clients", "mode")
     _check_parts(case, system)
@@ -108,7 +110,10 @@ def _check_parts(case: RunSpec, system: System) -> None:
 
 
 def _check_places(case: RunSpec) -> None:
-    """Refuse places that leave the delay of a link open. They may name more replicas than the case has: `--replicas`."""
+    """Reject `simulation.places` settings that leave the delay of a link undefined or ambiguous.
+
+    `places` may name more replicas than the case has, because `--replicas` can reduce the size of the cluster.
+    """
     places, between = case.simulation.places, case.simulation.between_places_ms
     if not places and "between_places_ms" in case.simulation.model_fields_set:
         raise validation_error("there are no `places`: name them, as {paris: [n1], boston: [n2]}", "simulation")
@@ -130,7 +135,7 @@ def _check_places(case: RunSpec) -> None:
 
 
 def check_scenario(case: RunSpec, system: System) -> None:
-    """Refuse faults and operations of a scenario that its case can't have."""
+    """Reject a scenario if any of its faults or operations is invalid for the case."""
     assert case.scenario is not None
     for number, fault in enumerate(case.scenario.faults):
         place = "scenario", "faults", number
@@ -148,7 +153,7 @@ def check_scenario(case: RunSpec, system: System) -> None:
 
 
 def check_system(name: str, options: Mapping[str, Any], bugs: Any) -> System:
-    """Return the system with its default options, to ask what it supports. Refuses options and bugs that it doesn't have."""
+    """Reject unknown options and bugs of a system. Return an instance with default options, for querying its capabilities."""
     try:
         system = make_system(name)
     except UnknownName as error:
@@ -177,7 +182,7 @@ def check_fault_options(name: str, options: Mapping[str, Any]) -> None:
 
 
 def _find_fault(name: str, *place: str | int) -> Any:
-    """Return the class of a fault. For an operator's task that is no fault, the error says how to come near it."""
+    """Return the class of a fault. For names such as `upgrade` and `restart`, raise an error that suggests an alternative."""
     if name not in FAULTS.paths and name.removeprefix("rolling-") in _NO_FAULTS:
         raise validation_error(f"there is no fault {name!r}: {_NO_FAULTS[name.removeprefix('rolling-')]}", *place)
     return find_class(FAULTS, Fault, name, *place)
@@ -190,7 +195,9 @@ def check_checker_options(checks: ChecksSpec, *place: str | int) -> None:
 
 
 def find_class(registry: Mapping[str, Any], base: type, name: str, *place: str | int) -> Any:
-    """Return the class of this name. Raises a problem if there is none, or if it doesn't implement `base`."""
+    """Look up a class by name. Raise a validation error if it does not exist, does not implement `base`, or has invalid
+    traits.
+    """
     try:
         found = registry[name]
     except UnknownName as error:
@@ -212,7 +219,11 @@ def check_options(
     *place: str | int,
     more: Sequence[str] = (),
 ) -> None:
-    """Raise a problem if `model` doesn't accept the options. `more` are keys that stand beside the options in the file."""
+    """Raise a validation error if `model` rejects the options.
+
+    `more` lists other keys that the file allows next to the options, so that the error can suggest them for a
+    misspelled key.
+    """
     try:
         model.model_validate(options)
     except ValidationError as error:
@@ -229,7 +240,7 @@ def check_options(
 
 
 def check_client(system: System, workload: Named, is_stated: bool, *place: str | int) -> None:
-    """Refuse a described system whose client can't do what the workload asks for, as far as its file shows that."""
+    """Reject an external system if the source of its client shows that it cannot perform the workload's operations."""
     if (client := system.client_interface) is None:
         return
     if client.methods is not None and not can_serve(system, workload.name, client.methods):
@@ -251,12 +262,16 @@ def check_client(system: System, workload: Named, is_stated: bool, *place: str |
 
 
 def _needed(workload: str) -> list[str]:
-    """Return the functions that a client needs for a workload: a compare-and-set is left out if it lacks one."""
+    """Return the functions that a client must implement for a workload. `cas` is optional, since workloads can run
+    without it.
+    """
     return [function for function in functions_of(workload) if function != "cas"]
 
 
 def _nearest_workloads(methods: Set[str]) -> list[str]:
-    """Return the workloads for which a client lacks the fewest methods, one for each set of methods."""
+    """Return the workloads for which a client lacks the fewest methods. Of workloads that need the same methods, only
+    one is listed.
+    """
     nearest: dict[frozenset[str], str] = {}
     for name in ["register", *WORKLOADS.paths]:
         nearest.setdefault(frozenset(_needed(name)), name)
@@ -270,7 +285,7 @@ def _enumerate(names: Sequence[str]) -> str:
 
 
 def leaderless_systems(cases: Sequence[RunSpec], systems_by_name: Mapping[str, System]) -> list[str]:
-    """Return the systems whose clients are to use the leader, though nothing tells who leads."""
+    """Return the systems that are tested with `mode: leader` although clients have no way to identify the leader."""
     names = {case.system.name for case in cases if case.clients.mode == "leader"}
     return [
         short_name(name)
@@ -285,7 +300,7 @@ def _check_clients(case: RunSpec, *place: str | int) -> None:
 
 
 def _check_machine(case: RunSpec, system: System, *place: str | int) -> None:
-    """Refuse a system that can't serve the state machine of the workload, or one of the functions that the clients call."""
+    """Reject a system that does not support the workload's state machine, or a function that the clients call."""
     if not case.machine:
         if system.needs_state_machine:
             sentence = (
@@ -302,7 +317,7 @@ def _check_machine(case: RunSpec, system: System, *place: str | int) -> None:
     if not system.unsupported_reason(machine, machine.functions):
         return
     if case.scenario is not None:
-        return  # only its own operations are sent: see `_check_operation`
+        return  # a scenario sends only its listed operations, and `_check_operation` validates those
     calls = called_functions(case.workload.name, case.workload.options, case.clients.concurrency, case.seed)
     if reason := system.unsupported_reason(machine, sorted({function for function, _ in calls})):
         raise validation_error(
@@ -311,7 +326,7 @@ def _check_machine(case: RunSpec, system: System, *place: str | int) -> None:
 
 
 def _check_fault(case: RunSpec, system: System, choice: FaultChoice | ScenarioFault, *place: str | int) -> None:
-    """Refuse a fault that this cluster can't have, or that has no target there."""
+    """Reject a fault that this cluster does not support, or whose target does not exist in it."""
     context = RunContext(
         case.cluster,
         case.replica_names,
