@@ -75,13 +75,13 @@ def trigger_problem(name: str, events: Collection[str]) -> str | None:
 
 def make_fault(name: str, options: Mapping[str, Any]) -> Fault:
     """Create the fault `name` with these options. Raises `UnknownName`."""
-    kind = FAULTS[name]
-    if not (isinstance(kind, type) and issubclass(kind, Fault)):
+    fault_class = FAULTS[name]
+    if not (isinstance(fault_class, type) and issubclass(fault_class, Fault)):
         raise UnknownName(f"{name!r} is not a fault: derive the class from rashomon.faults.fault.Fault")
     try:
-        return kind(kind.Options.model_validate(dict(options)))
+        return fault_class(fault_class.Options.model_validate(dict(options)))
     except ValidationError as error:
-        raise UnknownName(f"fault {name!r}: {_first_problem(error, kind)}") from error
+        raise UnknownName(f"fault {name!r}: {_first_problem(error, fault_class)}") from error
 
 
 def fault_problem(name: str, options: Mapping[str, Any], run: RunContext) -> str | None:

@@ -47,14 +47,14 @@ def write_atomically(path: Path, text: str) -> Path:
     return path
 
 
-def refuse_links(folder: Path) -> None:
+def refuse_links(directory: Path) -> None:
     """Raise `BadInput` if a run directory contains a symbolic link, a device or a pipe. Rashomon never creates these
     there.
 
     Otherwise, a run directory from someone else could make the recipient read private files and include them in a
     report.
     """
-    for place, folders, files in os.walk(folder):
-        for path in (Path(place, name) for name in (*folders, *files)):
+    for parent, subdirectories, files in os.walk(directory):
+        for path in (Path(parent, name) for name in (*subdirectories, *files)):
             if path.is_symlink() or not (path.is_file() or path.is_dir()):
                 raise BadInput(f"{path}: is a link, a device or a pipe, which no run writes: remove it first")

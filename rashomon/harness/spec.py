@@ -81,7 +81,7 @@ class FaultChoice(Spec):
 
 
 TriggerEvent = Literal["send", "deliver", "append"]
-_REAL_KEYS = {"log", "file", "is_", "of"}
+_REAL_TRIGGER_KEYS = {"log", "file", "is_", "of"}
 
 
 class Trigger(Spec):
@@ -132,7 +132,7 @@ class Trigger(Spec):
             problem = '`is` says what happens to a file: name it, as in `file: "*.dump"`'
         elif not self.is_of_real_replicas:
             problem = "the trigger names nothing: give it a text as `log`, or a name as `file`" * bool(
-                given & _REAL_KEYS
+                given & _REAL_TRIGGER_KEYS
             )
         elif given & {"event", "kind"} or self.hits == "peer":
             problem = "`event`, `kind` and `hits: peer` are for messages of simulated replicas: leave them out"
@@ -153,7 +153,7 @@ class Trigger(Spec):
         """Serialize only the keys that apply to this kind of trigger. Stored simulated runs lack the keys of real
         triggers.
         """
-        unused = {"event", "kind"} if self.is_of_real_replicas else _REAL_KEYS
+        unused = {"event", "kind"} if self.is_of_real_replicas else _REAL_TRIGGER_KEYS
         return {key.rstrip("_"): value for key, value in serialize(self).items() if key not in unused}
 
 
@@ -529,16 +529,16 @@ class RunSpec(GrownSpec):
     @property
     def allowed_faults(self) -> frozenset[str]:
         """The names of all faults that occur in this run, or in the case from which it was generated."""
-        drawn = {choice.fault for stream in self.nemesis.streams for choice in stream.choices}
+        scheduled = {choice.fault for stream in self.nemesis.streams for choice in stream.choices}
         listed = {fault.fault for fault in self.scenario.faults} if self.scenario else set()
-        return frozenset(self.nemesis.allowed) | drawn | listed
+        return frozenset(self.nemesis.allowed) | scheduled | listed
 
     @property
     def loses_power(self) -> bool:
         """Whether a fault of the run has `power: true`."""
         options = [choice.options for stream in self.nemesis.streams for choice in stream.choices]
         options += [fault.options for fault in (self.scenario.faults if self.scenario else ())]
-        return any(one.get("power") for one in options)
+        return any(fault_options.get("power") for fault_options in options)
 
     @property
     def cluster_kind(self) -> ClusterKind:
@@ -581,6 +581,10 @@ class RunSpec(GrownSpec):
 
         `runs.replay.read_spec` reads the file back.
         """
-        found = {name: source_of(name).find() for name in self.code_of_others()}
-        code = {name: CodeFile(path=str(one[0]), sha256=one[1]) for name, one in found.items() if one is not None}
+        sources = {name: source_of(name).find() for name in self.code_of_others()}
+        code = {
+            name: CodeFile(path=str(source[0]), sha256=source[1])
+            for name, source in sources.items()
+            if source is not None
+        }
         write_atomically(path, self.model_copy(update={"code": code}).as_yaml())

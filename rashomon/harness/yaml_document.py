@@ -83,8 +83,8 @@ class Document:
             mark = error.problem_mark or error.context_mark
             problem = str(error.problem or error.context)
             hint = next((hint for part, hint in _HINTS.items() if part in problem), "")
-            if found := re.search(rf"^[ -]*[\w-]+{_NO_BREAK}", text, re.MULTILINE):
-                line = text.count("\n", 0, found.end()) + 1
+            if match := re.search(rf"^[ -]*[\w-]+{_NO_BREAK}", text, re.MULTILINE):
+                line = text.count("\n", 0, match.end()) + 1
                 raise DocumentError(path, line, _NO_BREAK_SENTENCE) from error
             raise DocumentError(path, mark.line + 1 if mark else None, f"not valid YAML: {problem}{hint}") from error
         except yaml.reader.ReaderError as error:
@@ -104,41 +104,41 @@ class Document:
         finally:
             loader.dispose()
 
-    def _read(self, node: yaml.Node, place: KeyPath, loader: yaml.SafeLoader) -> Any:
-        self._lines[place] = node.start_mark.line + 1
+    def _read(self, node: yaml.Node, key_path: KeyPath, loader: yaml.SafeLoader) -> Any:
+        self._lines[key_path] = node.start_mark.line + 1
         self._values_left -= 1
         if self._values_left < 0:
-            raise self.error("the aliases (*name) stand for too many values: write out what is needed", place)
+            raise self.error("the aliases (*name) stand for too many values: write out what is needed", key_path)
         if isinstance(node, yaml.MappingNode):
             mapping: dict[Any, Any] = {}
             merged: dict[Any, Any] = {}
             for key_node, value_node in node.value:
                 if key_node.tag == _MERGE:
-                    merged = {**self._read_merged(value_node, place, loader), **merged}
+                    merged = {**self._read_merged(value_node, key_path, loader), **merged}
                     continue
                 key: Any = loader.construct_object(key_node) if isinstance(key_node, yaml.ScalarNode) else None
-                may_be_number = bool(place) and place[-1] in self._number_keys and str(key_node.value).isdecimal()
+                may_be_number = bool(key_path) and key_path[-1] in self._number_keys and str(key_node.value).isdecimal()
                 if not isinstance(key, str) and not (may_be_number and type(key) is int):
                     raise BadInput(f"{self.path}:{key_node.start_mark.line + 1}: a key must be a plain word")
                 if _NO_BREAK in str(key):
                     raise BadInput(f"{self.path}:{key_node.start_mark.line + 1}: {_NO_BREAK_SENTENCE}")
                 if key in mapping:
                     raise BadInput(f"{self.path}:{key_node.start_mark.line + 1}: {key!r} is given twice: keep one")
-                mapping[key] = self._read(value_node, (*place, key), loader)
-                self._lines[(*place, key)] = key_node.start_mark.line + 1
+                mapping[key] = self._read(value_node, (*key_path, key), loader)
+                self._lines[(*key_path, key)] = key_node.start_mark.line + 1
                 if (
                     node.flow_style
                     and len(node.value) == 1
                     and value_node.start_mark.index == value_node.end_mark.index
                 ):
-                    self.words_in_braces[place] = str(key)
+                    self.words_in_braces[key_path] = str(key)
             return {**merged, **mapping}
         if isinstance(node, yaml.SequenceNode):
-            return [self._read(item, (*place, index), loader) for index, item in enumerate(node.value)]
+            return [self._read(item, (*key_path, index), loader) for index, item in enumerate(node.value)]
         try:
             return loader.construct_object(node, deep=True)
         except ValueError as error:  # for example, a date with month 13 or a number with 5,000 digits
-            raise self.error(f"this value can't be read: {str(error).partition(';')[0]}", place) from error
+            raise self.error(f"this value can't be read: {str(error).partition(';')[0]}", key_path) from error
 
     def _read_merged(self, node: yaml.Node, place: KeyPath, loader: yaml.SafeLoader) -> dict[str, Any]:
         """Return the keys that `<<: *name`, or a list of such names, adds to the mapping at `place`."""
@@ -156,15 +156,15 @@ class Document:
         becomes a stream with a list of choices. Steps that do not exist in the file are therefore skipped, and the path
         may omit the key of a mapping that has only one key.
         """
-        found: KeyPath = ()
+        matched: KeyPath = ()
         for step in place:
-            if (*found, step) not in self._lines:
-                value = self._value(found)
-                if isinstance(value, dict) and len(value) == 1 and (*found, *value, step) in self._lines:
-                    found = (*found, *value)
-            if (*found, step) in self._lines:
-                found = (*found, step)
-        return self._lines[found]
+            if (*matched, step) not in self._lines:
+                value = self._value(matched)
+                if isinstance(value, dict) and len(value) == 1 and (*matched, *value, step) in self._lines:
+                    matched = (*matched, *value)
+            if (*matched, step) in self._lines:
+                matched = (*matched, step)
+        return self._lines[matched]
 
     def _value(self, place: KeyPath) -> Any:
         value = self.data
@@ -199,11 +199,11 @@ def read_document(path: Path, number_keys: Sequence[str] = (), most_items: int |
         raise BadInput(f"{path}: can't be read: {error.strerror}") from error
 
 
-def validation_error(sentence: object, *place: str | int) -> ValidationError:
+def validation_error(sentence: object, *key_path: str | int) -> ValidationError:
     """Return an error for a pydantic validator to raise. `key_path` locates the problem inside the validated value."""
     problem = sentence if isinstance(sentence, UnknownName) else str(sentence)
     error = PydanticCustomError("problem", "{sentence}", {"sentence": problem})
-    return ValidationError.from_exception_data("problem", [InitErrorDetails(type=error, loc=place, input=None)])
+    return ValidationError.from_exception_data("problem", [InitErrorDetails(type=error, loc=key_path, input=None)])
 
 
 def explain(error: ValidationError, model: type[BaseModel]) -> tuple[Problem, KeyPath]:
@@ -211,35 +211,35 @@ def explain(error: ValidationError, model: type[BaseModel]) -> tuple[Problem, Ke
     first = min(
         error.errors(), key=lambda one: one["type"] != "extra_forbidden"
     )  # a misspelt key explains a missing one
-    place, given, message = first["loc"], first["input"], first["msg"]
-    name = place[-1] if place else "?"
+    key_path, given, message = first["loc"], first["input"], first["msg"]
+    name = key_path[-1] if key_path else "?"
     if first["type"] == "problem":
-        return first.get("ctx", {}).get("sentence", message), place
+        return first.get("ctx", {}).get("sentence", message), key_path
     if first["type"] == "extra_forbidden":
-        return unknown_name("key", str(name), _keys_at(model, place[:-1])), place
+        return unknown_name("key", str(name), _keys_at(model, key_path[:-1])), key_path
     if first["type"] == "missing":
-        return f"{name!r} is missing", place
+        return f"{name!r} is missing", key_path
     if isinstance(given, str) and (old_word := renamed(given, re.findall(r"[\w-]+", message))):
-        return old_word, place  # pydantic's message lists the values that are allowed
+        return old_word, key_path  # pydantic's message lists the values that are allowed
     if (
-        first["type"] == "value_error" and not place
+        first["type"] == "value_error" and not key_path
     ):  # about several keys together: the whole input would only hide the cause
-        return message.removeprefix("Value error, "), place
+        return message.removeprefix("Value error, "), key_path
     if isinstance(name, int):
         name = f"item {name + 1}"
-    if given is None and place:
-        return f"{name} has no value", place
+    if given is None and key_path:
+        return f"{name} has no value", key_path
     message = re.sub(r"valid dictionary or instance of \w+", "mapping", message)
     is_quoted = isinstance(given, str) and re.fullmatch(r"[+-]?\d+(\.\d+)?|true|false", given)
     if is_quoted and first["type"] in ("int_type", "float_type", "bool_type"):
         message += ": remove the quotes"
-    return f"{name} {given!r:.60}: {message[0].lower()}{message[1:]}", place
+    return f"{name} {given!r:.60}: {message[0].lower()}{message[1:]}", key_path
 
 
-def _keys_at(model: type[BaseModel], place: KeyPath) -> Iterator[str]:
+def _keys_at(model: type[BaseModel], key_path: KeyPath) -> Iterator[str]:
     """Yield the keys that `model` allows at a key path inside it."""
     inner: Any = model
-    for step in place:
+    for step in key_path:
         if hasattr(inner, "model_fields"):
             inner = inner.model_fields[step].annotation
             if type(None) in get_args(inner):

@@ -31,7 +31,7 @@ def traits_problem(part: Any) -> str | None:
 
     Built-in classes are skipped, because the test suite validates them.
     """
-    if not _is_users(part):
+    if not _is_user_class(part):
         return None
     problem = next(find_problems(part), None)
     return problem and f"{part.__name__}.traits: {problem}"
@@ -62,12 +62,12 @@ def explored_targets_problem(fault: Any, run: RunContext) -> str | None:
 
     Without this check, an exploration would silently omit the fault.
     """
-    targets = declared_traits(fault, FaultTraits).option_values.get("target", ()) if _is_users(fault) else ()
+    targets = declared_traits(fault, FaultTraits).option_values.get("target", ()) if _is_user_class(fault) else ()
     problems = [target_problem(target, run) for target in targets]
     return f"{fault.__name__}.traits: `option_values`: {problems[0]}" if problems and all(problems) else None
 
 
-def _is_users(part: object) -> bool:
+def _is_user_class(part: object) -> bool:
     return isinstance(part, type) and not part.__module__.startswith("rashomon.")
 
 

@@ -21,8 +21,8 @@ from rashomon.node.protocols import PROTOCOLS
 
 def usual_checkers(spec: RunSpec) -> tuple[str, ...]:
     """Return the names of the default checkers of a run: the workload's checkers and those for this kind of cluster."""
-    of_cluster = SIMULATION_CHECKERS if spec.cluster_kind.has_virtual_time else (Liveness.name,)
-    return (*WORKLOADS[spec.workload.name].checkers, *of_cluster)
+    cluster_checkers = SIMULATION_CHECKERS if spec.cluster_kind.has_virtual_time else (Liveness.name,)
+    return (*WORKLOADS[spec.workload.name].checkers, *cluster_checkers)
 
 
 def checker_names(spec: RunSpec) -> tuple[str, ...]:
@@ -33,8 +33,8 @@ def checker_names(spec: RunSpec) -> tuple[str, ...]:
     doubtful.
     """
     names = tuple(spec.checks.checkers) or usual_checkers(spec)
-    has_own_client = not spec.cluster_kind.has_virtual_time and spec.system.name not in PROTOCOLS.paths
-    always = (Liveness.name, ClientErrors.name) if has_own_client else (Liveness.name,)
+    has_external_client = not spec.cluster_kind.has_virtual_time and spec.system.name not in PROTOCOLS.paths
+    always = (Liveness.name, ClientErrors.name) if has_external_client else (Liveness.name,)
     return (*names, *(name for name in always if name not in names))
 
 
@@ -98,7 +98,7 @@ def _without_client_errors(result: CheckResult, checker: Checker, client: CheckR
         return replace(
             result, verdict="unknown", sentence=f"{doubt}. Then look again whether this is true: {result.sentence}"
         )
-    doubts = [_doubt_about(finding, checker, client) for finding in result.findings]
+    doubts = [_client_bug_suspicion(finding, checker, client) for finding in result.findings]
     if not any(doubts):
         return result
     proved = [finding for finding, doubt in zip(result.findings, doubts, strict=True) if doubt is None]
@@ -107,7 +107,7 @@ def _without_client_errors(result: CheckResult, checker: Checker, client: CheckR
     return replace(result, verdict="unknown", sentence=str(doubts[0]), findings=[])
 
 
-def _doubt_about(finding: Finding, checker: Checker, client: CheckResult) -> str | None:
+def _client_bug_suspicion(finding: Finding, checker: Checker, client: CheckResult) -> str | None:
     """Return why a finding may be due to an error in the client's own code, or None."""
     if finding.anomaly == NO_PROGRESS and "stall_doubt" in client.statistics:
         return str(client.statistics["stall_doubt"])

@@ -74,11 +74,11 @@ def usual_workload(system: System, machine: str | None) -> Named:
     If an external system's client lacks the methods for that workload, return the workload that best fits the client.
     """
     names = [name for name in WORKLOADS.paths if WORKLOADS[name].machine == machine] if machine else []
-    usual = names[0] if names else "register"
+    default = names[0] if names else "register"
     methods = getattr(system, "methods", None)
-    if methods is None or can_serve(system, usual, methods):
-        return Named(name=usual)
-    return Named(name=next(iter(_by_fit(system, methods)), usual))
+    if methods is None or can_serve(system, default, methods):
+        return Named(name=default)
+    return Named(name=next(iter(_workloads_by_fit(system, methods)), default))
 
 
 def distinct_workloads(system: System) -> list[str]:
@@ -88,14 +88,14 @@ def distinct_workloads(system: System) -> list[str]:
     call `add`, only the better fit is returned.
     """
     chosen = [usual_workload(system, None).name]
-    for name in _by_fit(system, getattr(system, "methods", None) or set()):
+    for name in _workloads_by_fit(system, getattr(system, "methods", None) or set()):
         taken = {function for other in chosen for function in functions_of(other)} - {"read", TRANSACTION}
         if name not in chosen and taken.isdisjoint(functions_of(name)):
             chosen.append(name)
     return chosen
 
 
-def _by_fit(system: System, methods: Set[str]) -> list[str]:
+def _workloads_by_fit(system: System, methods: Set[str]) -> list[str]:
     """Return the workloads that a client with these methods supports, with the best fit first."""
 
     def fit(name: str) -> tuple[int, int, bool]:
@@ -129,16 +129,20 @@ def called_functions(
     workload: str, options: Mapping[str, Any], concurrency: int = 3, seed: int = 0
 ) -> set[tuple[str, int]]:
     """Return the functions that a workload calls, as pairs of name and argument count, by sampling its operations."""
-    kind: type[Workload] = WORKLOADS[workload]
-    clients = kind(kind.Options.model_validate(options), concurrency, seed)
-    planned = [clients.plan(process, number) for process in range(3) for number in range(100)]
+    workload_class: type[Workload] = WORKLOADS[workload]
+    instance = workload_class(workload_class.Options.model_validate(options), concurrency, seed)
+    planned = [instance.plan(process, number) for process in range(3) for number in range(100)]
     return {
         (
             operation["f"],
-            3 if operation["f"] == "cas" else 1 if operation["value"] is None or kind.has_transactions() else 2,
+            3
+            if operation["f"] == "cas"
+            else 1
+            if operation["value"] is None or workload_class.has_transactions()
+            else 2,
         )
         for plan in planned
-        for operation in (plan, clients.bind(plan, {}))
+        for operation in (plan, instance.bind(plan, {}))
     }
 
 
@@ -151,19 +155,24 @@ def workload_options(system: System, workload: Named) -> dict[str, Any]:
 
     Raises `ValidationError` if the system supports none of the workload's operations.
     """
-    kind: type[Workload] = WORKLOADS[workload.name]
-    model = kind.Options
+    workload_class: type[Workload] = WORKLOADS[workload.name]
+    model = workload_class.Options
     defaults: dict[str, Any] = {}
     if "odd_values" in model.model_fields and not system.takes_odd_values:
         defaults["odd_values"] = 0.0
-    if system.client_interface is not None and kind.machine:
-        machine = MACHINES[kind.machine]
+    if system.client_interface is not None and workload_class.machine:
+        machine = MACHINES[workload_class.machine]
         lacking = {name for name in machine.functions if system.unsupported_reason(machine, [name])}
         defaults |= dict.fromkeys(lacking & set(model.model_fields), 0.0)
         if "shared_keys" in model.model_fields and "read" not in lacking:
             defaults["shared_keys"] = True
-        last = kind(model.model_validate({**defaults, **workload.options}), 1, 0).final_operations(["k"], ["n1"])
-        if "final_reads_per_key" in model.model_fields and {final.operation["f"] for final in last} & lacking:
+        final_operations = workload_class(
+            model.model_validate({**defaults, **workload.options}), 1, 0
+        ).final_operations(["k"], ["n1"])
+        if (
+            "final_reads_per_key" in model.model_fields
+            and {final.operation["f"] for final in final_operations} & lacking
+        ):
             defaults["final_reads_per_key"] = 0
     return _with_defaults(model, {**defaults, **workload.options})
 

@@ -107,9 +107,9 @@ def _final_name(finding: Finding, check: CheckResult) -> str:
     A checker reports only the first contradiction on each key. That can be a stale read even if the final reads prove
     that data was lost.
     """
-    gone = check.statistics.get("gone")
-    is_gone = isinstance(gone, dict) and finding.key in gone.get("by_key", ())
-    return "lost write" if finding.anomaly == "stale read" and is_gone else finding.anomaly
+    lost_writes = check.statistics.get("gone")
+    is_lost = isinstance(lost_writes, dict) and finding.key in lost_writes.get("by_key", ())
+    return "lost write" if finding.anomaly == "stale read" and is_lost else finding.anomaly
 
 
 def parse_expectation(value: Any) -> Expectation:

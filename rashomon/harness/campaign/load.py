@@ -108,7 +108,7 @@ LATEST = "latest"
 """The name of the symbolic link in the results directory that points to the newest run."""
 MOST_CASES = 10_000
 MOST_REPLICAS_IN_ALL = 25
-_KEYS_OF_SYSTEMS = ("run", "http", "client", "compose", "addresses")
+_SYSTEM_DESCRIPTION_KEYS = ("run", "http", "client", "compose", "addresses")
 _SCHEDULE = ("every_seconds", "first_seconds", "at_seconds", "trigger")
 _TIMING = (*_SCHEDULE, "for_seconds", "weight")
 _EXAMPLES = {
@@ -190,8 +190,8 @@ def _parse_nemesis(item: Any) -> NemesisSpec:
             try:
                 streams.append(_parse_stream(part, number / len(content)))
             except ValidationError as error:
-                sentence, place = explain(error, FaultStream)
-                raise validation_error(sentence, name, number, *place) from error
+                sentence, key_path = explain(error, FaultStream)
+                raise validation_error(sentence, name, number, *key_path) from error
         return NemesisSpec(name=name, streams=streams)
     if isinstance(content, dict) and "mix" in content:
         return NemesisSpec(name=name, streams=[_parse_mix(content)])
@@ -253,8 +253,8 @@ def _make_stream(choices: Sequence[FaultChoice], schedule: Mapping[str, Any]) ->
     try:
         stream = FaultStream.model_validate({"choices": choices, **schedule})
     except ValidationError as error:
-        sentence, place = explain(error, FaultStream)
-        raise validation_error(sentence, *place) from error
+        sentence, key_path = explain(error, FaultStream)
+        raise validation_error(sentence, *key_path) from error
     if stream.trigger is not None and stream.trigger.is_of_real_replicas:
         if times := sorted({"at_seconds", "every_seconds"} & schedule.keys()):
             raise validation_error(f"`trigger` and `{times[0]}` exclude each other: keep one")
@@ -415,10 +415,10 @@ def names_described_system(path: Path) -> bool:
 
 
 def _is_description(data: Mapping[str, Any]) -> bool:
-    return any(key in data for key in _KEYS_OF_SYSTEMS) and not {"systems", "cases"} & data.keys()
+    return any(key in data for key in _SYSTEM_DESCRIPTION_KEYS) and not {"systems", "cases"} & data.keys()
 
 
-def _as_name(text: str) -> str:
+def _to_campaign_name(text: str) -> str:
     """Convert a string into a valid campaign name."""
     name = re.sub(r"[^A-Za-z0-9._-]+", "-", text)[:80]
     return "explored" if name == LATEST else name
@@ -440,12 +440,12 @@ def campaign_entries(path: Path) -> list[dict[str, Any]]:
         if not is_described(path.name):
             raise BadInput(f"{path}: the name of a file that describes a system ends with .yaml: rename it")
         make_system(str(path.resolve()))  # raises an error with a line number if the description is invalid
-        return [{"name": _as_name(path.stem), "systems": str(path.resolve())}]
+        return [{"name": _to_campaign_name(path.stem), "systems": str(path.resolve())}]
     document, cases = _load(read_document(path, most_items=MOST_CASES), None)
     top = {key: value for key, value in document.data.items() if key not in _File.model_fields}
     entries = [_locate_systems({**top, **entry}, path.parent) for entry in document.data.get("cases") or [{}]]
     return [
-        {"name": _as_name(cases[0].campaign), **entry, "systems": system}
+        {"name": _to_campaign_name(cases[0].campaign), **entry, "systems": system}
         for entry in entries
         for system in (entry["systems"] if isinstance(entry["systems"], list) else [entry["systems"]])
     ]
@@ -460,14 +460,14 @@ def _load(document: Document, overrides: Overrides | None) -> tuple[Document, li
         try:
             return document, _cases_of(document, path, overrides)
         except DocumentError as error:
-            text = _with_new_word(document.text, error)
+            text = _replace_renamed_word(document.text, error)
             if text is None:
                 raise
             _log.warning("%s", error)
             document = Document(path, text, most_items=MOST_CASES)
 
 
-def _with_new_word(text: str, error: DocumentError) -> str | None:
+def _replace_renamed_word(text: str, error: DocumentError) -> str | None:
     """If the error is about a renamed key or name, return the campaign's text with the current spelling substituted.
 
     Return None for any other error, and if the replacement would be ambiguous: the old name occurs twice on its line,
@@ -485,9 +485,9 @@ def _with_new_word(text: str, error: DocumentError) -> str | None:
 def _cases_of(document: Document, path: Path, overrides: Overrides | None) -> list[RunSpec]:
     if not isinstance(document.data, dict):
         raise document.error("a campaign is a mapping such as `systems: [multi-paxos]`; this file is not")
-    own: dict[str, Any] = {key: value for key, value in document.data.items() if key in _File.model_fields}
-    top = {key: value for key, value in document.data.items() if key not in own}
-    for key in _KEYS_OF_SYSTEMS:
+    file_keys: dict[str, Any] = {key: value for key, value in document.data.items() if key in _File.model_fields}
+    top = {key: value for key, value in document.data.items() if key not in file_keys}
+    for key in _SYSTEM_DESCRIPTION_KEYS:
         if key in top:
             sentence = f"this file describes a system: name it in a campaign, as `systems: {path.name}`"
             raise document.error(sentence, (key,))
@@ -495,7 +495,7 @@ def _cases_of(document: Document, path: Path, overrides: Overrides | None) -> li
         if key not in _CampaignEntry.model_fields:
             raise document.error(unknown_name("key", key, [*_File.model_fields, *_CampaignEntry.model_fields]), (key,))
     try:
-        file = _File.model_validate(own)
+        file = _File.model_validate(file_keys)
     except ValidationError as error:
         raise document.error(*explain(error, _File)) from error
     name = file.name or path.stem
@@ -513,11 +513,11 @@ def _cases_of(document: Document, path: Path, overrides: Overrides | None) -> li
                 systems_by_name |= {named.name: system for named, system in checked.systems}
                 specs += _make_cases(name, checked, entry, parts, MOST_CASES - len(specs))
             except ValidationError as error:
-                problem, place = explain(error, _CampaignEntry)
-                if place[:2] == ("systems", 0):
-                    place = ("systems", system_number, *place[2:])
-                inside = file.cases and place and place[0] in entry
-                raise document.error(problem, ("cases", number, *place) if inside else place) from error
+                problem, key_path = explain(error, _CampaignEntry)
+                if key_path[:2] == ("systems", 0):
+                    key_path = ("systems", system_number, *key_path[2:])
+                inside = file.cases and key_path and key_path[0] in entry
+                raise document.error(problem, ("cases", number, *key_path) if inside else key_path) from error
     for system in leaderless_systems(specs, systems_by_name):
         _log.warning(
             "%s: `mode: leader` can't be kept, since %s has no `leader_role`: its clients change the replica when it fails; "
@@ -558,23 +558,23 @@ def _split_parts(entry: dict[str, Any]) -> tuple[dict[str, Any], dict[str, int]]
     return {**entry, "replicas": total}, {} if set(parts) == {SERVER} else parts
 
 
-def locate_system(name: str, folder: Path) -> str:
+def locate_system(name: str, directory: Path) -> str:
     """Return the absolute path of a system description, given a path relative to `directory` or a built-in system's
     name.
 
     Any other name, such as the name of a protocol, is returned unchanged.
     """
-    shipped = SHIPPED_SYSTEMS / f"{name}.yaml"
-    return source_of(name).locate(folder) or (str(shipped) if shipped.is_file() else name)
+    built_in = SHIPPED_SYSTEMS / f"{name}.yaml"
+    return source_of(name).locate(directory) or (str(built_in) if built_in.is_file() else name)
 
 
-def _locate_systems(entry: dict[str, Any], folder: Path) -> dict[str, Any]:
+def _locate_systems(entry: dict[str, Any], directory: Path) -> dict[str, Any]:
     """Return the campaign entry with each external system named by the absolute path of its description."""
 
     def locate(item: Any) -> Any:
         if isinstance(item, dict):
             return {locate(name): options for name, options in item.items()}
-        return locate_system(item, folder) if isinstance(item, str) else item
+        return locate_system(item, directory) if isinstance(item, str) else item
 
     systems = entry.get("systems")
     if systems is None:
@@ -586,7 +586,7 @@ def _locate_systems(entry: dict[str, Any], folder: Path) -> dict[str, Any]:
 
 
 def _make_cases(
-    campaign: str, entry: _CampaignEntry, own: Mapping[str, Any], parts: Mapping[str, int], most: int
+    campaign: str, entry: _CampaignEntry, own_keys: Mapping[str, Any], parts: Mapping[str, int], max_cases: int
 ) -> Iterator[RunSpec]:
     """Yield a case for each combination of the entry's axes. Raise a validation error if there are more than
     `max_cases`.
@@ -594,11 +594,13 @@ def _make_cases(
     `own_keys` holds the entry's keys without those inherited from the top level. `parts` is the number of replicas per
     part.
     """
-    _check_entry(entry, own)
+    _check_entry(entry, own_keys)
     nemeses = entry.faults if entry.scenario is None else [NemesisSpec(name=entry.scenario.name)]
     workloads: Sequence[Named | None] = entry.workloads or [None]
-    if (count := len(entry.systems) * len(workloads) * len(nemeses) * len(entry.seeds)) > most:
-        sentence = f"a campaign can't have more than {MOST_CASES:,} cases, and here are {count + MOST_CASES - most:,}"
+    if (count := len(entry.systems) * len(workloads) * len(nemeses) * len(entry.seeds)) > max_cases:
+        sentence = (
+            f"a campaign can't have more than {MOST_CASES:,} cases, and here are {count + MOST_CASES - max_cases:,}"
+        )
         raise validation_error(sentence, "seeds")
     shared = {key: value for key, value in entry if key in RunSpec.model_fields}  # such as `cluster` and `clients`
     shared |= {"parts": parts, **entry.expect.as_spec_fields()}
@@ -618,12 +620,12 @@ def _make_cases(
         check_anomaly_names(case)
         if case.scenario is not None:
             check_scenario(case, system)
-            case = complete_scenario(case, own)
+            case = complete_scenario(case, own_keys)
         for seed in entry.seeds:
             yield case.model_copy(update={"seed": seed, "case": f"{name}, seed {seed}"})
 
 
-def _check_entry(entry: _CampaignEntry, own: Mapping[str, Any]) -> None:
+def _check_entry(entry: _CampaignEntry, own_keys: Mapping[str, Any]) -> None:
     """Reject mutually exclusive keys, kinds of clusters that a system does not support, and unknown checkers."""
     if entry.until_violation and entry.expect.verdict != "violation":
         raise validation_error("`until_violation` needs `expect: violation`", "until_violation")
@@ -636,14 +638,14 @@ def _check_entry(entry: _CampaignEntry, own: Mapping[str, Any]) -> None:
         if entry.cluster not in system.clusters:
             sentence = f"{named.name} has no {entry.cluster} cluster: use cluster {system.clusters[0]}"
             raise validation_error(sentence, "systems", number)
-    if entry.scenario is not None and {"faults", "scenario"} <= set(own):
+    if entry.scenario is not None and {"faults", "scenario"} <= set(own_keys):
         raise validation_error("a scenario has its own faults: remove `faults`", "faults")
     for checker in entry.checks.checkers:
         find_class(CHECKERS, Checker, checker, "checks", "checkers")
     check_checker_options(entry.checks, "checks", "options")
 
 
-def _count_replicas(entry: _CampaignEntry, named: SystemSpec, system: System, *place: str | int) -> int:
+def _count_replicas(entry: _CampaignEntry, named: SystemSpec, system: System, *key_path: str | int) -> int:
     """Return the number of replicas of a case. If the system fixes that number, the campaign must not contradict it.
 
     A single replica is always allowed, because `rashomon check-client` uses just one.
@@ -652,7 +654,7 @@ def _count_replicas(entry: _CampaignEntry, named: SystemSpec, system: System, *p
     if number is None or entry.replicas == 1:
         return entry.replicas
     if "replicas" in entry.model_fields_set and entry.replicas != number:
-        raise validation_error(f"{short_name(named.name)} has {number} replicas, not {entry.replicas}", *place)
+        raise validation_error(f"{short_name(named.name)} has {number} replicas, not {entry.replicas}", *key_path)
     return number
 
 

@@ -38,16 +38,16 @@ from rashomon.node.protocol import SPARE
 from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.registry import UnknownName, unknown_name
 
-_BY_START = (
+_UPGRADE_HINT = (
     "use `kill`, and let the `run` script of a described system choose the version by `$START`, which counts its starts"
 )
-_NO_FAULTS = {
-    "upgrade": _BY_START,
-    "downgrade": _BY_START,
+_HINT_BY_MISSING_FAULT = {
+    "upgrade": _UPGRADE_HINT,
+    "downgrade": _UPGRADE_HINT,
     "restart": "use `kill`, which restarts the replica when it is healed",
 }
 _STEPS = ("r", "w", "append")
-_OF_THE_CLUSTER = {"connect", "close", "role", "members", "join", "leave"}
+_NON_OPERATION_METHODS = {"connect", "close", "role", "members", "join", "leave"}
 """The methods of a client class that manage connections or the cluster, as opposed to performing operations."""
 
 
@@ -138,16 +138,16 @@ def check_scenario(case: RunSpec, system: System) -> None:
     """Reject a scenario if any of its faults or operations is invalid for the case."""
     assert case.scenario is not None
     for number, fault in enumerate(case.scenario.faults):
-        place = "scenario", "faults", number
-        model = _find_fault(fault.fault, *place, "fault").Options
-        check_options(model, "fault", fault.fault, fault.options, *place, "options")
+        key_path = "scenario", "faults", number
+        model = _find_fault(fault.fault, *key_path, "fault").Options
+        check_options(model, "fault", fault.fault, fault.options, *key_path, "options")
         if not fault.at_seconds < fault.until_seconds <= case.duration_seconds:
             sentence = (
                 f"fault {fault.fault!r} from {fault.at_seconds:g} to {fault.until_seconds:g} s: it has to end after it began, "
                 f"and no later than the run at {case.duration_seconds:g} s"
             )
-            raise validation_error(sentence, *place)
-        _check_fault(case, system, fault, *place)
+            raise validation_error(sentence, *key_path)
+        _check_fault(case, system, fault, *key_path)
     for number, operation in enumerate(case.scenario.operations):
         _check_operation(case, system, operation, "scenario", "operations", number)
 
@@ -181,34 +181,38 @@ def check_fault_options(name: str, options: Mapping[str, Any]) -> None:
     check_options(_find_fault(name).Options, "fault", name, options)
 
 
-def _find_fault(name: str, *place: str | int) -> Any:
+def _find_fault(name: str, *key_path: str | int) -> Any:
     """Return the class of a fault. For names such as `upgrade` and `restart`, raise an error that suggests an alternative."""
-    if name not in FAULTS.paths and name.removeprefix("rolling-") in _NO_FAULTS:
-        raise validation_error(f"there is no fault {name!r}: {_NO_FAULTS[name.removeprefix('rolling-')]}", *place)
-    return find_class(FAULTS, Fault, name, *place)
+    if name not in FAULTS.paths and name.removeprefix("rolling-") in _HINT_BY_MISSING_FAULT:
+        raise validation_error(
+            f"there is no fault {name!r}: {_HINT_BY_MISSING_FAULT[name.removeprefix('rolling-')]}", *key_path
+        )
+    return find_class(FAULTS, Fault, name, *key_path)
 
 
-def check_checker_options(checks: ChecksSpec, *place: str | int) -> None:
+def check_checker_options(checks: ChecksSpec, *key_path: str | int) -> None:
     for name, options in checks.options.items():
-        kind = find_class(CHECKERS, Checker, name, *place)
-        check_options(kind.Options or CheckerOptions, "checker", name, options, *place, name)
+        checker_class = find_class(CHECKERS, Checker, name, *key_path)
+        check_options(checker_class.Options or CheckerOptions, "checker", name, options, *key_path, name)
 
 
-def find_class(registry: Mapping[str, Any], base: type, name: str, *place: str | int) -> Any:
+def find_class(registry: Mapping[str, Any], base: type, name: str, *key_path: str | int) -> Any:
     """Look up a class by name. Raise a validation error if it does not exist, does not implement `base`, or has invalid
     traits.
     """
     try:
-        found = registry[name]
+        part_class = registry[name]
     except UnknownName as error:
-        raise validation_error(error, *place) from error
-    if not (isinstance(found, type) and issubclass(found, base)):
-        raise validation_error(f"{name!r} can't be used here: derive the class from rashomon.{base.__name__}", *place)
-    if missing := getattr(found, "__abstractmethods__", None):
-        raise validation_error(f"{name!r} can't be used: it lacks {', '.join(sorted(missing))}", *place)
-    if problem := traits_problem(found):
-        raise validation_error(problem, *place)
-    return found
+        raise validation_error(error, *key_path) from error
+    if not (isinstance(part_class, type) and issubclass(part_class, base)):
+        raise validation_error(
+            f"{name!r} can't be used here: derive the class from rashomon.{base.__name__}", *key_path
+        )
+    if missing := getattr(part_class, "__abstractmethods__", None):
+        raise validation_error(f"{name!r} can't be used: it lacks {', '.join(sorted(missing))}", *key_path)
+    if problem := traits_problem(part_class):
+        raise validation_error(problem, *key_path)
+    return part_class
 
 
 def check_options(
@@ -216,7 +220,7 @@ def check_options(
     kind: str,
     name: str,
     options: Mapping[str, Any],
-    *place: str | int,
+    *key_path: str | int,
     more: Sequence[str] = (),
 ) -> None:
     """Raise a validation error if `model` rejects the options.
@@ -236,32 +240,34 @@ def check_options(
             sentence = unknown_name(f"option of {kind} {name!r}:", option, [*model.model_fields, *more])
         else:
             sentence = f"{kind} {name!r}, {sentence}"
-        raise validation_error(sentence, *place, *first["loc"]) from error
+        raise validation_error(sentence, *key_path, *first["loc"]) from error
 
 
-def check_client(system: System, workload: Named, is_stated: bool, *place: str | int) -> None:
+def check_client(system: System, workload: Named, is_stated: bool, *key_path: str | int) -> None:
     """Reject an external system if the source of its client shows that it cannot perform the workload's operations."""
     if (client := system.client_interface) is None:
         return
     if client.methods is not None and not can_serve(system, workload.name, client.methods):
         names = [workload.name] if is_stated else _nearest_workloads(client.methods)
-        needs = [f"{name} needs {_enumerate(_needed(name))}" for name in names]
-        own = sorted(name for name in client.methods - _OF_THE_CLUSTER if not name.startswith("_"))
-        sentence = f"{client.client_name} has {_enumerate(own) or 'no operation'}; the workload {', '.join(needs)}"
-        raise validation_error(sentence, *place)
+        needs = [f"{name} needs {_join_names(_required_functions(name))}" for name in names]
+        operations = sorted(name for name in client.methods - _NON_OPERATION_METHODS if not name.startswith("_"))
+        sentence = (
+            f"{client.client_name} has {_join_names(operations) or 'no operation'}; the workload {', '.join(needs)}"
+        )
+        raise validation_error(sentence, *key_path)
     try:
         options = workload_options(system, workload)
     except ValidationError as error:
         sentence = error.errors()[0]["msg"].removeprefix("Value error, ")
-        raise validation_error(f"{client.client_name} lacks some methods, and so: {sentence}", *place) from error
+        raise validation_error(f"{client.client_name} lacks some methods, and so: {sentence}", *key_path) from error
     for function, count in sorted(called_functions(workload.name, options)):
         if problem := client.problem_of_call(function, count):
-            raise validation_error(problem, *place)
+            raise validation_error(problem, *key_path)
     if problem := client.problem_of_environment:
-        raise validation_error(problem, *place)
+        raise validation_error(problem, *key_path)
 
 
-def _needed(workload: str) -> list[str]:
+def _required_functions(workload: str) -> list[str]:
     """Return the functions that a client must implement for a workload. `cas` is optional, since workloads can run
     without it.
     """
@@ -274,13 +280,13 @@ def _nearest_workloads(methods: Set[str]) -> list[str]:
     """
     nearest: dict[frozenset[str], str] = {}
     for name in ["register", *WORKLOADS.paths]:
-        nearest.setdefault(frozenset(_needed(name)), name)
+        nearest.setdefault(frozenset(_required_functions(name)), name)
     known = {needed: name for needed, name in nearest.items() if needed & methods} or {frozenset(): "register"}
     fewest = min(len(needed - methods) for needed in known)
     return [name for needed, name in known.items() if len(needed - methods) == fewest]
 
 
-def _enumerate(names: Sequence[str]) -> str:
+def _join_names(names: Sequence[str]) -> str:
     return " and ".join(filter(None, [", ".join(names[:-1]), *names[-1:]]))
 
 
@@ -294,12 +300,12 @@ def leaderless_systems(cases: Sequence[RunSpec], systems_by_name: Mapping[str, S
     ]
 
 
-def _check_clients(case: RunSpec, *place: str | int) -> None:
+def _check_clients(case: RunSpec, *key_path: str | int) -> None:
     if (replica := case.clients.replica) not in (None, *case.replica_names):
-        raise validation_error(unknown_name("replica", str(replica), case.replica_names), *place)
+        raise validation_error(unknown_name("replica", str(replica), case.replica_names), *key_path)
 
 
-def _check_machine(case: RunSpec, system: System, *place: str | int) -> None:
+def _check_machine(case: RunSpec, system: System, *key_path: str | int) -> None:
     """Reject a system that does not support the workload's state machine, or a function that the clients call."""
     if not case.machine:
         if system.needs_state_machine:
@@ -307,13 +313,17 @@ def _check_machine(case: RunSpec, system: System, *place: str | int) -> None:
                 f"{short_name(case.system.name)} can't have the workload {case.workload.name!r}, which names no state machine: "
                 "only systems that are described in a file can, with a client that has `transaction(steps)`"
             )
-            raise validation_error(sentence, *place)
+            raise validation_error(sentence, *key_path)
         return
     machine = MACHINES[case.machine]
     if reason := system.unsupported_reason(machine):
         machines = {name: WORKLOADS[name].machine for name in WORKLOADS.paths}
-        others = [name for name, one in machines.items() if one and not system.unsupported_reason(MACHINES[one])]
-        raise validation_error(f"{reason}; try the workload {others[0]!r}" if others else reason, *place)
+        others = [
+            name
+            for name, machine_name in machines.items()
+            if machine_name and not system.unsupported_reason(MACHINES[machine_name])
+        ]
+        raise validation_error(f"{reason}; try the workload {others[0]!r}" if others else reason, *key_path)
     if not system.unsupported_reason(machine, machine.functions):
         return
     if case.scenario is not None:
@@ -321,11 +331,11 @@ def _check_machine(case: RunSpec, system: System, *place: str | int) -> None:
     calls = called_functions(case.workload.name, case.workload.options, case.clients.concurrency, case.seed)
     if reason := system.unsupported_reason(machine, sorted({function for function, _ in calls})):
         raise validation_error(
-            f"{reason}; set that function's weight to 0 in the options of {case.workload.name!r}", *place
+            f"{reason}; set that function's weight to 0 in the options of {case.workload.name!r}", *key_path
         )
 
 
-def _check_fault(case: RunSpec, system: System, choice: FaultChoice | ScenarioFault, *place: str | int) -> None:
+def _check_fault(case: RunSpec, system: System, choice: FaultChoice | ScenarioFault, *key_path: str | int) -> None:
     """Reject a fault that this cluster does not support, or whose target does not exist in it."""
     context = RunContext(
         case.cluster,
@@ -343,14 +353,14 @@ def _check_fault(case: RunSpec, system: System, choice: FaultChoice | ScenarioFa
         is_described=is_described(case.system.name),
         membership_requirements=system.membership_requirements,
     )
-    kind = FAULTS[choice.fault]
-    if reason := kind(kind.Options.model_validate(choice.options)).unsupported_reason(context):
-        raise validation_error(reason, *place)
-    if reason := explored_targets_problem(kind, context):
-        raise validation_error(reason, *place)
+    fault_class = FAULTS[choice.fault]
+    if reason := fault_class(fault_class.Options.model_validate(choice.options)).unsupported_reason(context):
+        raise validation_error(reason, *key_path)
+    if reason := explored_targets_problem(fault_class, context):
+        raise validation_error(reason, *key_path)
 
 
-def _check_trigger(case: RunSpec, system: System, trigger: Trigger | None, *place: str | int) -> None:
+def _check_trigger(case: RunSpec, system: System, trigger: Trigger | None, *key_path: str | int) -> None:
     """Refuse a trigger whose log or file can't be watched."""
     if trigger is None or not trigger.is_of_real_replicas:
         return
@@ -367,28 +377,28 @@ def _check_trigger(case: RunSpec, system: System, trigger: Trigger | None, *plac
         problem = f"`of: leader`: {name} has no leader: leave it out"
     else:
         return
-    raise validation_error(problem, *place)
+    raise validation_error(problem, *key_path)
 
 
-def _check_operation(case: RunSpec, system: System, operation: ScenarioOperation, *place: str | int) -> None:
+def _check_operation(case: RunSpec, system: System, operation: ScenarioOperation, *key_path: str | int) -> None:
     functions = MACHINES[case.machine].functions if case.machine else {TRANSACTION: ""}
     if operation.replica not in case.replica_names:
-        raise validation_error(unknown_name("replica", operation.replica, case.replica_names), *place, "replica")
+        raise validation_error(unknown_name("replica", operation.replica, case.replica_names), *key_path, "replica")
     if operation.f not in functions:
         kind = f"function of machine {case.machine!r}:" if case.machine else f"function of {case.workload.name}:"
-        raise validation_error(unknown_name(kind, operation.f, functions), *place, "f")
+        raise validation_error(unknown_name(kind, operation.f, functions), *key_path, "f")
     if case.machine and (reason := system.unsupported_reason(MACHINES[case.machine], [operation.f])):
-        raise validation_error(reason, *place, "f")
-    if operation.f == TRANSACTION and (problem := _problem_of_steps(operation.value)):
-        raise validation_error(problem, *place, "value")
+        raise validation_error(reason, *key_path, "f")
+    if operation.f == TRANSACTION and (problem := _transaction_steps_problem(operation.value)):
+        raise validation_error(problem, *key_path, "value")
     if operation.at_seconds >= case.duration_seconds:
         sentence = f"an operation at {operation.at_seconds:g} s: the run ends at {case.duration_seconds:g} s"
-        raise validation_error(sentence, *place, "at_seconds")
+        raise validation_error(sentence, *key_path, "at_seconds")
     if operation.results is not None and operation.outcome != "ok":
-        raise validation_error("only an operation with `outcome: ok` has `results`", *place, "results")
+        raise validation_error("only an operation with `outcome: ok` has `results`", *key_path, "results")
 
 
-def _problem_of_steps(steps: Any) -> str | None:
+def _transaction_steps_problem(steps: Any) -> str | None:
     for step in steps if isinstance(steps, list) and steps else [steps]:
         if not (isinstance(step, list) and len(step) == 3 and step[0] in _STEPS and isinstance(step[1], str)):
             return f"{show(step)} is no step of a transaction: write [r, x, null], [w, x, 1] or [append, x, 1]"
