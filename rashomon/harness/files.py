@@ -57,4 +57,4 @@ def refuse_links(directory: Path) -> None:
     for parent, subdirectories, files in os.walk(directory):
         for path in (Path(parent, name) for name in (*subdirectories, *files)):
             if path.is_symlink() or not (path.is_file() or path.is_dir()):
-                raise BadInput(f"{path}: is a link, a device or a pipe, which no run writes: remove it first")
+                raise BadInput(f"{path}: is a link, a device or a pipe, which a run never creates: remove it first")

@@ -46,11 +46,12 @@ class Named(Spec):
     {processes_per_key: 3}}`.
     """
 
-    name: str
-    options: dict[str, Any] = Field(default_factory=dict)
+    name: str = Field(description="The registered name, or `package.module:Class` for your class.")
+    options: dict[str, Any] = Field(default_factory=dict, description="The value of each option.")
     stated: list[str] = Field(
         default_factory=list,
-        description="options that the campaign states: neither exploring nor shrinking changes them, also at their defaults",
+        description="The names of the options that the campaign sets explicitly. Exploring and shrinking never change these "
+        "options, even if the campaign sets them to their default values.",
     )
 
     def __str__(self) -> str:
@@ -62,7 +63,10 @@ class Named(Spec):
 class SystemSpec(Named):
     """The system under test, with its options and its enabled seeded bugs."""
 
-    bugs: list[str] = Field(default_factory=list)
+    bugs: list[str] = Field(
+        default_factory=list,
+        description="The seeded bugs to enable in a built-in protocol. `rashomon list bugs` shows their names.",
+    )
 
     def __str__(self) -> str:
         details = [f"{name}={value}" for name, value in self.options.items()] + self.bugs
@@ -73,11 +77,24 @@ class SystemSpec(Named):
 class FaultChoice(Spec):
     """A fault, with its options and duration, that a `FaultStream` can inject."""
 
-    fault: str
-    options: dict[str, Any] = Field(default_factory=dict)
-    stated: list[str] = Field(default_factory=list, description="options that the campaign states, as in `Named`")
-    for_seconds: float = Field(default=3.0, gt=0, description="from injection to healing")
-    weight: float = Field(default=1.0, gt=0, le=1e6, description="how often it is drawn, relative to the other choices")
+    fault: str = Field(description="The name of the fault. `rashomon list faults` shows all names.")
+    options: dict[str, Any] = Field(default_factory=dict, description="The options of the fault, such as `target`.")
+    stated: list[str] = Field(
+        default_factory=list,
+        description="The names of the options that the campaign sets explicitly. Exploring and shrinking never change them.",
+    )
+    for_seconds: float = Field(
+        default=3.0,
+        gt=0,
+        description="How long the fault lasts, in seconds from injection to healing. If written next to a `mix`, it applies "
+        "to every fault in the mix that does not set its own duration.",
+    )
+    weight: float = Field(
+        default=1.0,
+        gt=0,
+        le=1e6,
+        description="How often this fault is chosen from a `mix`, relative to the weights of the other faults in the mix.",
+    )
 
 
 TriggerEvent = Literal["send", "deliver", "append"]
@@ -92,31 +109,61 @@ class Trigger(Spec):
     """
 
     log: str = Field(
-        default="", max_length=400, description="a part of a line of the log; `*` stands for any characters"
+        default="",
+        max_length=400,
+        description="Inject the fault when a replica logs a line that contains this string. `*` matches any characters. "
+        "Local clusters only. Cannot be combined with `file`.",
     )
     file: str = Field(
-        default="", max_length=400, description="the end of a path in the replica's folder, as `*.dump` or `wal/*`"
+        default="",
+        max_length=400,
+        description="Inject the fault when a file in a replica's directory changes. The value is a pattern for the end of the "
+        "file's path, such as `*.dump` or `wal/*.log`. Local clusters on Linux only.",
     )
     is_: Literal["created", "written", "replaced", "removed"] | None = Field(
         default=None,
         alias="is",
-        description="what happens to the file; `replaced`: another is renamed to it; null: anything",
+        description="The change to `file` that triggers the fault: `created`, `written`, `removed`, or `replaced` (another "
+        "file is renamed to this name). By default, any change triggers it.",
     )
-    of: Literal["any", "leader"] = Field(default="any", description="whose log or file")
+    of: Literal["any", "leader"] = Field(
+        default="any",
+        description="Which replicas can trigger the fault through `log` or `file`: `any` replica, or only the `leader`.",
+    )
     event: TriggerEvent = Field(
         default="send",
-        description="`send` or `deliver`: a replica sends or receives a message; `append`: it writes a record to its journal, "
-        "which is not synced yet",
+        description="On a simulated cluster, the event that triggers the fault: a replica sends a message (`send`), receives "
+        "a message (`deliver`), or appends a record to its journal and has not synced it yet (`append`).",
     )
-    kind: str = Field(default="", max_length=80, description="the type of the message or record; empty: any")
+    kind: str = Field(
+        default="",
+        max_length=80,
+        description="On a simulated cluster, the type of message or journal record that triggers the fault. If empty, every "
+        "type does.",
+    )
     share: float = Field(
-        default=1.0, gt=0, le=1, description="the share of these events that trigger the fault, drawn by the seed"
+        default=1.0,
+        gt=0,
+        le=1,
+        description="The probability that a matching event triggers the fault. The random choice depends on the run's seed.",
     )
-    after_ms: float = Field(default=0.001, ge=0.001, le=60_000, description="from the event to the injection")
-    cooldown_seconds: float = Field(default=0.0, ge=0, description="from a healing to the next injection, at least")
+    after_ms: float = Field(
+        default=0.001,
+        ge=0.001,
+        le=60_000,
+        description="The delay between the trigger event and the injection, in milliseconds. By default, the fault is "
+        "injected immediately.",
+    )
+    cooldown_seconds: float = Field(
+        default=0.0,
+        ge=0,
+        description="How many seconds must pass after the fault is healed before it can be triggered again.",
+    )
     hits: Literal["replica", "peer", "target"] = Field(
         default="replica",
-        description="which replica is hit: that of the event, the other end of the message, or the fault's own `target`",
+        description="The replica that the fault hits: the replica on which the event occurred (`replica`), the replica at the "
+        "other end of the message (`peer`, simulated clusters only), or the fault's `target` option (`target`). With `log` "
+        "or `file`, a `target` that the campaign sets explicitly always takes precedence.",
     )
 
     @property
@@ -127,20 +174,20 @@ class Trigger(Spec):
     def _check_event(self) -> Trigger:
         given = self.model_fields_set
         if self.log and self.file:
-            problem = "a trigger waits for `log` or for `file`: keep one, or write two faults"
+            problem = "a trigger cannot have both `log` and `file`: keep one, or write two faults"
         elif self.is_ and not self.file:
-            problem = '`is` says what happens to a file: name it, as in `file: "*.dump"`'
+            problem = '`is` describes a change to a file: name the file, as in `file: "*.dump"`'
         elif not self.is_of_real_replicas:
-            problem = "the trigger names nothing: give it a text as `log`, or a name as `file`" * bool(
+            problem = "the trigger has no event: set `log` to part of a log line, or `file` to a file name" * bool(
                 given & _REAL_TRIGGER_KEYS
             )
         elif given & {"event", "kind"} or self.hits == "peer":
-            problem = "`event`, `kind` and `hits: peer` are for messages of simulated replicas: leave them out"
+            problem = "`event`, `kind` and `hits: peer` apply only to simulated replicas: remove them"
         elif "\n" in self.log:
-            problem = "`log` is a part of a single line: remove the line break"
+            problem = "`log` matches part of a single line: remove the line break"
         elif self.file and (self.file.startswith("/") or ".." in Path(self.file).parts or not Path(self.file).parts):
             problem = (
-                f"file {self.file!r}: only the replica's own folder is watched: name a file in it, as `data/*.dump`"
+                f"file {self.file!r}: only the replica's directory is watched: name a file in it, such as `data/*.dump`"
             )
         else:
             problem = ""
@@ -164,22 +211,46 @@ class FaultStream(Spec):
     (`trigger`). Faults may overlap in time.
     """
 
-    choices: list[FaultChoice] = Field(min_length=1)
-    every_seconds: float | None = Field(default=6.0, ge=0.05)
-    first_seconds: float = Field(default=2.0, ge=0)
-    at_seconds: list[Annotated[float, Field(ge=0)]] | None = None
-    trigger: Trigger | None = None
+    choices: list[FaultChoice] = Field(
+        min_length=1,
+        description="The faults from which each injection is chosen at random, by weight. A campaign lists them under `mix`.",
+    )
+    every_seconds: float | None = Field(
+        default=6.0,
+        ge=0.05,
+        description="The interval between injections, in seconds. Each interval varies at random by up to 20%. Cannot be "
+        "combined with `at_seconds`, or with a `trigger` that watches a log or file.",
+    )
+    first_seconds: float = Field(
+        default=2.0,
+        ge=0,
+        description="The time of the first injection, in seconds after the clients start. By default, the faults of a list "
+        "such as `everything: [partition, kill]` are staggered over their interval. With a `trigger` that watches a log or "
+        "file, events before this time are ignored, and the default is 0.",
+    )
+    at_seconds: list[Annotated[float, Field(ge=0)]] | None = Field(
+        default=None,
+        description="A list of fixed injection times, in seconds after the clients start. Replaces `every_seconds`.",
+    )
+    trigger: Trigger | None = Field(
+        default=None,
+        description="Inject the fault after an event on a replica, such as `{log: snapshot written}`, instead of on a timer. "
+        "Events are ignored while the previously triggered fault is still active.",
+    )
 
 
 class NemesisSpec(Spec):
     """The nemesis of a run: the faults that it injects, and their schedules."""
 
-    name: str = "none"
-    streams: list[FaultStream] = Field(default_factory=list)
+    name: str = Field(default="none", description="The name of this set of faults in case names and tables.")
+    streams: list[FaultStream] = Field(
+        default_factory=list, description="The fault schedules. They run concurrently and independently of each other."
+    )
     allowed: list[str] = Field(
         default_factory=list,
-        description="the kinds of faults in the campaign of a drawn run: shrinking adds no others, since the protocol may not "
-        "promise to survive them. Empty: those of the run",
+        description="For a run that `rashomon explore` generated, the names of all faults in the original case. Shrinking "
+        "never introduces other faults, because the protocol may not promise to tolerate them. If empty, only the run's own "
+        "faults are allowed.",
     )
 
 
@@ -206,22 +277,40 @@ class ClientsSpec(GrownSpec):
 
     added = ("bursts_at",)
 
-    concurrency: int = Field(default=10, ge=1, le=200, description="clients, each with one open operation at a time")
-    rate_per_second: float = Field(default=0.0, ge=0, description="of all clients together; 0: no limit")
+    concurrency: int = Field(
+        default=10,
+        ge=1,
+        le=200,
+        description="The number of concurrent clients, at most 200. Each client has one pending operation at a time.",
+    )
+    rate_per_second: float = Field(
+        default=0.0,
+        ge=0,
+        description="The rate limit for all clients together, in operations per second. 0 means no limit.",
+    )
     mode: str = Field(
         default="leader",
-        description="send to the leader, always to the same replica (`pinned`), or all clients to the one of that name (`n2`)",
+        description="Where clients send their requests. `leader`: clients follow the leader, and fail over to another replica "
+        "after a failure. `pinned`: each client always uses the same replica. A replica name such as `n2`: all clients use "
+        "that replica. The default is `leader` for built-in protocols. For an external system it is `pinned`, unless the "
+        "workload has transactions and the system description has a `leader_role`.",
     )
-    timeout_seconds: float = Field(default=2.0, gt=0, description="after this an operation's outcome is unknown")
+    timeout_seconds: float = Field(
+        default=2.0,
+        gt=0,
+        description="The request timeout, in seconds. The outcome of an attempt that times out is unknown.",
+    )
     attempts: int = Field(
         default=3,
         ge=1,
-        description="how often an operation is sent at most; after a lost attempt its outcome is never `fail`",
+        description="The maximum number of times that an operation is sent, including retries. After an attempt with an "
+        "unknown outcome, the operation is retried only if the system deduplicates requests, and is never recorded as `fail`.",
     )
     bursts_at: tuple[Annotated[float, Field(ge=0)], ...] = Field(
         default=(),
-        description="at these seconds two of three clients send the operations of the next three seconds at once, all to the "
-        "replica that they use then",
+        description="The times of request bursts, in seconds after the clients start, such as `[3, 9]`. At each time, two "
+        "thirds of the clients immediately send their operations for the next three seconds to the replica that they are "
+        "using. This loads a leader that has just been partitioned. Requires `rate_per_second`.",
     )
 
     @field_validator("mode")
@@ -252,14 +341,31 @@ class ChecksSpec(GrownSpec):
 
     added = ("options",)
 
-    checkers: list[str] = Field(default_factory=list, description="empty: those of the workload")
-    time_limit_seconds: float = Field(default=60.0, gt=0)
-    memory_limit_mb: int = Field(default=1024, ge=16)
+    checkers: list[str] = Field(
+        default_factory=list,
+        description="The checkers to run; `rashomon list checkers` shows their names. The default is the workload's checkers, "
+        "plus `invariants` on a simulated cluster. `liveness` always runs, and so does `client` for an external system.",
+    )
+    time_limit_seconds: float = Field(
+        default=60.0,
+        gt=0,
+        description="The time limit of each checker, in seconds. A check that cannot finish in time is `unknown`.",
+    )
+    memory_limit_mb: int = Field(
+        default=1024,
+        ge=16,
+        description="The memory limit of each checker, in megabytes. A check that needs more memory is `unknown`.",
+    )
     staleness_limit_ms: float | None = Field(
-        default=None, ge=0, description="for the checker `staleness`: older reads are a violation"
+        default=None,
+        ge=0,
+        description="The staleness bound for the `staleness` checker, in milliseconds. A read that is staler than this is a "
+        "violation. By default there is no bound.",
     )
     options: dict[str, dict[str, Any]] = Field(
-        default_factory=dict, description="options of single checkers, as `{isolation: {level: serializable}}`"
+        default_factory=dict,
+        description="Options for individual checkers, keyed by checker name. For example, `{isolation: {level: serializable}}` "
+        "sets the isolation level that transactions must satisfy. That level defaults to the level at which the system runs.",
     )
 
 
@@ -274,72 +380,108 @@ class SimulationSpec(GrownSpec):
 
     added = ("minority", "old_answers", "last_requests", "places", "between_places_ms")
 
-    delay_ms: float = Field(default=0.2, ge=0, le=60_000, description="the least delay of a message")
-    jitter_ms: float = Field(default=0.3, ge=0, le=60_000, description="additional delay, drawn for each message")
+    delay_ms: float = Field(
+        default=0.2, ge=0, le=60_000, description="The minimum one-way latency of a message, in milliseconds."
+    )
+    jitter_ms: float = Field(
+        default=0.3,
+        ge=0,
+        le=60_000,
+        description="A random delay that is added to each message, in milliseconds. `distribution` determines whether this "
+        "value is the mean or the maximum.",
+    )
     distribution: Literal["uniform", "exponential"] = Field(
-        default="exponential", description="`jitter_ms` is the maximum (uniform) or the mean (exponential)"
+        default="exponential",
+        description="The distribution of the jitter: `exponential` with `jitter_ms` as its mean, or `uniform` with `jitter_ms` "
+        "as its maximum.",
     )
     overtaking: float = Field(
-        default=0.0, ge=0, le=1, description="share of messages that may overtake others on the same link"
+        default=0.0,
+        ge=0,
+        le=1,
+        description="The fraction of messages that may be reordered, by overtaking earlier messages on the same link.",
     )
-    lost: float = Field(default=0.0, ge=0, lt=1, description="share of messages that are lost")
-    duplicated: float = Field(default=0.0, ge=0, le=1, description="share of messages that arrive twice")
-    late: float = Field(default=0.0, ge=0, le=1, description="share of messages that are late")
+    lost: float = Field(default=0.0, ge=0, lt=1, description="The fraction of messages that are lost. Must be below 1.")
+    duplicated: float = Field(
+        default=0.0, ge=0, le=1, description="The fraction of messages that are delivered twice, from 0 to 1."
+    )
+    late: float = Field(
+        default=0.0, ge=0, le=1, description="The fraction of messages that get an extra delay of up to `late_ms`."
+    )
     late_ms: int = Field(
-        default=300, ge=1, le=60_000, description="the most that late messages and second copies are late"
+        default=300,
+        ge=1,
+        le=60_000,
+        description="The maximum extra delay of a `late` message, and of the second copy of a `duplicated` message, in "
+        "milliseconds.",
     )
     old_copies: float = Field(
         default=0.0,
         ge=0,
         le=1,
-        description="share of messages between replicas that may arrive once more, however late: just after their receiver has "
-        "restarted, compacted its journal, or was sent a message of a rare type, as in an election",
+        description="The fraction of messages between replicas that may be delivered again, arbitrarily late. The stale "
+        "copy arrives just after its receiver has restarted, has compacted its journal, or was sent a rare type of message, "
+        "such as a vote request.",
     )
     uneven_ms: float = Field(
         default=0.0,
         ge=0,
         le=60_000,
-        description="the most that messages of one type take longer on one link than others, drawn for each type and link",
+        description="The maximum extra delay for one type of message on one link, in milliseconds. The delay is chosen at "
+        "random for each type and link, so that messages of other types overtake the slow type.",
     )
     sync_ms: float = Field(
-        default=1.0, ge=0, le=60_000, description="duration of a sync of the journal, plus or minus half"
+        default=1.0,
+        ge=0,
+        le=60_000,
+        description="The average time to sync (fsync) a replica's journal to disk, in milliseconds. Each sync varies by up to "
+        "50%. Messages and replies that depend on the sync wait for it.",
     )
     clock_offset_seconds: float = Field(
-        default=0.0, ge=0, description="the most that a clock is ahead, drawn for each replica"
+        default=0.0,
+        ge=0,
+        description="The maximum clock skew, in seconds. Each replica's clock is ahead by a random amount up to this value.",
     )
     clock_drift: float = Field(
         default=0.0,
         ge=0,
         lt=1,
-        description="how much a clock is too fast or too slow; drawn for each replica, some clocks are right",
+        description="The clock drift as a fraction: with 0.01, a clock can run 1% too fast or too slow. Each replica's rate "
+        "is chosen at random, and some clocks run at the correct rate.",
     )
     liveness_seconds: float = Field(
         default=60.0,
         ge=0,
-        description="after the faults, how long a healthy majority may take to answer; 0: not checked",
+        description="The time limit of the liveness check, in seconds. After all faults are healed, only a majority of the "
+        "replicas is left working, and an operation must succeed within this time. 0 disables the check. In a scenario the "
+        "default is 0.",
     )
     minority: Literal["killed", "isolated", "deaf", "mute"] = Field(
         default="killed",
-        description="what happens to the other replicas while that majority has to answer: they are killed, cut off from all "
-        "others, reached by no message (`deaf`), or none of their messages arrives (`mute`)",
+        description="What happens to the replicas outside the majority during the liveness check. They are `killed`, "
+        "partitioned from all others (`isolated`), unable to receive messages (`deaf`), or unable to send messages (`mute`).",
     )
     old_answers: bool = Field(
         default=False,
-        description="when a replica uses a number or an id in its messages again, the old answer to it arrives once more",
+        description="Whether to replay stale replies. When a replica reuses a number or ID in a request, the reply to the "
+        "earlier request with that ID is delivered again.",
     )
     last_requests: bool = Field(
         default=False,
-        description="at the end, when all other clients have stopped, one asks each replica in turn for a change: at first "
-        "many messages between replicas get lost, then it has to get an answer within `liveness_seconds`",
+        description="Whether to test retransmission at the end of the run. After all other clients have stopped, one client "
+        "sends an update to each replica in turn, while half of the messages between replicas are lost for up to a second. "
+        "Each replica must respond within `liveness_seconds`, even if only with a failure. Steady traffic would hide a "
+        "protocol that never resends lost messages. `rashomon explore` enables this for protocols that deduplicate requests.",
     )
     places: dict[str, list[str]] = Field(
         default_factory=dict,
-        description="the replicas of each place, as `{paris: [n1, n2], boston: [n3]}`. A client is in the place of the "
-        "replica that it asks",
+        description="The replicas at each site (region or data center) of a wide-area network, such as `{paris: [n1, n2], "
+        "boston: [n3]}`. Every replica must be at exactly one site. A client is at the same site as the replica that it uses.",
     )
     between_places_ms: float | dict[str, float] = Field(
         default=OCEAN_MS,
-        description="how much longer a message takes from one place to another; or for each pair, as `{paris-boston: 40}`",
+        description="The additional one-way latency between two sites of `places`, in milliseconds. Give one number for all "
+        "pairs of sites, or one number per pair, such as `{paris-boston: 40}`. Each number applies to both directions.",
     )
 
     @field_validator("between_places_ms", mode="before")
@@ -373,16 +515,22 @@ class ExploreSpec(GrownSpec):
     added = ("bursts",)
 
     replicas: list[Annotated[int, Field(ge=1, le=25)]] = Field(
-        default_factory=list, description="sizes of the cluster; empty: from 3 to `replicas` of the case"
+        default_factory=list,
+        description="The cluster sizes to choose from, such as `[3, 5]`. By default, simulated runs have sizes up to the "
+        "case's `replicas`, most often 3.",
     )
     network: bool = Field(
-        default=True, description="draw delay, loss and duplication of messages, and the speed of disks and clocks"
+        default=True,
+        description="Whether to randomize the delay, loss and duplication of messages, and the speed of disks and clocks. If "
+        "false, the settings under `simulation` apply to every run.",
     )
-    timeouts: bool = Field(default=True, description="draw the timeouts of the protocol, all by one factor")
+    timeouts: bool = Field(
+        default=True, description="Whether to scale all timeouts of the protocol by a common random factor."
+    )
     bursts: bool = Field(
         default=True,
-        description="in some runs, send many operations at once to a leader that is cut off, from up to four times as many "
-        "clients",
+        description="Whether some runs send a burst of operations to a leader that has just been partitioned. Such runs use "
+        "more clients than usual.",
     )
     triggers: (
         dict[
@@ -391,10 +539,14 @@ class ExploreSpec(GrownSpec):
         | None
     ) = Field(
         default=None,
-        description="events that trigger a fault, such as `kill: [send vote, append]`; null: any events; `{}`: none",
+        description="The events that may trigger each fault, such as `{kill: [send voted, append]}`. An event is `send`, "
+        "`deliver` or `append`, optionally followed by a type of message or journal record. `partition: [isolate-leader]` "
+        "isolates the leader repeatedly. By default, any event may be a trigger. `{}` disables triggered faults.",
     )
     options: dict[str, Annotated[list[Any], Field(min_length=1)]] = Field(
-        default_factory=dict, description="options of the protocol, with the values to draw from"
+        default_factory=dict,
+        description="Options of the system to randomize, each with the list of values to choose from, such as "
+        "`{replication_interval_seconds: [0.05, 0.5]}`.",
     )
 
     @field_validator("triggers")
@@ -411,37 +563,60 @@ class ExploreSpec(GrownSpec):
 class ScenarioOperation(Spec):
     """One operation of a scenario. If its client is still waiting for an earlier operation, it starts when that one ends."""
 
-    at_seconds: float = Field(ge=0, description="from the start of the clients")
-    process: int = Field(ge=0)
-    replica: str = Field(description="the first replica that it is sent to")
-    f: str
-    key: str
-    value: Any = None
-    outcome: Literal["ok", "fail", "info"] | None = Field(
-        default=None, description="the only right outcome, for the checker `scenario`; null: any"
+    at_seconds: float = Field(ge=0, description="When the operation is invoked, in seconds after the clients start.")
+    process: int = Field(
+        ge=0, description="The number of the client that sends the operation. A client sends one operation at a time."
     )
-    results: list[Any] | None = Field(default=None, description="the right results of an `ok`; null: any")
+    replica: str = Field(description="The replica to which the operation is sent first, such as `n1`.")
+    f: str = Field(
+        description="The function of the state machine to call, such as `read` or `write`, or `transaction`."
+    )
+    key: str = Field(description="The key that the operation accesses.")
+    value: Any = Field(
+        default=None,
+        description="The argument of the function, such as the value to write. For a transaction, this is a list of steps "
+        "such as `[r, x, null]`, `[w, x, 1]` or `[append, x, 1]`.",
+    )
+    outcome: Literal["ok", "fail", "info"] | None = Field(
+        default=None,
+        description="The expected outcome: `ok`, `fail`, or `info` (unknown). If the outcome differs, the `scenario` checker "
+        "reports `unknown` rather than a violation, because real replicas may be slow. By default, any outcome is accepted.",
+    )
+    results: list[Any] | None = Field(
+        default=None,
+        description="The acceptable results of the operation. Requires `outcome: ok`. By default, any result is accepted.",
+    )
 
 
 class ScenarioFault(Spec):
     """One fault of a scenario, with fixed times for its injection and healing."""
 
-    fault: str
-    options: dict[str, Any] = Field(default_factory=dict)
-    at_seconds: float = Field(ge=0, description="from the start of the clients")
-    until_seconds: float = Field(ge=0)
-    seed: int = Field(default=0, description="of everything that the fault draws")
+    fault: str = Field(description="The name of the fault. `rashomon list faults` shows all names.")
+    options: dict[str, Any] = Field(default_factory=dict, description="The options of the fault, such as `target`.")
+    at_seconds: float = Field(ge=0, description="When the fault is injected, in seconds after the clients start.")
+    until_seconds: float = Field(
+        ge=0,
+        description="When the fault is healed, in seconds after the clients start. Must be later than `at_seconds`, and no "
+        "later than the case's `duration_seconds`.",
+    )
+    seed: int = Field(
+        default=0, description="The seed for the fault's random choices, such as the replica that it hits."
+    )
 
 
 class ScenarioStep(Spec):
     """One entry in the order of events that is enforced when a scenario runs on real replicas."""
 
     event: Literal["invoke", "complete", "inject", "heal", "lead"] = Field(
-        description="an operation begins (`invoke`) or ends, a fault is injected or healed, a replica becomes leader"
+        description="The kind of event: an operation starts (`invoke`) or ends (`complete`), a fault is injected (`inject`) or "
+        "healed (`heal`), or a replica becomes the leader (`lead`)."
     )
-    number: int = Field(default=0, description="of the operation or fault, counted from 1 in the order of their times")
-    replica: str = Field(default="", description="for `lead`: the new leader")
-    at_seconds: float
+    number: int = Field(
+        default=0,
+        description="Which operation or fault the event belongs to. Each list is numbered from 1 in order of `at_seconds`.",
+    )
+    replica: str = Field(default="", description="For a `lead` event, the replica that becomes the leader.")
+    at_seconds: float = Field(description="The planned time of the event, in seconds after the clients start.")
 
 
 class ScenarioSpec(Spec):
@@ -450,19 +625,32 @@ class ScenarioSpec(Spec):
     You can write a scenario by hand, and `rashomon shrink` produces one as its result.
     """
 
-    name: str = Field(default="scenario", max_length=80, description="what happens, in a few words")
-    operations: list[ScenarioOperation] = Field(default_factory=list, max_length=MAX_SCENARIO_OPERATIONS)
-    faults: list[ScenarioFault] = Field(default_factory=list, max_length=10_000)
+    name: str = Field(
+        default="scenario",
+        max_length=80,
+        description="A short description of the scenario, at most 80 characters. It becomes part of the case name.",
+    )
+    operations: list[ScenarioOperation] = Field(
+        default_factory=list,
+        max_length=MAX_SCENARIO_OPERATIONS,
+        description="The operations that the clients send. No other operations are generated, and there are no final reads.",
+    )
+    faults: list[ScenarioFault] = Field(
+        default_factory=list, max_length=10_000, description="The faults to inject, each with its start and end time."
+    )
     messages: dict[str, Annotated[str, Field(pattern=r"^(lost|on time|(late|duplicated)( \d{1,6}(\.\d+)?)?)$")]] = (
         Field(
             default_factory=dict,
-            description="on a simulated cluster: messages that are lost or late. The third `accept` from n1 to n2: "
-            "`n1->n2 accept 3: lost`; by milliseconds: `late 731.5`",
+            description="What happens to individual messages on a simulated cluster. A key names a message by link, type and "
+            "position: `n1->n2 accept 3` is the third `accept` from n1 to n2, and `n1->n2 accept @1.25` is the first one sent "
+            "at or after 1.25 s. The value is `lost`, `on time`, `late` or `duplicated`. The last two accept a delay in "
+            "milliseconds, as in `late 400`.",
         )
     )
     order: list[ScenarioStep] = Field(
         default_factory=list,
-        description="on real clusters: the order of events; empty: everything begins at its time",
+        description="The order in which events must occur on a real cluster. If empty, each operation and fault simply starts "
+        "at its scheduled time.",
     )
 
     def operations_by_time(self) -> list[ScenarioOperation]:
@@ -473,8 +661,11 @@ class ScenarioSpec(Spec):
 class CodeFile(Spec):
     """The path and checksum of a user's source file or system description at the start of a run."""
 
-    path: str
-    sha256: str = Field(description="of the file, after those of the packages around it")
+    path: str = Field(description="The absolute path of the Python file or system description.")
+    sha256: str = Field(
+        description="The SHA-256 digest of the file. It also covers the enclosing packages of a Python file, or the client and "
+        "compose files of a system description."
+    )
 
 
 class RunSpec(GrownSpec):
@@ -482,48 +673,103 @@ class RunSpec(GrownSpec):
 
     added = ("parts", "patient_final_reads", "expected_anomalies", "tolerated_anomalies")
 
-    campaign: str
-    case: str = Field(description="a name for tables and folders: `raft, register, kill, seed 1`")
-    seed: int
-    cluster: Literal["local", "docker", "simulated"] = "local"
-    replicas: int = Field(default=5, ge=1, le=25)
+    campaign: str = Field(description="The name of the campaign that the run belongs to.")
+    case: str = Field(
+        description="The name of the case in tables and directory names, such as `raft, register, kill, seed 1`."
+    )
+    seed: int = Field(
+        description="The random seed. It determines the operations, and the faults with their times and targets."
+    )
+    cluster: Literal["local", "docker", "simulated"] = Field(
+        default="local",
+        description="Where the replicas run: as processes on this machine (`local`), in containers (`docker`), or in a "
+        "deterministic simulation with virtual time (`simulated`).",
+    )
+    replicas: int = Field(
+        default=5,
+        ge=1,
+        le=25,
+        description="The number of replicas, which are named `n1`, `n2` and so on. The limit is 25, or 9 in containers. With "
+        "more than about 15 local replicas, raise the system's timeouts. A campaign can also give a number per part, such as "
+        "`{server: 3, spare: 2}`, where spare replicas can join the cluster later. If a system description fixes the number "
+        "of replicas, that number is the default.",
+    )
     parts: dict[str, Annotated[int, Field(ge=1)]] = Field(
         default_factory=dict,
-        description="how many replicas have which part, as `{server: 3, spare: 2}`: n1 to n3 have the first one; empty: "
-        "all are servers. In a shrunk run the last ones may be missing",
+        description="The number of replicas in each part of the cluster. With `{server: 3, spare: 2}`, n1 to n3 are servers "
+        "and n4 and n5 are spares. If empty, all replicas are servers. A shrunk run may have fewer replicas than this lists.",
     )
-    system: SystemSpec
-    machine: str
-    workload: Named
-    nemesis: NemesisSpec = Field(default_factory=NemesisSpec)
-    clients: ClientsSpec = Field(default_factory=ClientsSpec)
-    duration_seconds: float = Field(default=20.0, gt=0, description="how long clients and faults work")
+    system: SystemSpec = Field(description="The system under test, with all of its options and its seeded bugs.")
+    machine: str = Field(
+        description="The state machine that the replicas implement. It defaults to the workload's state machine, and is empty "
+        "if the workload has none."
+    )
+    workload: Named = Field(description="The workload that generates the clients' operations, with all of its options.")
+    nemesis: NemesisSpec = Field(default_factory=NemesisSpec, description="The faults to inject, and their schedules.")
+    clients: ClientsSpec = Field(
+        default_factory=ClientsSpec, description="The number of clients, and their rate, routing, timeout and retries."
+    )
+    duration_seconds: float = Field(
+        default=20.0,
+        gt=0,
+        description="How long clients send operations and faults are injected, in seconds. A campaign can set at most one day.",
+    )
     recovery_seconds: float = Field(
-        default=60.0, gt=0, description="after healing, how long the cluster may take to answer"
+        default=60.0,
+        gt=0,
+        description="The recovery timeout: how long the cluster may take to serve requests again after all faults are healed, "
+        "in seconds. Taking longer is a violation. A campaign can set at most one hour.",
     )
     patient_final_reads: bool = Field(
         default=False,
-        description="whether final reads wait for every replica, and are repeated while an acknowledged write is missing, for "
-        "up to `recovery_seconds`. Campaigns always set it; runs stored by earlier versions lack it, and are replayed without",
+        description="Whether the final reads wait for every replica, and are repeated while an acknowledged write is missing, "
+        "for up to `recovery_seconds`. It is true for every case of a campaign except scenarios. Runs stored by earlier "
+        "versions lack this field, and are replayed without waiting.",
     )
-    minimum_operations: int = Field(default=50, ge=0, description="with fewer `ok` operations the verdict is `unknown`")
-    simulation: SimulationSpec = Field(default_factory=SimulationSpec)
-    checks: ChecksSpec = Field(default_factory=ChecksSpec)
-    expect: Literal["valid", "violation", "unknown"] = "valid"
+    minimum_operations: int = Field(
+        default=50,
+        ge=0,
+        description="The number of operations that must succeed for the run to be `valid`. With fewer, the verdict is "
+        "`unknown`. It is also `unknown` if a function, such as `cas`, was tried at least 20 times and never succeeded. 0 "
+        "disables both rules, and is the default in a scenario.",
+    )
+    simulation: SimulationSpec = Field(
+        default_factory=SimulationSpec,
+        description="The network, disks and clocks of a simulated cluster. The default is a fast and reliable local network.",
+    )
+    checks: ChecksSpec = Field(
+        default_factory=ChecksSpec, description="The checkers that verify the run, with their options and limits."
+    )
+    expect: Literal["valid", "violation", "unknown"] = Field(
+        default="valid",
+        description="The expected verdict: `valid`, `violation` or `unknown`. A campaign can also require a specific anomaly, "
+        "as in `{violation: lost write}`, and accept side effects, as in `{violation: lost write, tolerate: [stale read]}`.",
+    )
     expected_anomalies: tuple[str, ...] = Field(
-        default=(), description="the expected violation has at least one of these anomalies, and no others; empty: any"
+        default=(),
+        description="The anomalies listed under `expect: {violation: ...}`. The run must show at least one of them, and no "
+        "other anomaly unless it is tolerated. If empty, any violation matches `expect: violation`.",
     )
     tolerated_anomalies: tuple[str, ...] = Field(
-        default=(), description="anomalies that may accompany the expected ones"
+        default=(),
+        description="The anomalies listed under `expect: {tolerate: ...}`. They may occur in addition to an expected anomaly.",
     )
     until_violation: bool = Field(
         default=False,
-        description="whether a run ends at its first violation, and the other seeds of the case are left out",
+        description="Whether a run on real replicas stops at its first violation, and the remaining seeds of the case are "
+        "skipped. Requires that `expect` is a violation.",
     )
-    explore: ExploreSpec | None = None
-    scenario: ScenarioSpec | None = None
+    explore: ExploreSpec | None = Field(
+        default=None, description="Restricts what `rashomon explore` randomizes. Other commands ignore this key."
+    )
+    scenario: ScenarioSpec | None = Field(
+        default=None,
+        description="An explicit list of operations and faults, each with its time, that replaces the randomly generated ones. "
+        "The options `--duration` and `--replicas` do not affect a scenario.",
+    )
     code: dict[str, CodeFile] = Field(
-        default_factory=dict, description="the file of each class or system that isn't part of Rashomon"
+        default_factory=dict,
+        description="The path and checksum of each user-defined class and system description that the run uses, keyed by name.",
     )
 
     @property

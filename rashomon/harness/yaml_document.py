@@ -22,8 +22,8 @@ _MERGE = "tag:yaml.org,2002:merge"
 _NO_BREAK = ":\xa0"
 _NO_BREAK_SENTENCE = "the space after a colon is a no-break space (U+00A0): type an ordinary one"
 _HINTS = {
-    "but got '{'": "; a text with braces needs quotes",
-    "character '`'": "; if this is the ``` of Markdown, remove the line",
+    "but got '{'": "; a string that contains braces needs quotes",
+    "character '`'": "; if this is a Markdown code fence (```), remove the line",
 }
 """Hints to append to obscure errors of the YAML parser, keyed by a substring of the parser's message."""
 
@@ -93,7 +93,7 @@ class Document:
         except yaml.YAMLError as error:
             raise DocumentError(path, None, f"not valid YAML: {' '.join(str(error).split())}") from error
         except RecursionError as error:
-            raise DocumentError(path, None, "not valid YAML for a campaign: it is nested too deeply") from error
+            raise DocumentError(path, None, "the YAML is nested too deeply") from error
 
     def _parse(self, text: str) -> Any:
         loader = _Loader(text)
@@ -108,7 +108,9 @@ class Document:
         self._lines[key_path] = node.start_mark.line + 1
         self._values_left -= 1
         if self._values_left < 0:
-            raise self.error("the aliases (*name) stand for too many values: write out what is needed", key_path)
+            raise self.error(
+                "the aliases (*name) expand to too many values: write out only the values needed", key_path
+            )
         if isinstance(node, yaml.MappingNode):
             mapping: dict[Any, Any] = {}
             merged: dict[Any, Any] = {}
@@ -192,9 +194,9 @@ def read_document(path: Path, number_keys: Sequence[str] = (), most_items: int |
     except FileNotFoundError as error:
         raise BadInput(f"{path}: there is no such file") from error
     except IsADirectoryError as error:
-        raise BadInput(f"{path}: is a folder, not a YAML file") from error
+        raise BadInput(f"{path}: is a directory, not a YAML file") from error
     except UnicodeDecodeError as error:
-        raise BadInput(f"{path}: is not text in UTF-8 (byte {error.start})") from error
+        raise BadInput(f"{path}: is not UTF-8 text (byte {error.start})") from error
     except OSError as error:
         raise BadInput(f"{path}: can't be read: {error.strerror}") from error
 
@@ -208,9 +210,8 @@ def validation_error(sentence: object, *key_path: str | int) -> ValidationError:
 
 def explain(error: ValidationError, model: type[BaseModel]) -> tuple[Problem, KeyPath]:
     """Turn a pydantic error for `model` into a one-sentence message and the key path of the offending value."""
-    first = min(
-        error.errors(), key=lambda one: one["type"] != "extra_forbidden"
-    )  # a misspelt key explains a missing one
+    # Report an unknown key first, because a misspelled key also causes an error about a missing key.
+    first = min(error.errors(), key=lambda detail: detail["type"] != "extra_forbidden")
     key_path, given, message = first["loc"], first["input"], first["msg"]
     name = key_path[-1] if key_path else "?"
     if first["type"] == "problem":
@@ -221,9 +222,8 @@ def explain(error: ValidationError, model: type[BaseModel]) -> tuple[Problem, Ke
         return f"{name!r} is missing", key_path
     if isinstance(given, str) and (old_word := renamed(given, re.findall(r"[\w-]+", message))):
         return old_word, key_path  # pydantic's message lists the values that are allowed
-    if (
-        first["type"] == "value_error" and not key_path
-    ):  # about several keys together: the whole input would only hide the cause
+    if first["type"] == "value_error" and not key_path:
+        # The error concerns several keys together. Printing the whole input would only hide the cause.
         return message.removeprefix("Value error, "), key_path
     if isinstance(name, int):
         name = f"item {name + 1}"

@@ -31,7 +31,7 @@ def load(folder: Path, faults: str = "none", description: str = "run: ls\n") -> 
         ("message-loss", snapshot("use the fault partition, latency or reset")),
         ("{wipe: {unnoticed: true}}", snapshot("leave out `unnoticed`")),
         ("replace", snapshot("the methods `members()`, `join(name)` and `leave(name)`")),
-        ("upgrade", snapshot("choose the version by `$START`")),
+        ("upgrade", snapshot("choose the version from `$START`,")),
         ("rolling-restart", "use `kill`"),
         ("{any: {mix: [kill, pause], weight: 2}}", snapshot("`weight` belongs to a fault inside `mix`")),
         ("{any: {mix: [kill, pause], for_seconds: 0}}", snapshot("for_seconds 0: input should be greater than 0")),

@@ -79,7 +79,7 @@ MISTAKES = {
         Raft,
         ProtocolTraits(availability_note="with {window: 1}"),
         snapshot(
-            "`availability_note` has only the fields `{replay_seconds}` and one number per variant: double other braces"
+            "`availability_note` may contain only `{replay_seconds}` and one numbered field per variant: double other braces"
         ),
     ),
     "workload": (
@@ -113,7 +113,7 @@ def test_a_triggered_fault_needs_a_target() -> None:
         traits = FaultTraits(trigger_seconds=(0.1, 0.2))
 
     assert traits_problem(Untargeted) == snapshot(
-        "Untargeted.traits: `trigger_seconds` needs the option `target`, with which the fault is aimed at a replica"
+        "Untargeted.traits: `trigger_seconds` requires the fault to have the option `target`, which is used to aim it at a replica"
     )
 
 

@@ -90,7 +90,7 @@ def test_a_run_and_its_reports(tmp_path: Path, expect: str, found: list[str], co
         ("{violation: [[5]]}", snapshot("`violation` takes the name of an anomaly")),
         ("{valid: lost write}", snapshot("only a violation has anomalies")),
         ("{violations: lost write}", snapshot("did you mean 'violation'?")),
-        ("{tolerate: lost write}", snapshot("`expect` lacks `violation`")),
+        ("{tolerate: lost write}", snapshot("`expect` has no `violation`")),
         ("[violation]", snapshot("write valid, violation or unknown")),
     ],
 )

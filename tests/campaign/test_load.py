@@ -139,7 +139,9 @@ def test_clients_that_can_not_follow_a_leader_are_told_once(tmp_path: Path, capl
     (tmp_path / "store.yaml").write_text(f"run: exec store\nhttp: {{port: 80, operations: {operations}}}\n")
     load(tmp_path, "{systems: [etcd, store.yaml], clients: {mode: leader}, faults: [none, kill]}")
     (record,) = caplog.records
-    assert snapshot("`mode: leader` can't be kept, since store has no `leader_role`") in wording(record.message)
+    assert snapshot("`mode: leader` cannot find the leader, because store has no `leader_role`.") in wording(
+        record.message
+    )
     caplog.clear()
     load(tmp_path, "{systems: [etcd, store.yaml]}")
     assert not caplog.records
@@ -262,22 +264,22 @@ BAD = [
         2,
         snapshot("replicas '5': input should be a valid integer: remove the quotes"),
     ),
-    ("systems: multi-paxos\nreplicas: [3, 2]", 2, snapshot("`replicas` is a number, or a number for each part")),
-    ("systems: multi-paxos\nreplicas: {}", 2, snapshot("nobody is a member at the start")),
-    ("systems: multi-paxos\nreplicas: {spare: 2}", 2, snapshot("nobody is a member at the start")),
+    ("systems: multi-paxos\nreplicas: [3, 2]", 2, snapshot("`replicas` must be a number, or a number per part,")),
+    ("systems: multi-paxos\nreplicas: {}", 2, snapshot("the cluster has no initial members")),
+    ("systems: multi-paxos\nreplicas: {spare: 2}", 2, snapshot("the cluster has no initial members")),
     ("systems: multi-paxos\nreplicas:\n  server: 3\n  cache: 0", 4, snapshot("part 'cache' has 0 replicas")),
     ("systems: multi-paxos\nreplicas: {server: many}", 2, snapshot("part 'server' has \"many\" replicas")),
     (
         "systems: multi-paxos\nreplicas: {group 1: 20, group 2: 6}",
         2,
-        snapshot("26 replicas are too many: there can be 25 in all"),
+        snapshot("26 replicas are too many: the limit is 25 in total"),
     ),
     ("systems: multi-paxos\nreplicas: {leader: 1, server: 2}", 2, snapshot("faults have a target of that name")),
     ("systems: multi-paxos\nreplicas: {Server!: 1}", 2, snapshot("'Server!' can't be a part")),
     (
         "systems: paxos\nworkloads: write-once\nreplicas: {server: 3, spare: 1}",
         3,
-        snapshot("the members of paxos can't change"),
+        snapshot("paxos has no membership changes"),
     ),
     (
         "systems: multi-paxos\nduration_seconds: '5 s'",
@@ -288,7 +290,7 @@ BAD = [
     ("systems: multi-paxos\nname:\xa0a", 2, snapshot("is a no-break space (U+00A0)")),
     ("name:\xa0a\nsystems: multi-paxos", 1, snapshot("is a no-break space (U+00A0): type")),
     ("systems: multi-paxos\nname:\xa0a: b", 2, snapshot("the space after a colon is a no-break space (U+00A0)")),
-    ("```yaml\nsystems: multi-paxos\n```", 1, snapshot("if this is the ``` of Markdown, remove the line")),
+    ("```yaml\nsystems: multi-paxos\n```", 1, snapshot("if this is a Markdown code fence (```), remove the line")),
     ("systems: multi-paxos\nfaults: [partiton]", 2, snapshot("did you mean 'partition'?")),
     ("systems: multi-paxos\nfaults:\n  - partition: {shpae: ring}", 3, snapshot("did you mean 'shape'?")),
     ("systems: multi-paxos\nfaults:\n  - partition: {shape: round}", 3, "shape 'round'"),
@@ -316,8 +318,8 @@ BAD = [
     ("systems: multi-paxos\nsystems: multi-paxos", 2, "given twice"),
     ("systems: []", 1, "no systems"),
     ("faults: kill", 1, "no systems"),
-    ("- just\n- a list", 1, snapshot("a campaign is a mapping")),
-    ("", 1, snapshot("a campaign is a mapping")),
+    ("- just\n- a list", 1, snapshot("a campaign must be a mapping,")),
+    ("", 1, snapshot("a campaign must be a mapping,")),
     ("systems: [multi-paxos\nfaults: kill", 2, snapshot("not valid YAML")),
     ("systems: !!python/object:os.system x", 1, snapshot("not valid YAML")),
     ("systems: multi-paxos\nname: a\0b", 2, snapshot("not valid YAML: special characters")),
@@ -334,7 +336,11 @@ BAD = [
     ("systems: multi-paxos\nfaults:\n  - kill: {every_seconds: 0.000000001}", 3, "every_seconds 1e-09"),
     ("systems: multi-paxos\nclients: {rate_per_second: .inf}", 2, "rate_per_second inf"),
     ("systems: multi-paxos\nclients: 3", 2, snapshot("should be a mapping")),
-    ("systems: multi-paxos\nreplicas: 10\ncluster: docker", 2, snapshot("the docker cluster has 9 replicas, not 10")),
+    (
+        "systems: multi-paxos\nreplicas: 10\ncluster: docker",
+        2,
+        snapshot("the docker cluster has at most 9 replicas, not 10:"),
+    ),
     ("systems: paxos", 1, snapshot("paxos can't replicate 'kv', only 'write-once': each key is one decision")),
     ("systems: paxos", 1, snapshot("try the workload 'write-once'")),
     ("workloads: queue\nsystems:\n  - raft\n  - quorum", 4, snapshot("quorum can't replicate 'queue', only 'kv'")),
@@ -350,7 +356,7 @@ BAD = [
     (
         "systems: raft\nchecks: {checkers: ['rashomon:Checker']}",
         2,
-        snapshot("'rashomon:Checker' can't be used: it lacks check"),
+        snapshot("'rashomon:Checker' can't be used: it does not implement check"),
     ),
 ]
 
@@ -410,9 +416,9 @@ def test_a_system_is_no_campaign() -> None:
 def test_files_that_cannot_be_read(tmp_path: Path) -> None:
     with pytest.raises(BadInput, check=message_contains(snapshot("there is no such file"))):
         load_campaign(tmp_path / "none.yaml")
-    with pytest.raises(BadInput, match="is a folder"):
+    with pytest.raises(BadInput, match="is a directory"):
         load_campaign(tmp_path)
     binary = tmp_path / "binary.yaml"
     binary.write_bytes(b"\xff\xfe\x00")
-    with pytest.raises(BadInput, check=message_contains(snapshot("not text in UTF-8"))):
+    with pytest.raises(BadInput, check=message_contains(snapshot("not UTF-8 text"))):
         load_campaign(binary)

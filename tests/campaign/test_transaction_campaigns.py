@@ -153,7 +153,7 @@ def test_transactions_go_to_the_leader_if_somebody_knows_it(tmp_path: Path) -> N
             "",
             CLIENT,
             snapshot(
-                'campaign.yaml:2: ["pop", "x", null] is no step of a transaction: write [r, x, null], [w, x, 1] or [append, x, 1]'
+                'campaign.yaml:2: ["pop", "x", null] is not a step of a transaction: write [r, x, null], [w, x, 1] or [append, x, 1]'
             ),
         ),
         ("systems: mine.yaml", "levels: {serializable: best}", CLIENT, snapshot("unknown isolation level 'best'")),

@@ -117,7 +117,7 @@ def test_a_campaign_names_a_system_where_a_protocol_stands(tmp_path: Path) -> No
 @pytest.mark.parametrize(
     ("entry", "sentence"),
     [
-        ({"cluster": "simulated"}, snapshot("has no simulated cluster: use cluster local")),
+        ({"cluster": "simulated"}, snapshot("cannot run on a simulated cluster: use `cluster: local`")),
         ({"faults": "clock"}, snapshot("the clocks of .* can't be set")),
         ({"faults": {"kill": {"target": "leader"}}}, "leader"),
         ({"systems": {DICTIONARY: {"bugs": "sync-skipped"}}}, snapshot("is a bug of")),

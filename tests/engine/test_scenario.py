@@ -84,16 +84,16 @@ def test_only_the_functions_that_a_scenario_calls_must_be_offered(tmp_path: Path
         (
             "until_seconds: 4",
             "until_seconds: 1",
-            snapshot("it has to end after it began, and no later than the run at 5 s"),
+            snapshot("it must end after it starts, and no later than the end of the run at 5 s"),
         ),
         (
             "until_seconds: 4",
             "until_seconds: 6",
-            snapshot("it has to end after it began, and no later than the run at 5 s"),
+            snapshot("it must end after it starts, and no later than the end of the run at 5 s"),
         ),
         ("replica: n2", "replica: n9", "unknown replica 'n9'"),
         ("f: read", "f: raed", snapshot("unknown function of machine 'kv': 'raed': did you mean 'read'?")),
-        ("at_seconds: 2", "at_seconds: 7", snapshot("an operation at 7 s: the run ends at 5 s")),
+        ("at_seconds: 2", "at_seconds: 7", snapshot("an operation starts at 7 s, but the run ends at 5 s")),
         (
             "outcome: ok, results",
             "outcome: fail, results",

@@ -81,7 +81,7 @@ def test_what_can_not_be_compared_is_refused(tmp_path):
     for arguments, sentence in (
         (["quickstart", "--systems", "raft,multi-paxos"], snapshot("has no `scenario`")),
         (["lost-write", "--systems", "raft"], snapshot("two systems that play it")),
-        (["lost-write", "--systems", "raft,etcd"], snapshot("has no simulated cluster")),
+        (["lost-write", "--systems", "raft,etcd"], snapshot("cannot run on a simulated cluster")),
         ([str(tmp_path)], snapshot("name the folders of two runs")),
         ([str(tmp_path), str(tmp_path)], snapshot("is not the folder of a run")),
         (["a", "b", "c"], snapshot("name the folders of two runs")),

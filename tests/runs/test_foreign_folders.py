@@ -327,9 +327,9 @@ def test_aliases_that_multiply_are_refused(tmp_path: Path) -> None:
         file.write_text(bomb)
         result = rashomon("run", file, "--dry-run")
         assert result.exit_code == 3
-        assert snapshot("stand for too many values") in wording(result.output)
+        assert snapshot("expand to too many values:") in wording(result.output)
         (tmp_path / "run.yaml").write_text(bomb)
-        assert snapshot("stand for too many values") in wording(rashomon("replay", tmp_path).output)
+        assert snapshot("expand to too many values:") in wording(rashomon("replay", tmp_path).output)
 
 
 @pytest.mark.parametrize("is_built_in", [True, False])

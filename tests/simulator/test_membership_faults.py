@@ -82,7 +82,7 @@ def test_only_members_are_sent_operations(tmp_path: Path) -> None:
         ("5", "leave: {target: minority}", snapshot("leave: one replica at a time, not target 'minority'")),
         ("{server: 3, spare: 2}", "join: {target: n9}", "unknown target 'n9'"),
         ("{server: 2, spare: 2}", "kill: {target: minority}", snapshot("of 2 replicas no minority can fail")),
-        ("{server: 3, cache: 2}", "kill", snapshot("knows no part 'cache', only server and spare")),
+        ("{server: 3, cache: 2}", "kill", snapshot("has no part 'cache', only server and spare")),
     ],
 )
 def test_impossible_changes_are_refused_beforehand(tmp_path: Path, replicas: str, fault: str, sentence: str) -> None:

@@ -50,9 +50,12 @@ def test_the_distance_of_two_replicas_is_that_of_their_places() -> None:
         ),
         (
             "{places: {a: [n1], b: [n2], c: [n3]}, between_places_ms: {a-b: 5, c-a: 5}}",
-            snapshot("milliseconds of b-c once"),
+            snapshot("delay of b-c exactly once"),
         ),
-        ("{places: {a: [n1], b: [n2, n3]}, between_places_ms: {a-b: 5, b-a: 6}}", snapshot("milliseconds of a-b once")),
+        (
+            "{places: {a: [n1], b: [n2, n3]}, between_places_ms: {a-b: 5, b-a: 6}}",
+            snapshot("delay of a-b exactly once"),
+        ),
     ],
 )
 def test_places_that_leave_a_delay_open_are_refused(tmp_path: Path, simulation: str, sentence: str) -> None:

@@ -102,7 +102,7 @@ def test_the_replicas_themselves_are_left_alone(tmp_path: Path, campaign: str, s
             'add: {request: "POST /{key}", body: {amount: {value}}}, ' + READ,
             snapshot('write "{value}" in quotes'),
         ),
-        ("run: ls", "add: {request: POST /{key}}, " + READ, snapshot("a text with braces needs quotes")),
+        ("run: ls", "add: {request: POST /{key}}, " + READ, snapshot("a string that contains braces needs quotes")),
         ("run: ls\nleader_role: leader", READ, snapshot("mine.yaml:2: `leader_role` needs an operation `role`")),
         ("run: ls", 'read: {request: "GET /{key}"}', snapshot("'read' has no `result`")),
         (

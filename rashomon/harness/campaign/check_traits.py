@@ -103,7 +103,7 @@ def _protocol_problems(traits: ProtocolTraits, options: type[BaseModel]) -> Iter
     try:
         traits.availability_note.format(*["0"] * len(traits.availability_variants), replay_seconds=0.0)
     except (LookupError, ValueError, AttributeError):
-        yield "`availability_note` has only the fields `{replay_seconds}` and one number per variant: double other braces"
+        yield "`availability_note` may contain only `{replay_seconds}` and one numbered field per variant: double other braces"
 
 
 def _fault_problems(traits: FaultTraits, options: type[BaseModel]) -> Iterator[str]:
@@ -111,7 +111,7 @@ def _fault_problems(traits: FaultTraits, options: type[BaseModel]) -> Iterator[s
     missing = [option for option in traits.placement_options if option not in options.model_fields]
     for trait in ("trigger_seconds", "isolation", "shrink_rank"):
         if missing and getattr(traits, trait) is not None:
-            yield f"`{trait}` needs the option `{missing[0]}`, with which the fault is aimed at a replica"
+            yield f"`{trait}` requires the fault to have the option `{missing[0]}`, which is used to aim it at a replica"
 
 
 def _option_problems(

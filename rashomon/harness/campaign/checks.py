@@ -95,9 +95,8 @@ def _without_client_errors(result: CheckResult, checker: Checker, client: CheckR
     however, may blame the system for the exception itself.
     """
     if (doubt := client.statistics.get("doubt")) and result.checker not in SIMULATION_CHECKERS:
-        return replace(
-            result, verdict="unknown", sentence=f"{doubt}. Then look again whether this is true: {result.sentence}"
-        )
+        sentence = f"{doubt}. After that, check whether this finding remains: {result.sentence}"
+        return replace(result, verdict="unknown", sentence=sentence)
     doubts = [_client_bug_suspicion(finding, checker, client) for finding in result.findings]
     if not any(doubts):
         return result
@@ -115,7 +114,7 @@ def _client_bug_suspicion(finding: Finding, checker: Checker, client: CheckResul
         return None
     errors = (str(operation.get("error") or "") for operation in finding.operations)
     if bug := next((error for error in errors if OperationError.parse(error).may_be_client_bug), None):
-        return f"`{finding.anomaly}` rests on an operation that ended with an error in the client's own code: {bug}"
+        return f"`{finding.anomaly}` depends on an operation that ended with an error in the client's own code: {bug}"
     return None
 
 

@@ -126,7 +126,7 @@ def parse_expectation(value: Any) -> Expectation:
         if key not in ("violation", "tolerate"):
             raise validation_error(str(unknown_name("key", key, ["violation", "tolerate"])), key)
     if "violation" not in value:
-        raise validation_error(f"`expect` lacks `violation`: {_FORMS}")
+        raise validation_error(f"`expect` has no `violation` key: {_FORMS}")
     tolerated = _parse_names(value, "tolerate") if "tolerate" in value else ()
     return Expectation("violation", _parse_names(value, "violation"), tolerated)
 

@@ -1,47 +1,47 @@
-"""Campaigns: a YAML file becomes cases, each a `RunSpec`.
+"""Loads a YAML campaign file and expands it into cases, each of which is a `RunSpec`.
 
-This module reads the file; `defaults.py` fills in the defaults, and `validate.py` rejects what can't work.
+This module parses the file, `defaults.py` fills in the defaults, and `validate.py` rejects combinations that cannot work.
 
-The whole language, by example::
+This example shows the syntax::
 
     name: storms                    # default: the file's name
     description: One sentence.
     cluster: local                  # or docker, or simulated
-    replicas: 5                     # or by part: {server: 3, spare: 2}; spare ones may join later
-    duration_seconds: 30            # how long clients and faults work
-    systems:                        # an axis of the matrix: a name, or a name with options
+    replicas: 5                     # or per part: {server: 3, spare: 2}; spare replicas can join later
+    duration_seconds: 30            # how long clients send operations and faults are injected
+    systems:                        # an axis of the matrix: each item is a name, or a name with options
       - multi-paxos
       - primary-backup: {replication: async}
       - multi-paxos: {bugs: [promise-not-persisted]}  # with a seeded bug: see `rashomon list bugs`
     workloads: [register]           # an axis
     faults:                         # an axis: each item is one nemesis
       - none
-      - partition                                     # a fault with its defaults, again and again
+      - partition                                     # a fault with its default options, injected repeatedly
       - kill: {target: leader, every_seconds: 5, for_seconds: 2}
-      - everything: [partition, kill, pause, latency] # a name of yours: side by side, overlapping
-      - random:                                       # a name of yours: one fault at a time, drawn by weight
+      - everything: [partition, kill, pause, latency] # any name, for faults that run concurrently and can overlap
+      - random:                                       # any name, for faults that are chosen at random by weight
           mix: [partition, {kill: {weight: 3}}]
           every_seconds: 4
     seeds: [1, 2]                   # an axis; a single number is one seed
     expect: valid                   # or violation, or unknown; or with anomalies: {violation: lost write}
-    until_violation: false          # true: end a run as soon as it has a violation, and leave out the other seeds
+    until_violation: false          # true: stop at the first violation, and skip the remaining seeds
     clients: {concurrency: 10, rate_per_second: 100, mode: leader, timeout_seconds: 2, attempts: 3}  # mode: or pinned, or n2
     minimum_operations: 50
     checks: {time_limit_seconds: 60}
     simulation: {delay_ms: 5, lost: 0.01}             # network, disks and clocks of a simulated cluster
-    scenario: {name: ..., operations: [...], faults: [...]}  # operations and faults one by one, instead of drawn
-    explore: {replicas: [3, 5], network: false}       # what `rashomon explore` may draw
+    scenario: {name: ..., operations: [...], faults: [...]}  # explicit operations and faults instead of random ones
+    explore: {replicas: [3, 5], network: false}       # what `rashomon explore` may randomize
 
-Every combination of the axes is a case. `cases` lists cases that differ in more. Each entry may have any of the keys above,
-is a matrix of its own, and takes the keys that it doesn't have from the top of the file::
+Every combination of the axes is a case. For cases that differ in other keys, use `cases`. Each entry of `cases` is a separate
+matrix. It can have any of the keys above except `name` and `description`, and inherits missing keys from the top level::
 
     cases:
       - {systems: {primary-backup: {replication: async}}, faults: kill, expect: violation}
       - {systems: multi-paxos, faults: kill}
 
-A fault takes its own options and those of its schedule: `every_seconds` and `first_seconds`, or `at_seconds` (a list of
-fixed times), or a `trigger` such as `{log: snapshot written}`; `for_seconds` until it is healed; `weight`
-inside a `mix`. Next to a `mix`, `for_seconds` applies to each of its faults that doesn't state its own.
+A fault's mapping holds both its options and its schedule. The schedule is `every_seconds` and `first_seconds`, or `at_seconds`
+(a list of fixed times), or a `trigger` such as `{log: snapshot written}`. `for_seconds` is the time until the fault is healed.
+Inside a `mix`, a fault can have a `weight`. A `for_seconds` next to `mix` applies to each fault that does not set its own.
 """
 
 from __future__ import annotations
@@ -146,11 +146,11 @@ def _parse_name_and_options(item: Any, kind: str) -> tuple[str, dict[str, Any]]:
     raise validation_error(f"a {kind} is a name, or a name with options such as `{_EXAMPLES[kind]}`")
 
 
-_Chosen = tuple[SystemSpec, System]
+_ParsedSystem = tuple[SystemSpec, System]
 """A system as the campaign specifies it, and an instance with default options that is used to query its capabilities."""
 
 
-def _parse_system(item: Any) -> _Chosen:
+def _parse_system(item: Any) -> _ParsedSystem:
     name, given = _parse_name_and_options(item, "system")
     options = {key: value for key, value in given.items() if key != "bugs"}
     bugs = given.get("bugs", [])
@@ -230,7 +230,7 @@ def _parse_mix(content: Mapping[str, Any]) -> FaultStream:
     for number, part in enumerate(parts):
         choice, schedule = _parse_choice(part)
         if schedule:
-            raise validation_error(f"{sorted(schedule)[0]} belongs beside `mix`, not inside it", "mix", number)
+            raise validation_error(f"{sorted(schedule)[0]} belongs next to `mix`, not inside it", "mix", number)
         choices.append(choice)
     if "weight" in content:
         raise validation_error(
@@ -261,7 +261,7 @@ def _make_stream(choices: Sequence[FaultChoice], schedule: Mapping[str, Any]) ->
         first = stream.first_seconds if "first_seconds" in schedule else 0.0
         return stream.model_copy(update={"every_seconds": None, "first_seconds": first})
     if not stream.at_seconds and stream.every_seconds is None:
-        raise validation_error("a fault needs a schedule: say `every_seconds` or `at_seconds`")
+        raise validation_error("a fault needs a schedule: set `every_seconds` or `at_seconds`")
     return stream
 
 
@@ -286,14 +286,35 @@ class _CampaignEntry(BaseModel):
 
     model_config = ConfigDict(extra="forbid", strict=True)
 
-    systems: Annotated[list[Annotated[_Chosen, PlainValidator(_parse_system)]], BeforeValidator(_parse_axis)] = Field(
-        default_factory=list, validate_default=True
+    systems: Annotated[list[Annotated[_ParsedSystem, PlainValidator(_parse_system)]], BeforeValidator(_parse_axis)] = (
+        Field(
+            default_factory=list,
+            validate_default=True,
+            description="The systems to test (required). Each item is the name of a built-in protocol or system, the path of a "
+            "system description, or `package.module:Class`. An item can have options and seeded bugs, as in `primary-backup: "
+            "{replication: async, bugs: [NAME]}`. Every combination of `systems`, `workloads`, `faults` and `seeds` is a case.",
+        )
     )
-    workloads: Annotated[list[Annotated[Named, PlainValidator(_parse_workload)]], BeforeValidator(_parse_axis)] = []
-    faults: Annotated[list[Annotated[NemesisSpec, PlainValidator(_parse_nemesis)]], BeforeValidator(_parse_axis)] = [
-        NemesisSpec()
-    ]
-    seeds: Annotated[list[Annotated[int, PlainValidator(_parse_seed)]], BeforeValidator(_parse_axis)] = [1]
+    workloads: Annotated[list[Annotated[Named, PlainValidator(_parse_workload)]], BeforeValidator(_parse_axis)] = Field(
+        default=[],
+        description="The workloads to run. Each item is a name, or a name with options, as in `register: {processes_per_key: "
+        "3}`. The default is `register`, or the first workload of `machine` if that is set. If an external system's client "
+        "does not support that workload, the default is the workload that best fits the client's methods.",
+    )
+    faults: Annotated[list[Annotated[NemesisSpec, PlainValidator(_parse_nemesis)]], BeforeValidator(_parse_axis)] = (
+        Field(
+            default=[NemesisSpec()],
+            description="The faults to inject. Each item is a separate case: `none` (the default), a fault such as "
+            "`partition`, a fault with options such as `kill: {target: leader, every_seconds: 5}`, a named list of "
+            "overlapping faults such as `everything: [partition, kill]`, or a named random mix such as `random: {mix: "
+            "[partition, kill]}`.",
+        )
+    )
+    seeds: Annotated[list[Annotated[int, PlainValidator(_parse_seed)]], BeforeValidator(_parse_axis)] = Field(
+        default=[1],
+        description="The random seeds, as integers of 0 or more. Each seed is a separate case, and determines the operations "
+        "and the faults with their times and targets.",
+    )
     expect: Annotated[Expectation, PlainValidator(parse_expectation)] = Expectation()
     until_violation: bool = False
     cluster: Literal["local", "docker", "simulated"] = "local"
@@ -314,9 +335,20 @@ class _File(BaseModel):
 
     model_config = ConfigDict(strict=True)
 
-    name: str = Field(default="", pattern=r"^[A-Za-z0-9._-]*$", max_length=80)
-    description: str = ""
-    cases: list[dict[str, Any]] = []
+    name: str = Field(
+        default="",
+        pattern=r"^[A-Za-z0-9._-]*$",
+        max_length=80,
+        description="The name of the campaign in reports, and of its directory under `results/`. It can contain letters, "
+        "digits, `.`, `_` and `-`, and cannot be `latest`. The default is the file's name without its extension.",
+    )
+    description: str = Field(default="", description="A sentence that tells readers what the campaign tests.")
+    cases: list[dict[str, Any]] = Field(
+        default=[],
+        description="A list of entries, each of which is a separate matrix of cases. An entry can have any campaign key except "
+        "`name`, `description` and `cases`, and inherits missing keys from the top level. Keys are inherited as a whole: an "
+        "entry's `clients` replaces the top-level `clients` and is not merged with it.",
+    )
 
 
 class Overrides(BaseModel):
@@ -374,7 +406,7 @@ def find_campaign(path: Path) -> Path:
         if path.name in PROTOCOLS or (SHIPPED_SYSTEMS / f"{path.name}.yaml").is_file():
             raise BadInput(f"{path.name} is a system: name it in a campaign, as `systems: {path.name}`")
         raise BadInput(
-            f"{unknown_name('campaign', path.name, campaigns)}; your own is named with its suffix, as in my.yaml"
+            f"{unknown_name('campaign', path.name, campaigns)}; to run your own file, include its extension, as in my.yaml"
         )
     return campaigns[path.name]
 
@@ -438,7 +470,7 @@ def campaign_entries(path: Path) -> list[dict[str, Any]]:
     """
     if _is_description(_read_campaign_or_system(path)):
         if not is_described(path.name):
-            raise BadInput(f"{path}: the name of a file that describes a system ends with .yaml: rename it")
+            raise BadInput(f"{path}: the name of a system description must end with .yaml: rename the file")
         make_system(str(path.resolve()))  # raises an error with a line number if the description is invalid
         return [{"name": _to_campaign_name(path.stem), "systems": str(path.resolve())}]
     document, cases = _load(read_document(path, most_items=MOST_CASES), None)
@@ -484,7 +516,7 @@ def _replace_renamed_word(text: str, error: DocumentError) -> str | None:
 
 def _cases_of(document: Document, path: Path, overrides: Overrides | None) -> list[RunSpec]:
     if not isinstance(document.data, dict):
-        raise document.error("a campaign is a mapping such as `systems: [multi-paxos]`; this file is not")
+        raise document.error("a campaign must be a mapping, such as `systems: [multi-paxos]`")
     file_keys: dict[str, Any] = {key: value for key, value in document.data.items() if key in _File.model_fields}
     top = {key: value for key, value in document.data.items() if key not in file_keys}
     for key in _SYSTEM_DESCRIPTION_KEYS:
@@ -520,8 +552,8 @@ def _cases_of(document: Document, path: Path, overrides: Overrides | None) -> li
                 raise document.error(problem, ("cases", number, *key_path) if inside else key_path) from error
     for system in leaderless_systems(specs, systems_by_name):
         _log.warning(
-            "%s: `mode: leader` can't be kept, since %s has no `leader_role`: its clients change the replica when it fails; "
-            "`mode: n1` sends all to n1",
+            "%s: `mode: leader` cannot find the leader, because %s has no `leader_role`. Clients will switch replicas after a "
+            "failure instead. To send all requests to one replica, use `mode: n1`",
             path,
             system,
         )
@@ -537,7 +569,7 @@ def _split_parts(entry: dict[str, Any]) -> tuple[dict[str, Any], dict[str, int]]
     parts = entry.get("replicas")
     if isinstance(parts, list):
         raise validation_error(
-            "`replicas` is a number, or a number for each part, as `{server: 3, spare: 2}`", "replicas"
+            "`replicas` must be a number, or a number per part, such as `{server: 3, spare: 2}`", "replicas"
         )
     if not isinstance(parts, dict):
         return entry, {}
@@ -545,14 +577,16 @@ def _split_parts(entry: dict[str, Any]) -> tuple[dict[str, Any], dict[str, int]]
         if problem := part_problem(part):
             raise validation_error(problem, "replicas", part)
         if type(count) is not int or count < 1:
-            sentence = f"part {part!r} has {show(count)} replicas: it needs a whole number, 1 or more, or is left out"
+            sentence = f"part {part!r} has {show(count)} replicas: give an integer of 1 or more, or remove the part"
             raise validation_error(sentence, "replicas", part)
     total = sum(parts.values())
     if total > MOST_REPLICAS_IN_ALL:
-        raise validation_error(f"{total} replicas are too many: there can be {MOST_REPLICAS_IN_ALL} in all", "replicas")
+        raise validation_error(
+            f"{total} replicas are too many: the limit is {MOST_REPLICAS_IN_ALL} in total", "replicas"
+        )
     if set(parts) <= {SPARE}:
         sentence = (
-            "nobody is a member at the start: write a number, or a number for each part, as `{server: 3, spare: 2}`"
+            "the cluster has no initial members: give a number, or a number per part, such as `{server: 3, spare: 2}`"
         )
         raise validation_error(sentence, "replicas")
     return {**entry, "replicas": total}, {} if set(parts) == {SERVER} else parts
@@ -599,7 +633,7 @@ def _make_cases(
     workloads: Sequence[Named | None] = entry.workloads or [None]
     if (count := len(entry.systems) * len(workloads) * len(nemeses) * len(entry.seeds)) > max_cases:
         sentence = (
-            f"a campaign can't have more than {MOST_CASES:,} cases, and here are {count + MOST_CASES - max_cases:,}"
+            f"a campaign can't have more than {MOST_CASES:,} cases, but it has {count + MOST_CASES - max_cases:,}"
         )
         raise validation_error(sentence, "seeds")
     shared = {key: value for key, value in entry if key in RunSpec.model_fields}  # such as `cluster` and `clients`
@@ -631,12 +665,12 @@ def _check_entry(entry: _CampaignEntry, own_keys: Mapping[str, Any]) -> None:
         raise validation_error("`until_violation` needs `expect: violation`", "until_violation")
     if (limit := CLUSTER_KINDS[entry.cluster].max_replicas) is not None and entry.replicas > limit:
         sentence = (
-            f"the {entry.cluster} cluster has {limit} replicas, not {entry.replicas}: use fewer, or cluster local"
+            f"the {entry.cluster} cluster has at most {limit} replicas, not {entry.replicas}: use fewer, or `local`"
         )
         raise validation_error(sentence, "replicas")
     for number, (named, system) in enumerate(entry.systems):
         if entry.cluster not in system.clusters:
-            sentence = f"{named.name} has no {entry.cluster} cluster: use cluster {system.clusters[0]}"
+            sentence = f"{named.name} cannot run on a {entry.cluster} cluster: use `cluster: {system.clusters[0]}`"
             raise validation_error(sentence, "systems", number)
     if entry.scenario is not None and {"faults", "scenario"} <= set(own_keys):
         raise validation_error("a scenario has its own faults: remove `faults`", "faults")

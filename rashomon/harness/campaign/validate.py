@@ -39,7 +39,7 @@ from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.registry import UnknownName, unknown_name
 
 _UPGRADE_HINT = (
-    "use `kill`, and let the `run` script of a described system choose the version by `$START`, which counts its starts"
+    "use `kill`, and let the system's `run` script choose the version from `$START`, which counts the replica's starts"
 )
 _HINT_BY_MISSING_FAULT = {
     "upgrade": _UPGRADE_HINT,
@@ -82,7 +82,9 @@ def check_fit(case: RunSpec, system: System, system_number: int, nemesis_number:
     _check_parts(case, system)
     _check_places(case)
     if SPARE in case.parts and not system.changes_members:
-        sentence = f"the members of {short_name(case.system.name)} can't change, so a spare replica would never join: leave out"
+        sentence = (
+            f"{short_name(case.system.name)} has no membership changes, so a spare replica would never join: remove"
+        )
         raise validation_error(f"{sentence} {SPARE!r}", "replicas")
     _check_machine(case, system, "systems", system_number)
     for stream in case.nemesis.streams:
@@ -105,7 +107,7 @@ def _check_parts(case: RunSpec, system: System) -> None:
     usable = [part for part in system.known_parts if part != SPARE or system.changes_members]
     for part in case.parts:
         if part not in (*usable, SPARE):
-            sentence = f"{short_name(case.system.name)} knows no part {part!r}, only {' and '.join(usable)}"
+            sentence = f"{short_name(case.system.name)} has no part {part!r}, only {' and '.join(usable)}"
             raise validation_error(sentence, "replicas")
 
 
@@ -116,7 +118,7 @@ def _check_places(case: RunSpec) -> None:
     """
     places, between = case.simulation.places, case.simulation.between_places_ms
     if not places and "between_places_ms" in case.simulation.model_fields_set:
-        raise validation_error("there are no `places`: name them, as {paris: [n1], boston: [n2]}", "simulation")
+        raise validation_error("there are no `places`: define them, such as {paris: [n1], boston: [n2]}", "simulation")
     placed = [replica for replicas in places.values() for replica in replicas]
     for replica in case.replica_names if places else ():
         if (count := placed.count(replica)) != 1:
@@ -130,7 +132,7 @@ def _check_places(case: RunSpec) -> None:
             raise validation_error(unknown_name("pair of places", name, pairs), "simulation", "between_places_ms", name)
     for name, reverse in pairs.items():
         if (name in between) == (reverse in between):
-            sentence = f"give the milliseconds of {name} once: they hold for both directions"
+            sentence = f"give the delay of {name} exactly once: it applies to both directions"
             raise validation_error(sentence, "simulation", "between_places_ms")
 
 
@@ -143,8 +145,8 @@ def check_scenario(case: RunSpec, system: System) -> None:
         check_options(model, "fault", fault.fault, fault.options, *key_path, "options")
         if not fault.at_seconds < fault.until_seconds <= case.duration_seconds:
             sentence = (
-                f"fault {fault.fault!r} from {fault.at_seconds:g} to {fault.until_seconds:g} s: it has to end after it began, "
-                f"and no later than the run at {case.duration_seconds:g} s"
+                f"fault {fault.fault!r} from {fault.at_seconds:g} to {fault.until_seconds:g} s: it must end after it starts, "
+                f"and no later than the end of the run at {case.duration_seconds:g} s"
             )
             raise validation_error(sentence, *key_path)
         _check_fault(case, system, fault, *key_path)
@@ -164,7 +166,7 @@ def check_system(name: str, options: Mapping[str, Any], bugs: Any) -> System:
     if not isinstance(bugs, list) or not all(isinstance(bug, str) for bug in bugs):
         raise validation_error("`bugs` is a list of names such as [sync-skipped]: see `rashomon list bugs`", "bugs")
     if bugs and not system.accepts_seeded_bugs:
-        raise validation_error(f"{name} has no seeded bugs: only shipped protocols have", "bugs")
+        raise validation_error(f"{name} has no seeded bugs: only built-in protocols have them", "bugs")
     try:
         if bugs:
             with_bugs(name, bugs)
@@ -209,7 +211,7 @@ def find_class(registry: Mapping[str, Any], base: type, name: str, *key_path: st
             f"{name!r} can't be used here: derive the class from rashomon.{base.__name__}", *key_path
         )
     if missing := getattr(part_class, "__abstractmethods__", None):
-        raise validation_error(f"{name!r} can't be used: it lacks {', '.join(sorted(missing))}", *key_path)
+        raise validation_error(f"{name!r} can't be used: it does not implement {', '.join(sorted(missing))}", *key_path)
     if problem := traits_problem(part_class):
         raise validation_error(problem, *key_path)
     return part_class
@@ -259,7 +261,9 @@ def check_client(system: System, workload: Named, is_stated: bool, *key_path: st
         options = workload_options(system, workload)
     except ValidationError as error:
         sentence = error.errors()[0]["msg"].removeprefix("Value error, ")
-        raise validation_error(f"{client.client_name} lacks some methods, and so: {sentence}", *key_path) from error
+        raise validation_error(
+            f"{client.client_name} lacks some methods, so their operations are disabled: {sentence}", *key_path
+        ) from error
     for function, count in sorted(called_functions(workload.name, options)):
         if problem := client.problem_of_call(function, count):
             raise validation_error(problem, *key_path)
@@ -310,8 +314,8 @@ def _check_machine(case: RunSpec, system: System, *key_path: str | int) -> None:
     if not case.machine:
         if system.needs_state_machine:
             sentence = (
-                f"{short_name(case.system.name)} can't have the workload {case.workload.name!r}, which names no state machine: "
-                "only systems that are described in a file can, with a client that has `transaction(steps)`"
+                f"{short_name(case.system.name)} cannot run the workload {case.workload.name!r}, which has no state machine: "
+                "this workload needs an external system whose client has `transaction(steps)`"
             )
             raise validation_error(sentence, *key_path)
         return
@@ -367,14 +371,14 @@ def _check_trigger(case: RunSpec, system: System, trigger: Trigger | None, *key_
     name = short_name(case.system.name)
     if not system.can_be_watched:
         problem = (
-            f"logs and files of {name} can't be watched: describe with `run` how a replica starts, or use `at_seconds`"
+            f"logs and files of {name} can't be watched: add a `run` script to its description, or use `at_seconds`"
         )
     elif not case.cluster_kind.runs_on_this_machine:
         problem = f"logs and files can't be watched in a {case.cluster} cluster: use `cluster: local`, or `at_seconds`"
     elif trigger.file and not sys.platform.startswith("linux"):
         problem = "files can be watched only on Linux: wait for a line with `log`"
     elif trigger.of == "leader" and system.leader_role is None:
-        problem = f"`of: leader`: {name} has no leader: leave it out"
+        problem = f"`of: leader`: {name} has no leader: remove this key"
     else:
         return
     raise validation_error(problem, *key_path)
@@ -392,7 +396,7 @@ def _check_operation(case: RunSpec, system: System, operation: ScenarioOperation
     if operation.f == TRANSACTION and (problem := _transaction_steps_problem(operation.value)):
         raise validation_error(problem, *key_path, "value")
     if operation.at_seconds >= case.duration_seconds:
-        sentence = f"an operation at {operation.at_seconds:g} s: the run ends at {case.duration_seconds:g} s"
+        sentence = f"an operation starts at {operation.at_seconds:g} s, but the run ends at {case.duration_seconds:g} s"
         raise validation_error(sentence, *key_path, "at_seconds")
     if operation.results is not None and operation.outcome != "ok":
         raise validation_error("only an operation with `outcome: ok` has `results`", *key_path, "results")
@@ -401,5 +405,5 @@ def _check_operation(case: RunSpec, system: System, operation: ScenarioOperation
 def _transaction_steps_problem(steps: Any) -> str | None:
     for step in steps if isinstance(steps, list) and steps else [steps]:
         if not (isinstance(step, list) and len(step) == 3 and step[0] in _STEPS and isinstance(step[1], str)):
-            return f"{show(step)} is no step of a transaction: write [r, x, null], [w, x, 1] or [append, x, 1]"
+            return f"{show(step)} is not a step of a transaction: write [r, x, null], [w, x, 1] or [append, x, 1]"
     return None
