@@ -1,13 +1,13 @@
-"""Parts of sentences about operations: the process, what it did, the replica, the time.
+"""Formats operations and times for use in the text of findings.
 
     f"{did(write)} by {returned(write)}"    p2 wrote 18 (n1) by 1.204 s
     f"{what(write)} at {called(write)}"     p2's write of 18 (n1) at 1.201 s
 
-A sentence names the time that proves its point: the return (`returned`) of an operation that came before others, and the call
-(`called`) of an operation that came after them.
+A finding should give the time that proves its claim. Use the return time (`returned`) for an operation that precedes
+others, and the call time (`called`) for an operation that follows them.
 
-How many digits tell the times apart is known only when the sentence is whole: `round_times` rounds them. `Finding` and
-`CheckResult` call it.
+Times are inserted as placeholders, because the number of digits needed to distinguish them depends on the whole text.
+`Finding` and `CheckResult` call `round_times` to replace the placeholders.
 """
 
 from __future__ import annotations
@@ -22,17 +22,17 @@ from rashomon.harness.history.values import show
 
 
 def who(operation: HistoryOperation) -> str:
-    """The process: `p7`, or its name."""
+    """Return the name of the operation's client process: `p7` for process 7, or the name itself if it is a string."""
     return f"p{operation.process}" if isinstance(operation.process, int) else operation.process
 
 
 def via(operation: HistoryOperation) -> str:
-    """The replica that answered, or was asked last: ` (n3)`."""
+    """Format the replica that the operation was last sent to, as in ` (n3)`. Returns an empty string if it is unknown."""
     return f" ({operation.replica})" if operation.replica else ""
 
 
 def what(operation: HistoryOperation) -> str:
-    """The operation as a noun: `p2's write of 18 (n1)`."""
+    """Format an operation as a noun phrase: `p2's write of 18 (n1)`."""
     if operation.f == "cas":
         name = f"cas {change(operation)}"
     else:
@@ -41,12 +41,12 @@ def what(operation: HistoryOperation) -> str:
 
 
 def change(operation: HistoryOperation) -> str:
-    """The values of a compare-and-set: `17 -> 18`."""
+    """Format the expected and the new value of a compare-and-set: `17 -> 18`."""
     return f"{show(operation.value[0])} -> {show(operation.value[1])}"
 
 
 def did(operation: HistoryOperation) -> str:
-    """The operation as a sentence: `p2 wrote 18 (n1)`, `p7 read 17 (n3)`."""
+    """Format an operation as a clause in the past tense: `p2 wrote 18 (n1)`, `p7 read 17 (n3)`."""
     return f"{who(operation)} {_verb_phrase(operation)}{via(operation)}"
 
 
@@ -97,7 +97,7 @@ def _verb_phrase(operation: HistoryOperation) -> str:
 
 
 def seen(value: Any) -> str:
-    """A value that was read. A long value is cut in the middle, since appended values differ at their end."""
+    """Format a value that was read. A long value is shortened in the middle, because appended values differ at the end."""
     text = show(value, 10**9)
     return text if len(text) <= _MAX_LENGTH else f"{text[:12]}...{text[-(_MAX_LENGTH - 15) :]}"
 
@@ -108,7 +108,11 @@ REENTRANT_LOCK = (
 
 
 def doubt_failures(failed: Sequence[HistoryOperation]) -> str:
-    """Ask whether operations that count as failed certainly did nothing, with the errors for which the client says so."""
+    """Return a hint, as complete sentences, that the client may have recorded operations as failed although they took
+    effect.
+
+    The hint quotes the errors of the `failed` operations, if they have any.
+    """
     errors = [show(error, _MAX_ERROR_LENGTH) for error in dict.fromkeys(one.error for one in failed) if error]
     if not errors:
         return "the history says that nothing happened then (fail): is that certain?"
@@ -119,18 +123,22 @@ def doubt_failures(failed: Sequence[HistoryOperation]) -> str:
 
 
 _TIME = re.compile(r"\0(-?\d+)\0")
-"""A time that is not rounded yet, in nanoseconds. Values that clients saw are JSON, which has no such character."""
+"""Matches the placeholder for a time in nanoseconds that has not been rounded yet.
+
+The placeholder is delimited by NUL characters. These cannot occur in a value, because values are formatted as JSON.
+"""
 
 
 def seconds(nanoseconds: int) -> str:
-    """Return a time for a sentence that `round_times` completes."""
+    """Return a placeholder for a time, with its unit. `round_times` later replaces it with a number of seconds."""
     return f"\0{nanoseconds}\0 s"
 
 
 def round_times(sentence: str, are_compared: bool = True) -> str:
-    """Round the times of a sentence to milliseconds.
+    """Replace the time placeholders in a text with seconds, rounded to milliseconds.
 
-    If they are compared, those that would look equal get as many digits as tell them apart.
+    If `are_compared` is true, different times that would round to the same number get enough digits to distinguish
+    them.
     """
     times = {int(time) for time in _TIME.findall(sentence)}
 
@@ -147,11 +155,14 @@ def round_times(sentence: str, are_compared: bool = True) -> str:
 
 
 _WHOLE_SECONDS = re.compile(r'"[^"]{0,40}?\d\.0+ s[^" ]*"|(?<![\w.])(?P<seconds>\d+)\.0(?:00)? s\b')
-"""A whole number of seconds as `round_times` writes it. The first alternative skips a short string value that ends like one."""
+"""Matches a whole number of seconds in the format of `round_times`, such as `3.000 s`.
+
+The first alternative matches a short quoted string that ends the same way, so that such values can be skipped.
+"""
 
 
 def replace_whole_seconds(sentence: str, replacement: Callable[[int], str]) -> str:
-    """Replace each time in a finished sentence that is a whole number of seconds. The words around the times do not matter."""
+    """Replace each time in a finished text that is a whole number of seconds with `replacement(seconds)`."""
     return _WHOLE_SECONDS.sub(lambda time: replacement(int(time["seconds"])) if time["seconds"] else time[0], sentence)
 
 
@@ -164,7 +175,7 @@ def returned(operation: HistoryOperation) -> str:
 
 
 def span(operation: HistoryOperation) -> str:
-    """The interval: `1.000 s to 2.000 s`, or `from 1.000 s, outcome unknown`."""
+    """Format the call and return times of an operation: `1.000 s to 2.000 s`, or `from 1.000 s, outcome unknown`."""
     if operation.return_ns is None:
         return f"from {called(operation)}, outcome unknown"
     return f"{called(operation)} to {returned(operation)}"

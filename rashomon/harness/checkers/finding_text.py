@@ -1,11 +1,11 @@
-"""Draws the operations of a finding as text, one bar a line.
+"""Renders findings as plain text, including a timeline with one bar for each operation.
 
     p1 write x 1    |-----------|                     0.100 - 0.104 s
     p2 write x 2          |-----------|               0.102 - 0.108 s
     p3 read x -> 1                          |-----|   61.000 - 61.002 s
 
-The axis shows the order of calls and returns, not their distances: operations that overlap in the picture overlapped in the
-history, and operations a minute apart still fit.
+The horizontal axis shows the order of calls and returns, and is not to scale. Two bars overlap if the operations were
+concurrent, and operations that are a minute apart still fit on the line.
 """
 
 from __future__ import annotations
@@ -28,9 +28,9 @@ def first_line(sentence: str) -> str:
 
 
 def draw_bars(operations: Sequence[Mapping[str, Any]]) -> list[str]:
-    """One line for each operation of a finding (see `rashomon.harness.checkers.result.Finding`).
+    """Render the operations of a finding (`Finding.operations`) as a timeline, with one line for each operation.
 
-    `|---|` reaches from the call to the return; `|----` never returned.
+    A bar `|---|` extends from the call to the return. An open bar `|----` is an operation that never returned.
     """
     times = {operation["call"] for operation in operations} | {operation["return"] for operation in operations}
     ordered = sorted(times - {None})
@@ -72,9 +72,9 @@ def describe_operation(operation: Mapping[str, Any]) -> str:
 
 
 def time_span(operation: Mapping[str, Any]) -> str:
-    """Format the time of the call and the return: `12.410 - 12.431 s`, or `12.410 - never`.
+    """Format the call and return times of an operation: `12.410 - 12.431 s`, or `12.410 - never`.
 
-    An operation of a history without times has its `span` already, such as `line 3 - 4`.
+    If the history has no timestamps, the operation has a `span` field such as `line 3 - 4`, which is returned instead.
     """
     if "span" in operation:
         return str(operation["span"])

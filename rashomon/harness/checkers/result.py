@@ -23,26 +23,45 @@ def worst(verdicts: Iterable[Verdict]) -> Verdict:
 
 @dataclass(frozen=True)
 class Finding:
-    """One violation: the few operations that prove it, and a sentence that explains it."""
+    """One violation that a checker found, with an explanation and the operations that prove it."""
 
     checker: str
     anomaly: str
-    """Its name: `stale read`, `lost write`, ... (see `rashomon.harness.checkers.anomalies`)."""
+    """The name of the anomaly, such as `stale read` or `lost write`. `rashomon.harness.checkers.anomalies` lists the
+    names.
+    """
     sentence: str
-    """The explanation, with processes, values, replicas and times (seconds since the run began)."""
+    """The explanation of the violation, in one or more lines.
+
+    The first line says what happened. Each further line gives one fact, with its processes, values, replicas and times.
+    Times are in seconds since the start of the run.
+    """
     key: str | None = None
     operations: list[dict[str, Any]] = field(default_factory=list)
-    """The operations that prove it, in order of their invocation, each `{"process", "f", "key", "value", "result",
-    "type", "replica", "call", "return", "index"}`. Times are nanoseconds since the run began, `return` is None if the outcome
-    is unknown, `index` is that of the invocation in the history. Transactions also have the `name` that the sentence gives
-    them, and the names of those that they must come `before`."""
+    """The operations that prove the violation, in order of invocation.
+
+    Each operation is a dictionary with the keys `process`, `f`, `key`, `value`, `result`, `type`, `replica`, `call`,
+    `return` and `index`. `call` and `return` are nanoseconds since the start of the run, and `return` is None if the
+    outcome is unknown. `index` is the index of the invocation in the history. A transaction also has `name`, its name
+    in the explanation, and `before`, the names of the transactions that it must precede.
+    """
     prefix_end: int | None = None
-    """The time (nanoseconds) at which the violation shows: what came before can be explained, apart from other findings."""
+    """The time, in nanoseconds, at which the violation becomes evident.
+
+    The history before this time is consistent, except for violations that other findings report.
+    """
     minimal: bool = True
-    """Whether these operations are known to have no order whatever else happened, and each of them to be needed, if only as the
-    write of a value that another one saw. If False, a limit was reached before that, and the operations are only a hint."""
+    """Whether `operations` is known to be a minimal proof of the violation.
+
+    In a minimal proof, the operations contradict each other regardless of the rest of the history. Each operation is
+    either needed for the contradiction, or wrote a value that another operation observed. If this is False, the checker
+    reached a limit first, and the operations are only a hint.
+    """
     suggests_initial_value: bool = field(default=False, repr=False, compare=False, kw_only=True)
-    """Whether the sentence suggests the option `--initial`, so that `check` does not repeat that advice. Not stored."""
+    """Whether the explanation already suggests the option `--initial`, so that `check` does not repeat the hint.
+
+    This field is not stored in `results.json`.
+    """
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "sentence", round_times(self.sentence))
@@ -52,10 +71,10 @@ _MOST_PLAIN_CHARACTERS = 12
 
 
 def sort_findings(findings: Iterable[Finding]) -> list[Finding]:
-    """Return the findings in the order in which they should be read: the first one is often the only one that is.
+    """Sort findings so that the most useful comes first, because users often read only the first finding.
 
-    What was lost comes before all else, and what is proved before what isn't. Then come plain values before odd ones, few
-    operations before many, and early ones before late ones.
+    The criteria, in order of priority: lost data first, minimal proofs first, simple values first, fewer operations
+    first, and earlier violations first.
     """
 
     def place(finding: Finding) -> tuple[bool, bool, bool, int, int]:
@@ -68,49 +87,56 @@ def sort_findings(findings: Iterable[Finding]) -> list[Finding]:
 
 
 def _is_plain(value: Any) -> bool:
-    """Whether a value is a small number, a short text or the like, or a list of these."""
+    """Return whether a value is easy to read: a short scalar, or a flat list of short scalars."""
     parts = value if isinstance(value, list | tuple) else [value]
     return not any(isinstance(part, list | tuple | dict) or len(show(part)) > _MOST_PLAIN_CHARACTERS for part in parts)
 
 
 @dataclass(frozen=True)
 class RejectedOperation:
-    """An operation that does not fit the model, such as a read whose result has the wrong type."""
+    """An operation that is malformed for the model, such as a read whose result has the wrong type."""
 
     f: str
     problem: str
-    """What `Model.problem` returned."""
+    """The description of the problem, as returned by `Model.problem`."""
 
 
 @dataclass(frozen=True)
 class CheckResult:
-    """The verdict of one checker on one history."""
+    """The result of running one checker on one history: a verdict, findings and statistics."""
 
     checker: str
     verdict: Verdict
     sentence: str
-    """What was checked and what was found; for `unknown` the reason, and what to change."""
+    """A one-line summary of the check. For the verdict `unknown`, it gives the reason and says what to change."""
     findings: list[Finding] = field(default_factory=list)
     statistics: dict[str, Any] = field(default_factory=dict)
-    """JSON values by name."""
+    """The checker's statistics, as a mapping from names to JSON values."""
     linearization: dict[str, list[HistoryOperation]] | None = None
-    """For each key an order of its operations that explains them all. Only of a `valid` history, and if asked for."""
+    """A linearization of each key's operations. Set only if the history is `valid` and a linearization was requested."""
     gone: str = ""
-    """How many acknowledged operations are gone, and when they were acknowledged, in words. Empty if none certainly is."""
+    """A sentence that says how many acknowledged operations were lost, and when they had been acknowledged.
+
+    It is empty unless the history proves that an operation was lost.
+    """
     allowed: list[Finding] = field(default_factory=list)
-    """Anomalies that occurred, but that the demanded consistency level allows. They do not affect the verdict."""
+    """Anomalies that occurred but are allowed by the required consistency level. They do not affect the verdict."""
     rejected: RejectedOperation | None = field(default=None, repr=False)
-    """The operation that prevented the check, if the verdict is `unknown` for that reason. Not part of `as_json`."""
+    """The malformed operation that prevented the check, if that is why the verdict is `unknown`. `as_json` omits it."""
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "sentence", round_times(self.sentence, are_compared=False))
 
     def __bool__(self) -> bool:
-        """Whether the verdict is `valid` and at least one operation was judged: one that the system answered."""
+        """Return whether the verdict is `valid` and the history has at least one successful (`ok`) operation."""
         return self.verdict == "valid" and self.statistics.get("ok") != 0
 
     def assert_valid(self) -> None:
-        """Raise an `AssertionError` unless `bool(self)`: with the first finding and its operations, or else with the reason."""
+        """Raise an `AssertionError` unless the verdict is `valid` and at least one operation succeeded.
+
+        The error message shows the first finding with a timeline of its operations. If there are no findings, it shows
+        `sentence`.
+        """
         if self:
             return
         if not self.findings:
@@ -121,7 +147,7 @@ class CheckResult:
         raise AssertionError(f"{first.anomaly}: {first.sentence}{more}{picture}")
 
     def as_json(self) -> dict[str, Any]:
-        """Return the result as JSON values; `linearization` only if there is one."""
+        """Return the result as a JSON-compatible dictionary. The key `linearization` is omitted if there is none."""
         result = asdict(replace(self, linearization=None))
         del result["linearization"], result["rejected"]
         for finding in (*result["findings"], *result["allowed"]):

@@ -1,19 +1,20 @@
-"""The checker `linearizable`: can one order of the operations explain every result that the clients saw?
+"""The `linearizable` checker: is there a single order of the operations that explains every result the clients saw?
 
-Each operation takes effect at one moment between its invocation and its completion. If its outcome is unknown, it takes
-effect at any later moment, or never. A single copy of the state machine that executes the operations in the order of these
-moments must return the results in the history. Keys are checked separately: a history is linearizable exactly if the
-history of each key is (Herlihy and Wing 1990).
+Each operation takes effect at one instant, its linearization point, between its invocation and its completion. An
+operation with an unknown outcome takes effect at any time after its invocation, or never. A single copy of the state
+machine that executes the operations in this order must return the results in the history. Keys are checked separately,
+because a history is linearizable if and only if the history of each key is (Herlihy and Wing, 1990).
 
-    checker          the checker: history in, result out
-    scheduler        which key is checked when, in which process, with how much time and memory
-    processes        the pool of processes that check keys
-    decide           one key: a fast algorithm of the model if one applies, else a search; `decision` is what they return
-    algorithms       the steps that a model can override, in `models/<name>/algorithms.py`
-    search           any model, any values: exponential in the number of concurrent operations
-    abstraction      how a model lets the search merge states
-    linearization    the order that explains a valid history, and its verification
-    explain/         the first violations, a minimal proof of each, and a sentence about it
+    checker          the entry point, which takes a history and returns a result
+    scheduler        assigns keys to processes, and divides the time and memory among them
+    processes        the pool of worker processes that check keys
+    decide           checks one key, with a fast algorithm of the model if one applies, and otherwise with a search
+    decision         the results and exceptions of the algorithms
+    algorithms       the steps that a model can override in `models/<name>/algorithms.py`
+    search           the generic search for any model, exponential in the number of concurrent operations
+    abstraction      lets a model merge equivalent states during the search
+    linearization    finds and verifies a linearization of a valid history
+    explain/         finds the first violations, reduces each to a minimal proof, and describes it
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""State abstraction: lets the search merge states that no later operation can tell apart."""
+"""State abstraction, which lets the search merge model states that no later operation can distinguish."""
 
 from __future__ import annotations
 
@@ -9,19 +9,19 @@ from rashomon.harness.checkers.models.model import Model, State
 
 NEVER_READ: State = ("other",)  # different from the canonical form of every JSON value
 
-"""The one state that stands for all values that no operation reads."""
+"""An abstract state that represents every value that no operation reads."""
 
 
 class Abstraction(Model):
-    """A model in which several states of another model are one."""
+    """A model that merges several states of another model into one."""
 
     @abstractmethod
     def abstract(self, state: State) -> State:
-        """Return the state that stands for a state of the original model, or of an earlier abstraction."""
+        """Return the abstract state for a state of the original model or of an earlier abstraction."""
 
 
 class ModelWithAbstractions(Model):
-    """A model for one history. The search uses its abstractions one after the other."""
+    """A model specialized to one history. The search switches to its next abstraction as it advances through the history."""
 
     @abstractmethod
     def abstractions(self) -> Iterator[tuple[int, Abstraction]]:

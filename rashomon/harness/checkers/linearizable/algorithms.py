@@ -1,9 +1,9 @@
-"""`ModelAlgorithms`: how the history of one key is decided and linearized. A model overrides the steps that it can do faster.
+"""Defines `ModelAlgorithms`, which checks and linearizes the history of one key. A model can override steps for speed.
 
-The subclass of a model is in `models/<name>/algorithms.py`, and `ModelTraits.algorithms` names it.
+A model's subclass is in `models/<name>/algorithms.py`, and is named by `ModelTraits.algorithms`.
 
-In all methods, `operations` belong to one key, in the order of their invocations, without those that failed or have a
-`model.problem`. All methods raise `Stopped` when the budget is spent.
+In all methods, `operations` contains the operations on one key in order of invocation. It excludes failed operations
+and operations for which `model.problem` reports a problem. All methods raise `Stopped` when the budget is exhausted.
 """
 
 from __future__ import annotations
@@ -22,38 +22,39 @@ ModelType = TypeVar("ModelType", bound=Model)
 
 
 class FastAlgorithm(NamedTuple):
-    """An algorithm that decides a history in O(n log n), however many operations are concurrent or crashed.
+    """An algorithm that checks a history in O(n log n), regardless of how many operations are concurrent or
+    indeterminate.
 
-    It needs values that are unambiguous, for example written or enqueued only once. Otherwise it is undecided, and a search
-    decides.
+    It requires unambiguous values, for example values that are written or enqueued only once. Otherwise it reports that
+    it cannot decide, and the checker falls back to a search.
     """
 
     decide: Callable[[Sequence[HistoryOperation], Budget], Decision]
     linearize: Callable[[Sequence[HistoryOperation], Budget], list[HistoryOperation]]
-    """Returns the operations in an order that explains all results. Raises `Contradiction` or `Undecided`."""
+    """A function that returns a linearization of the operations, or raises `Contradiction` or `Undecided`."""
 
 
 class ModelAlgorithms(Generic[ModelType]):
     """The algorithms for one model. This base class uses only the generic search, which is correct for any model."""
 
     fast: ClassVar[FastAlgorithm | None] = None
-    """The fast algorithm. If it needs more arguments, override `decide_fast` and `linearize_fast` instead."""
+    """The model's fast algorithm, if any. If it needs more arguments, override `decide_fast` and `linearize_fast` instead."""
 
     def __init__(self, model: ModelType) -> None:
         self.model = model
 
     def decide_fast(self, operations: Sequence[HistoryOperation], budget: Budget) -> PartitionResult | None:
-        """Decide without a search. Returns None if that is not possible."""
+        """Check linearizability with the fast algorithm. Returns None if there is no such algorithm or it cannot decide."""
         return None if self.fast is None else as_result(self.fast.decide(operations, budget))
 
     def linearize_fast(self, operations: Sequence[HistoryOperation], budget: Budget) -> list[HistoryOperation]:
-        """Return an order that explains the operations, without a search. Raises `Contradiction` or `Undecided`."""
+        """Return a linearization of the operations without searching. Raises `Contradiction` or `Undecided`."""
         if self.fast is None:
             raise Undecided("only a search decides this model")
         return self.fast.linearize(operations, budget)
 
     def search(self, operations: Sequence[HistoryOperation], budget: Budget, progress: SearchProgress) -> SearchResult:
-        """Let all searches that know the model take turns, the cheapest first."""
+        """Run all searches that apply to the model in turns, starting with the cheapest, until one has a result."""
         return search_both_ways(operations, self.model, budget, progress)
 
     def decide_by_search(
@@ -69,7 +70,7 @@ class ModelAlgorithms(Generic[ModelType]):
 
 
 def algorithms_of(model: Model) -> ModelAlgorithms[Any]:
-    """Return the algorithms for exactly the class of this model."""
+    """Return the algorithms that the model's class declares. A subclass does not inherit its parent's algorithms."""
     path = traits_of(model).algorithms
     algorithms: type[ModelAlgorithms[Any]] = ModelAlgorithms if path is None else load_part(path)
     return algorithms(model)
@@ -78,6 +79,6 @@ def algorithms_of(model: Model) -> ModelAlgorithms[Any]:
 def search_both_ways(
     operations: Sequence[HistoryOperation], model: Model, budget: Budget, progress: SearchProgress, *specialized: Turns
 ) -> SearchResult:
-    """Run the exact and the relaxed generic search in turns. The specialized searches take their turns between the two."""
+    """Run the exact and the relaxed generic search in turns, with the `specialized` searches between the two."""
     exact, relaxed = (search_any(operations, model, budget, progress, is_relaxed) for is_relaxed in (False, True))
     return take_turns(exact, *specialized, relaxed)

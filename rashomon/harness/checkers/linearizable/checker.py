@@ -1,4 +1,4 @@
-"""The checker `linearizable`: checks each key of a history, and puts the result in a sentence and figures."""
+"""The `linearizable` checker, which checks each key of a history and builds the summary and statistics."""
 
 from __future__ import annotations
 
@@ -29,21 +29,30 @@ from rashomon.harness.history.operations import HistoryOperation, PairedOperatio
 if TYPE_CHECKING:
     from rashomon.harness.checkers.linearizable.explain.gone import Gone
 
-_MIN_MB_TO_EXPLAIN = 16  # left for findings, however much memory the verdicts took
+_MIN_MB_TO_EXPLAIN = 16  # memory reserved for findings, even if the verdicts used up the limit
 _MAX_KEYS_IN_SENTENCE = 5
 _MAX_UNDECIDED_IN_STATISTICS = 20
 _MAX_OPEN_IN_SENTENCE = 3
 
 
 class Linearizable(Checker):
+    """Checks that a history is linearizable with respect to a model.
+
+    A history is linearizable if each operation can be assigned an instant between its call and its return, so that
+    executing the operations in that order on a single copy of the model gives the recorded results. An operation with
+    an unknown outcome may take effect at any time after its call, or never. Each key is checked separately.
+    """
+
     name = "linearizable"
     question = (
         "Can one order of the operations explain all results, each taking effect between its call and its return?"
     )
 
     def __init__(self, linearization: bool = False, verdict_only: bool = False) -> None:
-        """`linearization`: whether the result of a valid history has the order that explains it.
-        `verdict_only`: whether the result of a violation has no findings."""
+        """If `linearization` is true, the result for a valid history includes a linearization.
+
+        If `verdict_only` is true, violations are not explained, so the result has no findings.
+        """
         self.linearization = linearization
         self.verdict_only = verdict_only
 
@@ -66,16 +75,16 @@ class Linearizable(Checker):
         return self._result(parts)
 
     def check_record(self, record: PairedOperations, model: Model, limits: Limits) -> CheckResult:
-        """Check operations, after asking the model whether it knows all of them."""
+        """Check paired operations, after verifying that the model supports all of them."""
         rejection = self._rejection(record, model)
         return self.check_validated_record(record, model, limits) if rejection is None else rejection
 
     def check_validated_record(self, record: PairedOperations, model: Model, limits: Limits) -> CheckResult:
-        """Check operations of which none has a `model.problem`."""
+        """Check paired operations that the caller has already validated with `model.problem`."""
         return self._result([self._judge(record, model, limits)])
 
     def _judge(self, record: PairedOperations, model: Model, limits: Limits, history: Sequence[Event] = ()) -> _Part:
-        """`history` is that of a run, if there is one: its final reads show what is gone."""
+        """Check the keys in `record`. If the run's `history` is given, its final reads are used to count lost operations."""
         reporter = ProgressReporter(limits)
         budget = Budget(reporter.limits, reporter.report)
         partitions = split_by_key(record, model)
@@ -86,7 +95,7 @@ class Linearizable(Checker):
         if undecided:
             part.undecided = _undecided_reason(undecided, model)
         if violated and not self.verdict_only:
-            # Slow to import:
+            # These modules are slow to import.
             from rashomon.harness.checkers.linearizable.explain.findings import explain_violations
             from rashomon.harness.checkers.linearizable.explain.gone import find_gone
 
@@ -131,7 +140,7 @@ class Linearizable(Checker):
         return CheckResult(self.name, "valid", sentence, statistics=statistics, linearization=linearization)
 
     def _rejection(self, record: PairedOperations, model: Model) -> CheckResult | None:
-        """Return the verdict `unknown` if an operation does not fit the model, else None."""
+        """Return an `unknown` result if an operation is malformed for the model, and None otherwise."""
         for operation in record.operations:
             problem = model.problem(operation)
             if problem is not None:
@@ -145,20 +154,20 @@ class Linearizable(Checker):
 
 @dataclass
 class _Part:
-    """The result for a part of the keys, without their operations."""
+    """The result of checking a subset of the keys. It does not keep their full histories in memory."""
 
     statistics: dict[str, Any]
     findings: list[Finding] = field(default_factory=list)
     gone: list[Gone] = field(default_factory=list)
     undecided: tuple[str, str] | None = None
-    """The first undecided key, and why it is undecided, with what to change."""
+    """The name of an undecided key, and a message that says why it is undecided and what to change."""
     linearization: dict[str, list[HistoryOperation]] = field(default_factory=dict)
     no_linearization: str = ""
-    """Why it wasn't found, and what to change."""
+    """A message that says why no linearization could be computed and what to change. Empty otherwise."""
 
 
 def _join_statistics(parts: Sequence[dict[str, Any]]) -> dict[str, Any]:
-    """Return the statistics of all parts: sums, joined lists, and the key with the highest concurrency."""
+    """Merge the statistics of all parts by adding numbers, concatenating lists, and keeping the highest concurrency."""
     joined = dict(parts[0])
     for part in parts[1:]:
         joined["most_open_at_once"], joined["most_open_key"] = max(
@@ -200,7 +209,9 @@ def _violation_sentence(keys: Sequence[str], undecided: str) -> str:
 
 
 def _undecided_sentence(parts: Sequence[_Part], undecided_keys: int) -> str:
-    """Return why a key is undecided, and how many more are; empty if none is."""
+    """Say why one key is undecided, and how many other keys are undecided. Returns an empty string if all keys are
+    decided.
+    """
     if not undecided_keys:
         return ""
     name, reason = next(part.undecided for part in parts if part.undecided is not None)
@@ -210,7 +221,10 @@ def _undecided_sentence(parts: Sequence[_Part], undecided_keys: int) -> str:
 
 
 def _undecided_reason(undecided: Sequence[KeyPartition], model: Model) -> tuple[str, str]:
-    """Return the name of a key, and the limit that was reached, which operations were open there, and what would help."""
+    """Return the name of an undecided key and a message about it.
+
+    The message says which limit was reached, which operations were pending at that point, and what to change.
+    """
     searched = (partition for partition in undecided if partition.progress.current_operation is not None)
     partition = next(searched, undecided[0])
     progress, stopped = partition.progress, partition.stopped
@@ -226,7 +240,7 @@ def _undecided_reason(undecided: Sequence[KeyPartition], model: Model) -> tuple[
 
 
 def _search_position(partition: KeyPartition) -> str:
-    """Say at which operation the search stopped, and which others were open when it returned."""
+    """Say at which operation the search stopped, and which other operations were pending when that operation returned."""
     current = partition.progress.current_operation
     if current is None:
         return "" if partition.was_started else " before its turn came"
@@ -251,9 +265,10 @@ def _join(parts: Sequence[str], word: str) -> str:
 
 
 def _search_window(partition: KeyPartition, current: HistoryOperation) -> tuple[int, int]:
-    """Return when the oldest operation concurrent with the current one began, and when the current one ended (ns).
+    """Return the time window, in nanoseconds, in which the search got stuck.
 
-    Operations of unknown outcome don't count: they stay open for ever.
+    The window starts at the call of the oldest operation that was pending when `current` returned, and ends at that
+    return. Other operations with an unknown outcome are ignored, because they stay pending forever.
     """
     position = current.began if current.ended is None else current.ended
     begins = min(
@@ -290,7 +305,7 @@ def _statistics(partitions: Sequence[KeyPartition], record: PairedOperations) ->
 
 
 def _undecided_statistics(partition: KeyPartition) -> dict[str, Any]:
-    """`window` is in nanoseconds since the run began."""
+    """Return the statistics for an undecided key. The times in `window` are nanoseconds since the start of the run."""
     progress = partition.progress
     current = progress.current_operation
     return {

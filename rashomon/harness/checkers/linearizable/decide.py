@@ -1,4 +1,4 @@
-"""Decides whether the history of one key is linearizable: with a fast algorithm where one applies, else with the search."""
+"""Decides whether the history of one key is linearizable, using a fast algorithm if one applies and a search otherwise."""
 
 from __future__ import annotations
 
@@ -15,10 +15,11 @@ from rashomon.harness.history.operations import HistoryOperation
 def decide(
     operations: Sequence[HistoryOperation], model: Model, budget: Budget, progress: SearchProgress | None = None
 ) -> PartitionResult:
-    """Decide the history of one key: with a fast algorithm, else with the search on as small a part as possible.
+    """Decide whether the history of one key is linearizable. Tries a fast algorithm first, and then a search.
 
-    `operations` are those of one `model.partition`, in the order of their invocations, without those that failed or have a
-    `model.problem`. Raises `Stopped` when the budget is spent.
+    `operations` contains the operations of one `model.partition` in order of invocation. It must exclude failed
+    operations and operations for which `model.problem` reports a problem. Raises `Stopped` when the budget is
+    exhausted.
     """
     return decide_fast(operations, model, budget) or decide_by_search(
         operations, model, budget, progress or SearchProgress()
@@ -26,12 +27,12 @@ def decide(
 
 
 def decide_fast(operations: Sequence[HistoryOperation], model: Model, budget: Budget) -> PartitionResult | None:
-    """Decide with a fast algorithm; None if none applies."""
+    """Check linearizability with the model's fast algorithm. Returns None if no fast algorithm applies."""
     return algorithms_of(model).decide_fast(operations, budget)
 
 
 def decide_by_search(
     operations: Sequence[HistoryOperation], model: Model, budget: Budget, progress: SearchProgress
 ) -> PartitionResult:
-    """Decide a history for which `decide_fast` returned None. The arguments and errors are those of `decide`."""
+    """Check a history by search, after `decide_fast` returned None. Takes the same arguments as `decide`."""
     return algorithms_of(model).decide_by_search(operations, budget, progress)

@@ -1,4 +1,4 @@
-"""What algorithms return or raise: linearizable, not linearizable with a proof, or undecided."""
+"""The results and exceptions of the linearizability algorithms: linearizable, not linearizable with a proof, or undecided."""
 
 from __future__ import annotations
 
@@ -16,11 +16,13 @@ class Decision:
 
     linearizable: bool | None
     reason: str = ""
-    """Why it is not linearizable, or why the algorithm can't decide."""
+    """The reason why the history is not linearizable, or why the algorithm cannot decide."""
     proof: list[HistoryOperation] = field(default_factory=list)
-    """Not linearizable: operations that contradict each other, with the writers of what they saw; empty if not known."""
+    """The contradictory operations and the writes of the values they observed. Empty if there is no known proof of a
+    violation.
+    """
     is_minimal: bool = False
-    """Whether the proof holds whatever else happened, and needs all of its operations."""
+    """Whether `proof` is contradictory regardless of the rest of the history, and needs all of its operations."""
 
 
 Algorithm = Literal["near-linear", "search"]
@@ -28,21 +30,23 @@ Algorithm = Literal["near-linear", "search"]
 
 @dataclass
 class PartitionResult:
-    """Whether the history of one key is linearizable. The fields from `proof` on are set only if it is not."""
+    """The result of checking one key for linearizability. `proof` and the fields after it are set only for a violation."""
 
     linearizable: bool
     algorithm: Algorithm
     proof: list[HistoryOperation] = field(default_factory=list)
-    """Operations that may be enough to prove it; empty if none are known."""
+    """Operations that may be enough to prove the violation. Empty if the algorithm did not identify any."""
     failing_operation: HistoryOperation | None = None
-    """If known: an order explains all operations that returned before this one. It is probably the first that can't be
-    explained by the time it returns."""
+    """The operation at which the search got stuck, if known. All operations that returned before it can be linearized.
+
+    The violation probably first becomes evident when this operation returns.
+    """
     is_minimal: bool = False
-    """Whether `proof` is known to prove it, and to need all of its operations."""
+    """Whether `proof` is known to prove the violation and to need all of its operations."""
 
 
 def as_result(decision: Decision) -> PartitionResult | None:
-    """Return the decision of a fast algorithm as the result for the key; None if it is undecided."""
+    """Convert the `Decision` of a fast algorithm to a `PartitionResult`. Returns None if the algorithm could not decide."""
     if decision.linearizable is None:
         return None
     return PartitionResult(decision.linearizable, "near-linear", decision.proof, None, decision.is_minimal)
@@ -53,7 +57,9 @@ class Undecided(Exception):
 
 
 class Contradiction(Exception):
-    """No order explains the history. `operations` and the writers of the values that they saw prove it."""
+    """Raised when a history is not linearizable. The proof is `operations` plus the writes of the values that they
+    observed.
+    """
 
     def __init__(self, reason: str, operations: Iterable[HistoryOperation], is_minimal: bool = False) -> None:
         super().__init__(reason)
@@ -66,7 +72,7 @@ class Contradiction(Exception):
 
 
 def to_decision(algorithm: Callable[[], object]) -> Decision:
-    """Run an algorithm that raises `Contradiction` or `Undecided`, and return what it found as a `Decision`."""
+    """Run an algorithm that may raise `Contradiction` or `Undecided`, and convert its outcome to a `Decision`."""
     with garbage_collection_paused():
         try:
             algorithm()
@@ -78,10 +84,11 @@ def to_decision(algorithm: Callable[[], object]) -> Decision:
 
 
 def merge_orders(orders: Sequence[Sequence[HistoryOperation]]) -> list[HistoryOperation]:
-    """Merge orders of independent operations into one that keeps each of them, and real time.
+    """Merge linearizations of independent operations into one order that preserves each of them and respects real time.
 
-    Each order must respect real time by itself. Then each operation can take effect right after the latest invocation among
-    itself and its predecessors, and these moments merge the orders (the locality theorem of Herlihy and Wing).
+    Each input order must respect real-time order. An operation's linearization point can then be placed just after the
+    latest invocation among the operation and its predecessors. Sorting by these points merges the orders. This is the
+    locality theorem of Herlihy and Wing.
     """
     if len(orders) == 1:
         return list(orders[0])
@@ -91,5 +98,5 @@ def merge_orders(orders: Sequence[Sequence[HistoryOperation]]) -> list[HistoryOp
         for operation in order:
             moment = max(moment, operation.began)
             moments.append((moment, number, operation))
-    moments.sort(key=lambda entry: entry[:2])  # stable: operations of one order with the same moment keep their order
+    moments.sort(key=lambda entry: entry[:2])  # the sort is stable, so ties within one order keep their sequence
     return [operation for _, _, operation in moments]

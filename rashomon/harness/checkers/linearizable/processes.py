@@ -1,17 +1,18 @@
-"""A pool of processes that check keys in parallel, and can be killed when a step of a user's model never returns.
+"""A pool of worker processes that check keys in parallel. A worker can be killed if a step of a user's model never
+returns.
 
-Each process is a fresh Python interpreter that runs `main`. Nothing is forked, so programs with threads can check histories.
-The program's main module isn't run again, so scripts need no `if __name__ == "__main__"`. The processes end with the pool, and
-with the process that started them, however that ends.
+Each worker is a new Python interpreter that runs `main`. The pool does not fork, so it is safe in programs that use
+threads. It does not import the program's main module again, so scripts need no `if __name__ == "__main__"` guard. The
+workers exit when the pool is closed, or when the parent process ends for any reason.
 
-The pool sends a pickled `JobCall`. The process answers with one of these tuples, `progress` any number of times before
-the others:
+The pool sends a pickled `JobCall`. The worker replies with any number of `progress` tuples, followed by one of the
+others:
 
     ("progress", explored, open_now, crashed_now)
     ("value", returned value, SearchProgress)
     ("stopped", Stopped, SearchProgress)            a limit was reached
-    ("bad model", sentence)                         the user's model broke its contract
-    ("not transferable", reason)                    the arguments can't be unpickled there
+    ("bad model", message)                          the user's model broke its contract
+    ("not transferable", reason)                    the worker cannot unpickle the arguments
     ("crashed", traceback)
 """
 
@@ -45,27 +46,31 @@ _GRACE_SECONDS = 0.3  # a process that is still running this long after its dead
 _POLL_SECONDS = 0.05
 _EXTRA_MEMORY_FACTOR = 1.25
 _EXTRA_MEMORY_MB = 128
-"""The system refuses memory only beyond limit * factor + this: memory may grow between two checks of the budget."""
+"""Extra memory, in MB, that a worker may allocate beyond `_EXTRA_MEMORY_FACTOR` times its limit before allocations
+fail.
+
+The margin is needed because memory use can grow between two checks of the budget.
+"""
 
 
 class NotTransferable(Exception):
-    """The arguments of a job can't be pickled, or not unpickled in another process; the message says why."""
+    """Raised when a job's arguments cannot be pickled, or cannot be unpickled in the worker process."""
 
 
 @dataclass(eq=False)
 class Job:
-    """Work for one process: `function(budget, progress, *arguments)`. The function must be importable."""
+    """A call of `function(budget, progress, *arguments)` to run in a worker process. The function must be importable."""
 
     function: Callable[..., Any]
     arguments: tuple[Any, ...]
     progress: SearchProgress = field(default_factory=SearchProgress)
     value: Any = None
     stopped: Stopped | None = None
-    """Why there is no value."""
+    """The limit that stopped the job before it returned a value, if any."""
 
 
 class ProcessPool:
-    """At most `size` processes, started when they are needed."""
+    """A pool of at most `size` worker processes, which are started on demand."""
 
     def __init__(self, size: int) -> None:
         self._size = size
@@ -87,11 +92,13 @@ class ProcessPool:
     def run(
         self, jobs: Sequence[Job], limits: Limits, deadline: float, check_budget: Callable[[], None]
     ) -> Iterator[Job]:
-        """Yield each job when it ends, with `value` or `stopped` set.
+        """Run the jobs, and yield each one when it ends, with either `value` or `stopped` set.
 
-        The jobs share the memory, and the time until `deadline` (monotonic clock). `check_budget` is called several times a
-        second, and may end the iteration by raising. Raises `ModelError` if a user's model breaks its contract,
-        `NotTransferable`, and `RuntimeError` with the traceback if a job crashes.
+        The jobs share the memory limit and the time until `deadline` (monotonic clock). `check_budget` is called
+        several times per second, and can raise an exception to end the iteration.
+
+        Raises `ModelError` if a user's model breaks its contract, `NotTransferable` if a job cannot be sent to a
+        worker, and `RuntimeError` with the traceback if a job crashes.
         """
         waiting = deque(jobs)
         size = min(self._size, len(waiting))
@@ -119,7 +126,7 @@ class ProcessPool:
             check_budget()
 
     def restart_with_one_process(self) -> None:
-        """Kill all processes, and use one new process from now on: it has all the memory for itself."""
+        """Kill all workers and use a single worker from now on, so that it gets the whole memory limit."""
         self._end_all()
         self._size = 1
 
@@ -133,7 +140,7 @@ class ProcessPool:
 
 
 class _Worker:
-    """One process of the pool, and the job that it has."""
+    """One worker process of the pool, and its current job."""
 
     def __init__(self) -> None:
         ours, theirs = socket.socketpair()
@@ -159,11 +166,11 @@ class _Worker:
             arguments = pickle.dumps(job.arguments)
         except Exception as error:  # pickling a user's object may raise anything
             raise NotTransferable(f"{type(error).__name__}: {error}") from error
-        with suppress(BrokenPipeError, ConnectionResetError):  # it died, which `receive` finds out
+        with suppress(BrokenPipeError, ConnectionResetError):  # the worker died; `receive` will report that
             self.connection.send(JobCall(job.function, arguments, (limits.time_seconds, memory_mb), deadline))
 
     def receive(self, limits: Limits) -> Job | None:
-        """Read one message of the process. Returns the job if it has ended."""
+        """Read one message from the worker. Returns the job if it has ended, and None otherwise."""
         job = self.job
         try:
             kind, *content = self.connection.recv()
@@ -208,32 +215,35 @@ def _stopped_by_exit(code: int) -> Stopped:
     return Stopped("crash", f"the process that judged it ended with code {code}", "please report this")
 
 
-# In the other process:
+# The code below runs in the worker process.
 
 
 @dataclass
 class JobCall:
-    """A `Job` as it is sent: `function(budget, progress, *arguments)`."""
+    """The message that tells a worker to run a `Job`, by calling `function(budget, progress, *arguments)`."""
 
     function: Callable[..., Any]
     arguments: bytes  # a pickled tuple
-    limits: tuple[float, int]  # seconds, as the sentence about a limit names them, and MB
-    deadline: float  # of the monotonic clock, which all processes share
+    limits: tuple[float, int]  # the time limit in seconds (for messages), and the memory limit in MB
+    deadline: float  # on the monotonic clock, which all processes share
 
 
 def main(handle: int) -> None:
-    """Answer the calls that arrive on this file descriptor, until the other end closes it."""
+    """Execute the job calls that arrive on the file descriptor `handle`, until the pool closes the connection."""
     connection: Connection[Any, Any] = Connection(handle)
-    os.dup2(2, 1)  # stdout to stderr: what a model prints must not get into the command's output
+    os.dup2(2, 1)  # redirect stdout to stderr, so that a model's prints stay out of the command's output
     inbox: SimpleQueue[Any] = SimpleQueue()
     threading.Thread(target=_listen, args=(connection, inbox), daemon=True).start()
-    with suppress(OSError):  # the pool is gone
+    with suppress(OSError):  # the pool has closed the connection
         while True:
             connection.send(_execute(inbox.get(), connection))
 
 
 def _listen(connection: Connection[Any, Any], inbox: SimpleQueue[Any]) -> None:
-    """Receive calls in a thread of its own, to exit when the pool is gone even if a step of a model never returns."""
+    """Receive job calls, and exit the process when the pool disconnects.
+
+    This runs in a separate thread, so that the worker exits even if a step of the model never returns.
+    """
     while True:
         try:
             inbox.put(connection.recv())
@@ -268,7 +278,10 @@ def _execute(call: JobCall, connection: Connection[Any, Any]) -> tuple[Any, ...]
 
 
 def _limit_memory(memory_mb: int) -> None:
-    """Let the system refuse memory to a single step that asks for too much. Without /proc, only the budget limits memory."""
+    """Set an operating system limit on memory, so that a single model step cannot allocate far more than `memory_mb`.
+
+    On systems without `/proc`, memory is limited only by the periodic budget checks.
+    """
     with suppress(OSError, ValueError, StopIteration):
         lines = Path("/proc/self/status").read_text().splitlines()
         held_kb = int(next(line for line in lines if line.startswith("VmData:")).split()[1])

@@ -1,14 +1,14 @@
-"""Decides in which process each key is checked, when, and with how much time and memory.
+"""Schedules the checking of keys: in which process, in which order, and with how much time and memory.
 
-1. Fast algorithms check all keys, here, one after the other.
-2. Keys that need a search share half a second, the smallest key first. Most need no more.
-3. The rest goes to a pool of processes, or is searched here if only one process may be used. Each key gets its share of the
-   time and the memory that are left.
-4. Keys whose share of the time was too short are searched again, while there is time left.
-5. Keys for which the memory was too small are searched once more, one at a time, with all of it.
+1. The fast algorithms check all keys sequentially in the current process.
+2. Keys that need a search share half a second, starting with the smallest key. This is enough for most keys.
+3. The remaining keys go to a pool of worker processes, or are searched in the current process if only one process is
+   allowed. Each key gets a share of the remaining time and memory.
+4. Keys that ran out of time are searched again, as long as time remains.
+5. Keys that ran out of memory are searched once more, one at a time, with the whole memory limit.
 
-A user's model always runs in another process, which can be killed if a step never returns. Models whose class can't be imported
-there (defined in a function or in the main program) run here.
+A user's model runs in a worker process, which can be killed if a step never returns. The exception is a model class
+that a worker cannot import, because it is defined in a function or in the main program.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ _MIN_SECONDS_FOR_PROCESSES = 1.0  # with less time left, no processes are starte
 
 @dataclass(eq=False)
 class KeyPartition:
-    """The operations of one key, which are checked by themselves, and the result."""
+    """The operations on one key, which are checked independently of other keys, and the result of the check."""
 
     key: str
     operations: list[HistoryOperation] = field(default_factory=list)
@@ -45,7 +45,7 @@ class KeyPartition:
     progress: SearchProgress = field(default_factory=SearchProgress)
     result: PartitionResult | None = None
     stopped: Stopped | None = None
-    """Why there is no result."""
+    """The limit that stopped the check of this key before it had a result, if any."""
     was_started: bool = False
 
     @property
@@ -54,7 +54,7 @@ class KeyPartition:
 
 
 def split_by_key(record: PairedOperations, model: Model) -> list[KeyPartition]:
-    """Return the partitions of the model, in the order of their first operations."""
+    """Split the operations by `model.partition`. The partitions are ordered by their first operation."""
     partitions: dict[str, KeyPartition] = {}
     for operation in record.operations:
         if operation.type == "info" and model.pure(operation):
@@ -72,7 +72,7 @@ def split_by_key(record: PairedOperations, model: Model) -> list[KeyPartition]:
 
 
 def max_concurrency(operations: Sequence[HistoryOperation]) -> int:
-    """Return how many operations were open at the same time at most. Crashed operations stay open for ever."""
+    """Return the maximum number of operations pending at once. An operation with an unknown outcome stays pending forever."""
     ends: list[float] = sorted(operation.ended for operation in operations if operation.ended is not None)
     ends.append(NEVER)
     returned = most = 0
@@ -88,7 +88,7 @@ class ProgressReporter:
     """Reports the progress of a check to `limits.progress`, which may cancel the check by returning False."""
 
     def __init__(self, limits: Limits) -> None:
-        """Use `self.limits` for the check: they know whether it was cancelled."""
+        """The check must use `self.limits` instead of `limits`, so that it notices cancellation by the progress callback."""
         self._given = limits
         self._is_cancelled = False
         self.limits = replace(limits, cancelled=self.cancelled)
@@ -107,7 +107,7 @@ class ProgressReporter:
         self._searching.add(partition)
 
     def finished(self, partition: KeyPartition) -> None:
-        """Count the partition as done if it has a result. Without one it may be started again."""
+        """Record that a search has ended. The partition counts as done only if it has a result, since it may be retried."""
         self._searching.discard(partition)
         self._configurations += partition.progress.explored
         if partition.result is not None:
@@ -133,7 +133,7 @@ class ProgressReporter:
 def decide_partitions(
     partitions: Sequence[KeyPartition], model: Model, budget: Budget, reporter: ProgressReporter
 ) -> None:
-    """Set `result` of each partition, or `stopped` if a limit was reached."""
+    """Check every partition. Sets its `result`, or its `stopped` field if a limit was reached."""
     reporter.set_partitions(partitions)
     try:
         for partition in partitions:
@@ -168,7 +168,7 @@ def available_processors() -> int:
 
 
 def should_isolate(model: Model) -> bool:
-    """Return whether the model is a user's, whose class another process can probably import."""
+    """Return whether the model should run in a worker process: it is a user's model, and a worker can probably import it."""
     if not isinstance(model, GuardedModel) or not sys.executable:
         return False
     kind = type(model.model)
@@ -182,7 +182,7 @@ def _undecided(partitions: Sequence[KeyPartition]) -> list[KeyPartition]:
 def _search_briefly(
     partitions: Sequence[KeyPartition], model: Model, budget: Budget, reporter: ProgressReporter
 ) -> list[KeyPartition]:
-    """Search each partition for a moment. Returns those that need more time."""
+    """Search each partition for a fraction of a second, and return the partitions that need more time."""
     end = time.monotonic() + _FIRST_SEARCHES_SECONDS
     for partition in partitions:
         left = end - time.monotonic()
@@ -201,7 +201,7 @@ def _search_here(partitions: Sequence[KeyPartition], model: Model, budget: Budge
             budget.limit_seconds(max(0.0, budget.seconds_left / (len(partitions) - number)))
             _search(partition, model, budget, reporter)
         out_of_time = [one for one in partitions if one.stopped is not None and one.stopped.limit == "time"]
-        # The last one had all the time that was left.
+        # The last partition had all the remaining time, so retry only if some of it is left.
         partitions = out_of_time if budget.seconds_left > 0 else []
         for partition in partitions:
             partition.stopped = None
@@ -215,7 +215,7 @@ def _search(partition: KeyPartition, model: Model, budget: Budget, reporter: Pro
             partition.operations, limit_guarded_model(model, budget), budget, partition.progress
         )
     except Stopped as stopped:
-        partition.stopped = stopped.with_traceback(None)  # a traceback would keep the memory of the search
+        partition.stopped = stopped.with_traceback(None)  # a traceback would keep the search's memory alive
     reporter.finished(partition)
 
 
@@ -250,7 +250,7 @@ def _search_in_processes(
             if time.monotonic() >= deadline:
                 return
             out_of_time = [one for one in partitions if one.stopped is not None and one.stopped.limit == "time"]
-            if min(jobs, len(partitions)) > 1:  # else the key had all the memory
+            if min(jobs, len(partitions)) > 1:  # otherwise the key already had the whole memory limit
                 out_of_memory += [
                     one for one in partitions if one.stopped is not None and one.stopped.limit == "memory"
                 ]
@@ -269,7 +269,7 @@ def _decide_in_process(
 
 
 def _with_own_operations(result: PartitionResult, operations: Sequence[HistoryOperation]) -> PartitionResult:
-    """Replace the copies of operations that another process returned by the operations of this process."""
+    """Replace the copied operations in a worker's result with the corresponding objects of this process."""
     own = {operation.index: operation for operation in operations}
     failing = result.failing_operation
     return replace(

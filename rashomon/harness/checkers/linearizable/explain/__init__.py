@@ -1,9 +1,10 @@
-"""Explains violations: from a key that no order explains to the findings that a reader gets.
+"""Turns keys that are not linearizable into findings for the user.
 
-- `findings`: the entry. Takes the partitions that are not linearizable, returns `Finding`s.
-- `counterexample`: the first violations of a partition.
-- `proof`, `core`: the few operations that prove one. `values`: which values operations write and see.
-- `explainer`: the steps that depend on the model. Each model overrides them in `models/<name>/explain.py`, which also has its
-  sentences. `sentences/` has the parts of sentences that models share.
-- `gone`: how many acknowledged operations are lost.
+- `findings`: the entry point. It takes the partitions that are not linearizable and returns `Finding` objects.
+- `counterexample`: finds the first few violations in a partition.
+- `proof`, `core`: reduce a violation to the few operations that prove it.
+- `values`: tracks which values operations write and observe.
+- `explainer`: the steps that depend on the model. A model overrides them in `models/<name>/explain.py`.
+- `sentences/`: explanations that several models share.
+- `lost_operations`: counts the acknowledged operations that were lost.
 """

@@ -1,13 +1,13 @@
-"""Counterexamples: the violations of one key, the first one first.
+"""Finds the violations in the history of one key, starting with the earliest.
 
     p1  write 1  |==|
     p2  write 2        |==|
-    p3  read 1               |==|           the first violation shows when this read returns
-    p4  read 1                     |==|     the second one
+    p3  read 1               |==|           the first violation becomes evident when this read returns
+    p4  read 1                     |==|     the second violation
 
-The algorithm that found the violation names a few operations that contradict each other, or the one whose result doesn't fit.
-Around them the first violation is looked for, in a part of the history that isn't linearizable by itself. `proof` finds the few
-operations that prove it.
+The algorithm that produced the verdict reports either a few contradictory operations or one operation whose result is
+impossible. This module looks for the first violation near these operations, in a part of the history that is not
+linearizable on its own. The `proof` module then reduces the violation to a few operations.
 """
 
 from __future__ import annotations
@@ -29,9 +29,9 @@ from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.history.operations import HistoryOperation
 
 _MAX_SHORT = 200
-"""Only longer histories are searched in parts."""
+"""A history with at most this many operations is searched as a whole. Longer histories are searched in parts."""
 _MAX_PART = 200
-"""So many operations, or a tenth of a long history, are searched for the first sign of a violation."""
+"""The maximum size of a part that is searched for the first violation. A tenth of the history is allowed if that is more."""
 
 
 @dataclass
@@ -39,18 +39,18 @@ class Counterexample:
     """One violation of one partition."""
 
     failing_operation: HistoryOperation
-    """The operation whose return shows the violation: of the proof, the one that returned last."""
+    """The operation whose return makes the violation evident. It is the last operation of the proof to return."""
     proof: Proof
 
 
 def find_counterexamples(
     operations: Sequence[HistoryOperation], model: Model, result: PartitionResult, budget: Budget
 ) -> Iterator[Counterexample]:
-    """Yield the violations of a partition that is not linearizable.
+    """Yield the violations in a partition that is not linearizable.
 
-    After each violation, its failing operation is weakened: a pure one is left out, and any other one may take effect later, or
-    never. If the history still can't be explained, that is another violation. Ends early when the budget is spent, but not
-    before the first violation.
+    After each violation, the failing operation is weakened: a read-only operation is removed, and any other operation
+    is allowed to take effect later or never. If the history is still not linearizable, it contains another violation.
+    The search stops when the budget is exhausted, but always yields at least one counterexample.
     """
     search = _ViolationSearch(operations, model, budget)
     found = False
@@ -72,14 +72,16 @@ class _ViolationSearch:
         self.budget = budget
         self.end = max(max(one.began, return_of(one)) for one in operations)
         self.weakened: dict[int, HistoryOperation | None] = {}
-        """By index: what is left of the failing operations of the violations that were found. None if nothing is."""
+        """The weakened replacement of each failing operation found so far, by operation index. None means that it was
+        removed.
+        """
         self.recorded: dict[int, HistoryOperation] = {}
-        """By index: the same operations as they were recorded."""
+        """The original form of each operation that has been weakened, by operation index."""
         self.unwritten: set[Hashable] = set()
-        """Elements of a set that were read though nobody ever tried to add them. After the first finding they are left out."""
+        """Set elements that were read although no client tried to add them. They are ignored after their first finding."""
 
     def find(self, result: PartitionResult) -> Iterator[Counterexample]:
-        """Yield the violations, of which `result` has one."""
+        """Yield the violations. `result` is the failed check of the whole partition, and leads to the first violation."""
         while not result.linearizable:
             part, result = self._part(result)
             is_whole = len(part) == len(self._rest(self.operations))
@@ -103,15 +105,15 @@ class _ViolationSearch:
         return decide(operations, self.model, self.budget)
 
     def _rest(self, operations: Sequence[HistoryOperation]) -> list[HistoryOperation]:
-        """Return the operations with those that were weakened."""
+        """Return the operations with each weakened operation replaced or removed, and without the values in `unwritten`."""
         rest = [self.weakened.get(one.index, one) for one in operations]
         kept = [one for one in rest if one is not None]
         return _without_values(kept, self.unwritten, self.model) if self.unwritten else kept
 
     def _part(self, result: PartitionResult) -> tuple[Sequence[HistoryOperation], PartitionResult]:
-        """Return the operations around the contradiction that was found, and the result for them.
+        """Return the operations near the contradiction in `result`, and the result of checking only these operations.
 
-        If these are too many, or don't contradict each other without the rest: the whole history.
+        Returns the whole history instead if that part is too large, or is linearizable on its own.
         """
         operations = self._rest(self.operations)
         if not result.proof or len(operations) <= _MAX_SHORT:
@@ -125,9 +127,10 @@ class _ViolationSearch:
     def _counterexample(
         self, part: Sequence[HistoryOperation], result: PartitionResult, explained: int
     ) -> Counterexample | None:
-        """Return the first violation of this part, of which everything before the event `explained` can be explained.
+        """Return the first violation in `part`. The history before the event position `explained` is known to be
+        linearizable.
 
-        Returns None if it was found already, and its failing operation had to be weakened more.
+        Returns None if the violation has already been reported. In that case its failing operation is weakened further.
         """
         failing = result.failing_operation
         if failing is None and (not result.proof or len(part) <= max(_MAX_PART, len(self.operations) // 10)):
@@ -137,8 +140,9 @@ class _ViolationSearch:
         if failing.index not in self.recorded:
             proof = prove(part, result, failing, self.recorded, self.model, self.budget)
             if not proof.is_minimal and result.failing_operation is not None:
-                # The search can fail earlier than anybody could know, since it sees the results that were returned later.
-                with suppress(Stopped):  # then what was found so far has to do
+                # The search can fail before the violation is evident, because it also uses results that were returned
+                # later.
+                with suppress(Stopped):  # on a limit, keep the proof found so far
                     part, result, failing = self._first_violation(part, result, explained)
                     proof = None
         if failing.index in self.recorded:
@@ -153,22 +157,24 @@ class _ViolationSearch:
     def _first_violation(
         self, part: Sequence[HistoryOperation], result: PartitionResult, explained: int
     ) -> tuple[Sequence[HistoryOperation], PartitionResult, HistoryOperation]:
-        """Return the shortest beginning of the part that isn't linearizable, the result for it, and the operation that ends it.
+        """Return the shortest prefix of `part` that is not linearizable, its check result, and the operation that ends
+        it.
 
-        One wrong result often contradicts many others. The first one that shows it says best what happened.
+        One wrong result often contradicts many operations. The earliest contradiction usually gives the clearest
+        explanation.
         """
         ends = sorted(one.ended for one in part if one.ended is not None)
         good, bad = bisect_left(ends, explained + 1) - 1, len(ends) - 1
         whole, look_right_before, attempt = part, True, result
         while True:
-            if attempt.failing_operation is not None:  # everything that returned before it can be explained
+            if attempt.failing_operation is not None:  # the operations that returned earlier are linearizable
                 good = max(good, bisect_left(ends, return_of(attempt.failing_operation)) - 1)
             elif attempt.proof and (attempt.is_minimal or explainer_of(self.model).named_operations_suffice):
                 bad = min(bad, bisect_left(ends, max(map(return_of, attempt.proof))))
             if bad - good <= 1:
                 break
             if attempt.failing_operation is not None:
-                probe = good + 1  # mostly it is the first that can't be
+                probe = good + 1  # usually the failing operation itself is the first violation
             else:
                 probe = bad - 1 if look_right_before else (good + bad) // 2
                 look_right_before = not look_right_before
@@ -209,7 +215,7 @@ def _without_values(
 
 
 def _unproved_counterexample(operations: Sequence[HistoryOperation], result: PartitionResult) -> Counterexample:
-    """Return what is known without another search."""
+    """Build a counterexample from the verdict alone, for use when the budget does not allow another search."""
     failing = result.failing_operation
     shown = result.proof or ([failing] if failing is not None else list(operations[-1:]))
     proof = Proof(shown, is_minimal=False, core=shown if result.is_minimal else [])

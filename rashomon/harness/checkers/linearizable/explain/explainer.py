@@ -1,9 +1,10 @@
-"""`ModelExplainer`: the steps of an explanation that depend on the model. Every step has a default that suits any model.
+"""Defines `ModelExplainer`, the model-specific steps of explaining a violation. Each step has a default for any model.
 
-The subclass of a model is in `models/<name>/explain.py`, and `ModelTraits.explainer` names it. Most subclasses begin with
-`explain`, which writes the sentence. The other methods make proofs smaller, or faster to find.
+A model's subclass is in `models/<name>/explain.py`, and is named by `ModelTraits.explainer`. The main method is
+`explain`, which writes the text of the finding. The other methods make proofs smaller or faster to find.
 
-NAMED operations are those that the deciding algorithm gave as its proof (`PartitionResult.proof`).
+In this module, the parameter `named` holds the operations that the checking algorithm reported as its proof
+(`PartitionResult.proof`).
 """
 
 from __future__ import annotations
@@ -27,14 +28,17 @@ from rashomon.harness.history.operations import HistoryOperation, precedes
 from rashomon.harness.history.values import canonical
 
 MAX_SMALL_PROOF = 5
-"""A proof of more operations is made smaller, even if each of them is needed."""
+"""If an algorithm's proof has more operations than this, we look for a smaller proof, even if the proof is minimal."""
 MAX_NAMED = 30
-"""The core is looked for among so many operations that an algorithm named; if it named more, in the whole history."""
+"""The maximum size of an algorithm's proof within which we look for the core. Otherwise we search the whole history."""
 
 
 @dataclass
 class Translation(ABC):
-    """The operations of a key as those of another model, which is easier to explain. The operations keep their indexes."""
+    """The operations of one key, translated to another model whose violations are easier to explain.
+
+    A translated operation has the same index as the original.
+    """
 
     operations: list[HistoryOperation]
     failed: list[HistoryOperation]
@@ -54,83 +58,108 @@ class ModelExplainer(Generic[ModelType]):
     """Explains the violations of one model."""
 
     write_function: ClassVar[str | None] = None
-    """The function that adds a value. Its failed calls are named in a sentence if they would explain the violation."""
+    """The name of the operation that adds a value. A finding mentions its failed calls if they would explain the
+    violation.
+    """
     is_container: ClassVar[bool] = False
-    """Whether a linearizable history stays linearizable when some values are left out of it (see `values`)."""
+    """Whether a linearizable history stays linearizable when the operations on some values are removed (see `values`)."""
     names_all_operations: ClassVar[bool] = False
-    """Whether the named operations include everything on which their contradiction depends."""
+    """Whether the proofs that the model's algorithms report include every operation that the contradiction depends on."""
     named_operations_suffice: ClassVar[bool] = True
-    """Whether the history is certainly violated by the last return of the named operations, even if they are not minimal."""
+    """Whether the history is known to be non-linearizable once all operations in an algorithm's proof have returned.
+
+    If this is False, that is assumed only for minimal proofs.
+    """
 
     def __init__(self, model: ModelType) -> None:
         self.model = model
 
-    # Sentences: used by `findings` and `sentences.failed_operation`.
+    # The text of findings. Used by `findings` and `sentences.failed_operation`.
 
     def explain(self, violation: Violation) -> Explanation:
-        """Return the name of the anomaly, and a sentence about it. May raise `Stopped`."""
+        """Return the name of the anomaly and the text that explains it. May raise `Stopped`."""
         return any_model.explain(violation)
 
     def translate(self, partition: KeyPartition, budget: Budget) -> Translation | None:
-        """Return a violated key in terms of another model, or None to explain it as it is."""
+        """Translate a non-linearizable key to another model, or return None to explain it with this model."""
         return None
 
     def failed_writes_to_suspect(
         self, failed: Sequence[HistoryOperation], values: Collection[Hashable] | None
     ) -> list[HistoryOperation]:
-        """Select the failed writes that may explain a violation. `values` are those of the core; None if all values count."""
+        """Select the failed writes that could explain a violation if they had taken effect.
+
+        `values` contains the values in the core of the violation. If it is None, writes of any value are relevant.
+        """
         return [write for write in failed if values is None or canonical(write.value) in values]
 
     # Values: used by `values`.
 
     def values_written(self, operation: HistoryOperation) -> Iterable[Hashable]:
-        """Return the value that is there right after this operation, if that is known."""
+        """Return the value that the object holds immediately after this operation, or nothing if that is unknown."""
         return ()
 
     def values_seen(self, operation: HistoryOperation) -> Iterable[Hashable]:
-        """Return the value that must have been there for the operation to return this result, or to write what was seen."""
+        """Return the values that this operation must have observed.
+
+        A value was observed if the operation's result depends on it, or if the operation needed it to write a value
+        that was later read.
+        """
         return ()
 
     def values_touched(self, operation: HistoryOperation) -> list[Hashable]:
-        """Return the value, if any, that an operation on a container concerns. Not called for reads of the whole container."""
+        """Return the value, if any, that an operation on a container refers to. Not called for reads of the whole
+        container.
+        """
         return [canonical(operation.value)]
 
     def without_other_values(self, operation: HistoryOperation) -> HistoryOperation:
-        """Return an operation on one value of a container as it would be if other values were left out."""
+        """Adjust an operation on one value of a container for a history from which other values have been removed."""
         return operation
 
     # Proofs: used by `proof`.
 
     def is_self_contained(self, named: Sequence[HistoryOperation]) -> bool:
-        """Whether the core can be found among these named operations alone."""
+        """Return whether the operations in an algorithm's proof (`named`) are enough to find the core of the violation."""
         return self.names_all_operations
 
     def is_small_proof(self, named: Sequence[HistoryOperation], operations: Sequence[HistoryOperation]) -> bool:
-        """Whether named operations that are a minimal proof can be shown without looking for a smaller proof."""
+        """Return whether an algorithm's minimal proof (`named`) is small enough to show without looking for a smaller
+        proof.
+        """
         if len(named) > 2 and len(operations) <= MAX_NAMED:
-            return False  # fewer of them may be enough
+            return False  # a smaller proof may exist
         return len(named) <= MAX_SMALL_PROOF
 
     def saw_too_many(self, operation: HistoryOperation, operations: Sequence[HistoryOperation]) -> bool:
-        """Whether an acknowledged operation saw more than can have been written by then, and so is a proof by itself."""
+        """Return whether an acknowledged operation observed more than can have been written by the time it returned.
+
+        Such an operation proves a violation on its own.
+        """
         return False
 
     def parts_to_project(
         self, named: Sequence[HistoryOperation], operations: Sequence[HistoryOperation]
     ) -> list[Sequence[HistoryOperation]]:
-        """Return the parts of a container's history that are searched, in turn, for a few values that prove the violation."""
+        """Return the parts of a container's history to search, in order, for a few values that prove the violation."""
         return [named, operations]
 
     def rank_candidate(
         self, operation: HistoryOperation, failing: HistoryOperation, is_named: bool
     ) -> tuple[float, ...]:
-        """Return the sort key of a candidate for the core: the lowest is preferred. `is_named`: all candidates are named."""
+        """Return the sort key of an operation that is a candidate for the core. Lower keys are preferred.
+
+        `is_named` is true if all candidates come from the proof that the checking algorithm reported.
+        """
         return operation is not failing, not precedes(operation, failing), -operation.began
 
     def find_core(
         self, operations: Sequence[HistoryOperation], certain: Sequence[HistoryOperation], end: int, budget: Budget
     ) -> tuple[Core | None, bool]:
-        """Return the core among `certain` for a violation that shows at the position `end`, and `Proof.assumes_owners`."""
+        """Find a core among the operations in `certain`, for a violation that becomes evident at event position `end`.
+
+        Returns the core, or None if none was found, and the value for `Proof.assumes_owners`.
+        """
         return find_core(operations, certain, self.model, budget), False
 
     # Several violations of one key: used by `counterexample`.
@@ -138,20 +167,25 @@ class ModelExplainer(Generic[ModelType]):
     def operations_around(
         self, named: Sequence[HistoryOperation], operations: Sequence[HistoryOperation]
     ) -> Sequence[HistoryOperation] | None:
-        """Return the operations that overlap the named ones, and what they depend on. None if the history can't be cut so.
+        """Return the operations that overlap an algorithm's proof (`named`), and the operations that these depend on.
 
-        The returned operations must be linearizable if the whole history is.
+        The returned operations must be linearizable if the whole history is. Returns None if the model cannot extract
+        such a part.
         """
         return None
 
     def unwritten_values(self, failing: HistoryOperation, operations: Sequence[HistoryOperation]) -> set[Hashable]:
-        """Return values that the failing operation saw and nobody wrote. They are left out instead of weakening it."""
+        """Return the values that the failing operation observed but no client wrote.
+
+        To find further violations, the caller removes these values from the history instead of weakening the operation.
+        """
         return set()
 
     def weaken(self, failing: HistoryOperation, after_end: int) -> HistoryOperation:
-        """Return a replacement for a failing operation that is not pure, so that its violation is not found again.
+        """Return a weaker replacement for a failing operation that changes state, so that its violation is not found
+        again.
 
-        `after_end` is an unused position after the end of the history.
+        `after_end` is an unused event position after the end of the history.
         """
         return unfinished(failing)
 
@@ -161,7 +195,7 @@ class ModelExplainer(Generic[ModelType]):
 
 
 def explainer_of(model: Model) -> ModelExplainer[Any]:
-    """Return the explainer for exactly the class of this model."""
+    """Return the explainer that the model's class declares. A subclass does not inherit its parent's explainer."""
     path = traits_of(model).explainer
     explainer: type[ModelExplainer[Any]] = ModelExplainer if path is None else load_part(path)
     return explainer(model)

@@ -1,4 +1,4 @@
-"""The findings of a history: for each key that no order explains, its violations in words."""
+"""Builds the findings that describe the violations in each key that is not linearizable."""
 
 from __future__ import annotations
 
@@ -30,16 +30,22 @@ from rashomon.harness.history.values import canonical
 
 _CHECKER = "linearizable"
 _MAX_FINDINGS = 20
-"""Of a history. A key that fails has at least one, however many the other keys have."""
+"""The maximum number of findings for a history. Every non-linearizable key still gets one finding, even beyond this limit."""
 _MAX_FINDINGS_OF_A_KEY = 5
 _MAX_UNPROVED_OPERATIONS = 12
-"""Of a finding that could not be made minimal, at most so many operations are shown."""
+"""The maximum number of operations shown in a finding whose proof could not be minimized."""
 MOST_EXTRA_SECONDS = 5.0
 EXTRA_TIME_SHARE = 0.1
-"""When the verdicts have used up the time limit, findings may take this share of it more, but at most MOST_EXTRA_SECONDS."""
+"""The fraction of the time limit that is granted for explaining violations if the verdicts have used up the limit.
+
+The extra time is capped at `MAX_EXTRA_SECONDS`.
+"""
 _MIN_ISOLATED_SECONDS = 6.0
-"""Findings with a user's model get only EXTRA_TIME_SHARE of the time limit, or this if it is more: a step that never returns
-would use up all the time that is left."""
+"""The minimum of the time cap for explaining violations of a user's model, in seconds.
+
+The cap is `EXTRA_TIME_SHARE` of the time limit, or this value if it is larger. Without a cap, a model step that never
+returns would use up all the remaining time.
+"""
 _NOT_MINIMAL = " (a limit was reached: not all that is shown may be needed)"
 
 
@@ -50,11 +56,13 @@ def explain_violations(
     seconds_left: float,
     final_reads: int | None = None,
 ) -> list[Finding]:
-    """Explain the partitions that are not linearizable, each by at least one finding.
+    """Return at least one finding for each of the given non-linearizable partitions.
 
-    `seconds_left` is what the verdicts left of the time limit. When the time is spent, findings are not minimal, and say so.
-    `final_reads` is the position in the history from which on new clients read what is left, if they did.
-    A user's model is asked in another process, if possible: its steps may never return.
+    `seconds_left` is the part of the time limit that remains after the verdicts. When time runs out, the findings are
+    not minimal, and their text says so. `final_reads` is the position in the history where the final reads begin, or
+    None if there are none.
+
+    A user's model runs in a separate process if possible, because its steps might never return.
     """
     if not should_isolate(model):
         return _explain_here(partitions, model, limits, seconds_left, final_reads)
@@ -95,7 +103,7 @@ def _explain_in_process(
 
 
 def _unexplained(partition: KeyPartition) -> Finding:
-    """Return what is known without asking the model again."""
+    """Build a finding from the verdict alone, without calling the model again."""
     assert partition.result is not None
     failing = partition.result.failing_operation or partition.operations[-1]
     explanation, shown = _without_proof(failing), [failing.as_json()]
@@ -137,7 +145,7 @@ def _explain_here(
 def _findings_of_partition(
     partition: KeyPartition, model: Model, budget: Budget, final_reads: int | None
 ) -> list[Finding]:
-    """Return the findings of one partition: of several with the same subject or the same sentence, only the first."""
+    """Return the findings for one partition, without duplicates that have the same subject or the same text."""
     view = _view(partition, model, budget)
     view.final_reads = final_reads
     by_subject: dict[frozenset[object], Finding] = {}
@@ -151,13 +159,16 @@ def _findings_of_partition(
 
 
 def _subject(counterexample: Counterexample) -> frozenset[object]:
-    """Return the writers and the values that were read, but not the readers: many may see the same loss."""
+    """Return a key for detecting duplicate findings: the writes in the proof, and the values that were read.
+
+    The key ignores which operation read a value, because many reads can observe the same lost write.
+    """
     return frozenset(canonical(one.result) if one.f == "read" else one for one in counterexample.proof.shown)
 
 
 @dataclass
 class _View:
-    """What is explained: the operations of a partition, or their translation to another model."""
+    """The operations to explain: either a partition's own operations, or their translation to another model."""
 
     partition: KeyPartition
     operations: list[HistoryOperation]
@@ -171,11 +182,11 @@ class _View:
         self._originals = {one.index: one for one in (*self.partition.operations, *self.partition.failed)}
 
     def original(self, one: HistoryOperation) -> HistoryOperation:
-        """Return the operation of the partition."""
+        """Return the partition's original operation for an operation that may have been translated."""
         return self._originals[one.index]
 
     def shown(self, counterexample: Counterexample) -> list[HistoryOperation]:
-        """Return the operations to show. A translated operation comes with the evidence for its translation."""
+        """Return the original operations to show in the finding, including any that justify the translation."""
         shown = set(map(self.original, counterexample.proof.shown))
         shown |= set(self.evidence(counterexample))
         return sorted(shown, key=lambda one: one.began)
@@ -225,7 +236,11 @@ def _finding(view: _View, counterexample: Counterexample, budget: Budget) -> Fin
 
 
 def _end(view: _View, counterexample: Counterexample) -> int | None:
-    """Return the time (ns) from which on the violation is proved. Only a later read may show what an append was appended to."""
+    """Return the time, in nanoseconds, at which the violation is proved.
+
+    This can be after the failing operation returns. For example, only a later read may reveal which value an append
+    extended.
+    """
     known = [counterexample.failing_operation, *view.evidence(counterexample)]
     return max((one.return_ns for one in known if one.return_ns is not None), default=None)
 
@@ -251,7 +266,7 @@ def _explain(view: _View, counterexample: Counterexample, budget: Budget) -> Exp
 
 
 def _describe(violation: Violation) -> Explanation:
-    """Return the name of the anomaly, and a sentence about it: a less specific one if the budget is spent."""
+    """Return the name of the anomaly and its explanation. Falls back to a generic explanation if the budget is exhausted."""
     try:
         explanation = explainer_of(violation.model).explain(violation)
     except Stopped:

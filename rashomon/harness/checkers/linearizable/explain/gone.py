@@ -1,6 +1,7 @@
-"""How many acknowledged operations are gone, beside the few of a finding. `docs/verdicts.md` defines it: "What is gone".
+"""Counts all acknowledged operations that the final reads show to be lost, whereas a finding shows only a few.
 
-Takes time linear in the number of operations, up to sorting.
+The section "What is gone" in `docs/verdicts.md` defines when an operation counts as lost. Apart from sorting, counting
+takes time linear in the number of operations.
 """
 
 from __future__ import annotations
@@ -19,21 +20,23 @@ READ_FUNCTIONS = frozenset({"read", "get", "dequeue", "pop"})
 _CHANGES = frozenset({"write", "cas", "put", "delete", "append", "add", "remove", "enqueue", "push"})
 _WRITES = frozenset({"write", "cas", "put"})
 FEWEST_FINAL_READS = 2
-"""A single read may have been stale."""
+"""The number of final reads needed to conclude that a write is lost. A single read could merely be stale."""
 _MOST_KEYS_IN_SENTENCE = 3
 
 
 class Gone(NamedTuple):
-    """What is gone of one key."""
+    """The acknowledged operations on one key that were lost."""
 
     key: str
     number: int
     candidates: list[HistoryOperation]
-    """The operations that are gone. If it isn't known which of several they are, there are more than `number`."""
+    """The operations that may have been lost. There are more than `lost_count` if the history does not identify them
+    exactly.
+    """
 
 
 def keys_with_gone_operations(history: Sequence[Event], model: Model) -> set[str]:
-    """Return the keys of a run of which acknowledged operations are gone, according to the final reads so far."""
+    """Return the keys that have lost acknowledged operations, according to the final reads recorded so far."""
     begin = final_reads_begin(history) if traits_of(model).gone_rule is not None else None
     if begin is None:
         return set()
@@ -44,9 +47,10 @@ def keys_with_gone_operations(history: Sequence[Event], model: Model) -> set[str
 
 
 def find_gone(key: str, operations: Sequence[HistoryOperation], model: Model, final_reads: int) -> Gone | None:
-    """Return which acknowledged operations of a key are gone, or None if none certainly is.
+    """Return the lost acknowledged operations of one key, or None if the history does not prove any loss.
 
-    `operations` are those that are `ok` or `info`. The final reads are those that were called after the position `final_reads`.
+    `operations` contains the key's `ok` and `info` operations. Reads that were called after the position `final_reads`
+    count as final reads.
     """
     path = traits_of(model).gone_rule
     if path is None:
@@ -62,7 +66,7 @@ def find_gone(key: str, operations: Sequence[HistoryOperation], model: Model, fi
 
 
 def describe_gone(gone: Sequence[Gone]) -> str:
-    """Return `at least 824 acknowledged writes are gone (keys x1, x4; acknowledged between 2.1 s and 9.3 s)`."""
+    """Summarize losses: `at least 824 acknowledged writes were lost (keys x1, x4; acknowledged between 2.1 s and 9.3 s)`."""
     statistics = gone_statistics(gone)
     count, first, last = (statistics[name] for name in ("operations", "first_acknowledged", "last_acknowledged"))
     functions = {operation.f for one in gone for operation in one.candidates}
@@ -76,7 +80,7 @@ def describe_gone(gone: Sequence[Gone]) -> str:
 
 
 def gone_statistics(gone: Sequence[Gone]) -> dict[str, Any]:
-    """Return how many operations are gone, in all and by key, and when the first and the last was acknowledged, in seconds."""
+    """Return the number of lost operations, in total and by key, and their first and last acknowledgment times in seconds."""
     times = [operation.return_ns or 0 for one in gone for operation in one.candidates]
     return {
         "operations": sum(one.number for one in gone),
@@ -87,14 +91,16 @@ def gone_statistics(gone: Sequence[Gone]) -> dict[str, Any]:
 
 
 Found = tuple[int, list[HistoryOperation]]
-"""How many operations are gone, and the candidates."""
+"""The number of lost operations, and the operations that may be among them."""
 GoneRule = Callable[[Sequence[HistoryOperation], Sequence[HistoryOperation], Sequence[HistoryOperation], Model], Found]
-"""The rule of a model, in `models/<name>/gone.py`. It takes all operations of a key, the changes among them, the final reads
-and the model."""
+"""A model's function for counting lost operations.
+
+Its arguments are all operations of a key, the operations among them that change state, the final reads, and the model.
+"""
 
 
 def count_missing(changes: Iterable[HistoryOperation], times_found: Callable[[Hashable], int]) -> Found:
-    """Compare how often each value was put in, for certain, with how often it was found."""
+    """Count lost insertions by comparing each value's acknowledged insertions with the number of times it was found."""
     by_value: dict[Hashable, list[HistoryOperation]] = {}
     for change in changes:
         if change.type == "ok":

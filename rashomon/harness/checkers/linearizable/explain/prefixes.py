@@ -1,4 +1,6 @@
-"""A history as it was known at an earlier event, when some of its operations had not returned yet."""
+"""Computes prefixes of a history: the history as it was known at an earlier event, when some operations were still
+pending.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +13,10 @@ from rashomon.harness.history.operations import HistoryOperation, end_of
 
 
 def prefix_until(operations: Sequence[HistoryOperation], end: int, model: Model) -> list[HistoryOperation]:
-    """Return the operations that were called before `end`. Those that returned later have no outcome yet."""
+    """Return the operations called before position `end`. Operations that returned later get an unknown outcome.
+
+    Read-only operations with an unknown outcome are omitted.
+    """
     known = [
         one if end_of(one) < end or one.ended is None else unfinished(one) for one in operations if one.began < end
     ]

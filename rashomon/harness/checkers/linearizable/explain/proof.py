@@ -1,13 +1,13 @@
-"""Proofs: the few operations that show that a history is not linearizable, whatever else happened.
+"""Reduces a violation to a proof: a few operations that are not linearizable regardless of the rest of the history.
 
-Many algorithms name them. Otherwise the core is found (`core`), where possible in a small part of the history that isn't
-linearizable by itself:
+Many algorithms report such operations directly. Otherwise the `core` module finds them. Where possible, it searches
+only a small part of the history that is not linearizable on its own:
 
-- what was done with a few values of a queue, stack, set, log or mailbox (`values`);
-- a part that the `ModelExplainer` chooses, such as the last operations of a register.
+- the operations on a few values of a queue, stack, set, log or mailbox (see `values`), or
+- a part that the `ModelExplainer` selects, such as the last operations on a register.
 
-The writes of the values that the core saw are shown with it: a read of 17 without the write of 17 would look like a value from
-nowhere.
+A proof also shows the writes of the values that its core observed. Without the write of 17, a read of 17 would look
+like a read of a value that was never written.
 """
 
 from __future__ import annotations
@@ -34,20 +34,25 @@ from rashomon.harness.history.operations import HistoryOperation, end_of
 
 @dataclass
 class Proof:
-    """A few operations that can't be explained."""
+    """A small set of operations that shows that a history is not linearizable."""
 
     shown: list[HistoryOperation]
-    """In order of invocation. If nothing was proved in time: the operations concurrent with the failing one."""
+    """The operations to show to the user.
+
+    If no proof was found within the limits, these are the operations that are concurrent with the failing operation.
+    """
     is_minimal: bool
-    """Whether `core` was proved to have no order whatever else happened, and to need each operation for that."""
+    """Whether `core` is known to be contradictory regardless of the rest of the history, and to need all of its
+    operations.
+    """
     core: list[HistoryOperation] = field(default_factory=list)
-    """`shown` without the operations that only wrote what the others saw. Empty if nothing was proved."""
+    """The contradictory operations: `shown` without the writes that were added for context. Empty if nothing was proved."""
     all_writers: list[HistoryOperation] = field(default_factory=list)
-    """`shown` with all compare-and-sets that led to the values seen, if that makes a difference."""
+    """The operations in `shown`, plus the whole chain of compare-and-sets that produced the observed values. May be empty."""
     assumes_owners: bool = False
     """Whether the proof holds only if each process releases only a lock that it acquired itself."""
     possible_states: list[State] = field(default_factory=list)
-    """The model's states that are possible when the last operation returns; empty if they aren't known."""
+    """The possible model states when the last operation of the core returns. Empty if they are unknown."""
 
 
 def prove(
@@ -58,10 +63,11 @@ def prove(
     model: Model,
     budget: Budget,
 ) -> Proof:
-    """Return a small proof that these operations, of which `result` is the verdict, can't be explained.
+    """Return a small proof that `operations` is not linearizable.
 
-    `failing`: the operation whose return shows that. `recorded`: by index, the operations that were weakened after earlier
-    findings, as they were recorded. When the budget is spent, the proof is not minimal.
+    `result` is the result of checking these operations, and `failing` is the operation whose return makes the violation
+    evident. `recorded` maps the index of each operation that was weakened after an earlier finding to its original
+    form. If the budget is exhausted, the returned proof is not minimal.
     """
     explainer = explainer_of(model)
     named = result.proof
@@ -89,12 +95,13 @@ def prove(
         if is_named:
             history = as_recorded(named)
             if has_weakened:
-                # As it was recorded, one may need others: a cas that counted as a write needs the value that it replaced.
+                # In its original form, an operation may depend on others. For example, a cas that was weakened to a
+                # write depends on the write of the value that it replaced.
                 history = with_possible_writers(history, as_recorded(operations), model)
         elif explainer.is_container:
             for part in explainer.parts_to_project(named, operations):
                 values = _few_values(prefix_until(part, end + 1, model), model, budget)
-                if values:  # there are none if the places in a log contradict each other: projections forget them
+                if values:  # empty if only log positions conflict, because a projection drops the positions
                     history = project(as_recorded(part), model, values)
                     break
         candidates = as_recorded(named) if is_named else history
@@ -112,7 +119,7 @@ def prove(
 
 
 def _few_values(operations: Sequence[HistoryOperation], model: Model, budget: Budget) -> set[Hashable]:
-    """Return a few values of a container such that what was done with them can't be explained; none if all can."""
+    """Return a few values of a container whose operations alone are not linearizable, or an empty set if there are none."""
 
     def fails(kept: Sequence[Hashable]) -> bool:
         return not decide(project(operations, model, set(kept)), model, budget).linearizable

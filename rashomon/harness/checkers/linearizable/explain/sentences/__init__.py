@@ -1,8 +1,10 @@
-"""The parts of sentences that all models share. The sentences of a model are in `models/<name>/explain.py`.
+"""Explanations that several models share. Model-specific explanations are in `models/<name>/explain.py`.
 
-There, `explain` tries one explanation after the other, the plainest first. The functions in those files are named after the
-violation that they explain, and return None if it is another one.
+A model's `explain` method tries its explanations in turn, starting with the simplest. Each function there is named
+after the anomaly that it explains, and returns None if the violation is of a different kind.
 
-Several models use `unwritten_value` (a value that nobody wrote), `missing_value` (a value that is lost or read late),
-`failed_operation` (an operation that failed, and took effect all the same) and `any_model` (violations that have no name).
+- `unwritten_value`: an operation observed a value that had not been written.
+- `missing_value`: an operation missed a value, because the value was lost or the read was stale.
+- `failed_operation`: an operation was reported as failed but took effect.
+- `any_model`: the fallback for violations that have no specific name.
 """

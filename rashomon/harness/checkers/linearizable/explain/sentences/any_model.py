@@ -1,4 +1,4 @@
-"""The sentence for a violation of any model: the operations that contradict each other, and the model's own reason."""
+"""The fallback explanation for any model. It lists the contradictory operations and gives the model's reason."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ _MAX_REASONS = 2
 
 
 def explain(violation: Violation) -> Explanation:
-    """List the operations, and why the model refuses the last one."""
+    """List the operations of the proof, and say why the model rejects the last of them."""
     listed = [did_during(one) for one in violation.shown[:_MAX_LISTED]]
     more = len(violation.shown) - len(listed)
     reason = _reason(violation)
@@ -21,10 +21,10 @@ def explain(violation: Violation) -> Explanation:
 
 
 def _reason(violation: Violation) -> str:
-    """Say why the model refuses the last operation, unless there are too many reasons."""
+    """Return the model's reasons for rejecting the last operation, or an empty string if there are none or too many."""
     states = violation.possible_states
     if NEVER_READ in states:
-        return ""  # the model doesn't know this state
+        return ""  # this abstract state cannot be passed to the model
     answers = [violation.model.step(state, violation.last) for state in states]
     reasons = list(dict.fromkeys(answer for answer in answers if isinstance(answer, str)))
     return f" ({'; or '.join(reasons)})" if 0 < len(reasons) <= _MAX_REASONS else ""

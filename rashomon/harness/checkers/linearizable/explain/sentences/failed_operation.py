@@ -1,6 +1,7 @@
-"""Names failed operations in a sentence, if they seem to have been carried out all the same.
+"""Adds failed operations to an explanation if they appear to have taken effect.
 
-An operation that was answered with a failure must never take effect. If it would explain the violation, it probably has.
+An operation that was reported as failed must never take effect. If the violation disappears when we assume that the
+operation did take effect, then it probably did.
 """
 
 from __future__ import annotations
@@ -19,13 +20,15 @@ from rashomon.harness.history.operations import HistoryOperation
 
 _EXPLAINED_ALREADY = ("value from nowhere", "value from the future", "failed write seen")
 _COUNTING = ("no such place", "no such sum", "counter too high")
-"""Anomalies whose sentences count operations. They name the failed ones, even if these would not explain everything."""
+"""Anomalies whose explanations count operations. They mention failed operations even if these do not explain the
+violation.
+"""
 _MAX_TRIED = 8
 _MAX_NAMED = 3
 
 
 def add_failed_operations(violation: Violation, explanation: Explanation) -> Explanation:
-    """Name the failed operations that would explain the violation, if there are any."""
+    """Extend an explanation with the failed operations that would explain the violation if they had taken effect."""
     failed = _related(violation, explanation.anomaly in _COUNTING)
     if not failed or explanation.anomaly in _EXPLAINED_ALREADY:
         return explanation
@@ -44,7 +47,10 @@ def add_failed_operations(violation: Violation, explanation: Explanation) -> Exp
 
 
 def _related(violation: Violation, are_counted: bool) -> list[HistoryOperation]:
-    """Return the failed writes that were called in time: of any value if operations are counted, else of values in the core."""
+    """Return the failed writes that were called before the last operation of the core returned.
+
+    Unless `are_counted` is true, only writes of values that occur in the core are considered.
+    """
     explainer = explainer_of(violation.model)
     end = violation.last.ended or 0
     failed = [
@@ -55,9 +61,10 @@ def _related(violation: Violation, are_counted: bool) -> list[HistoryOperation]:
 
 
 def find_explaining(violation: Violation, operations: Sequence[HistoryOperation]) -> list[HistoryOperation]:
-    """Return the fewest of these that explain the violation if they took effect once more than they should have.
+    """Return a smallest set of the given operations whose taking effect one extra time would explain the violation.
 
-    Returns none if that can't be told.
+    Only single operations and the whole set are tried. Returns an empty list if neither works, or if the test is
+    inconclusive.
     """
     if len(operations) > _MAX_TRIED or _is_violation_with(violation, []) is not True:
         return []
@@ -68,7 +75,7 @@ def find_explaining(violation: Violation, operations: Sequence[HistoryOperation]
 
 
 def _is_violation_with(violation: Violation, failed: Sequence[HistoryOperation]) -> bool | None:
-    """Whether the core is still a contradiction if these may have taken effect; None if that can't be told."""
+    """Return whether the core stays contradictory if the `failed` operations may have taken effect, or None if undecided."""
     possible = [replace(one, type="info", result=None, return_ns=None, ended=None) for one in failed]
     history = sorted([*violation.known, *possible], key=lambda one: one.began)
     return is_contradiction(violation.core, history, violation.model, violation.budget)

@@ -1,14 +1,14 @@
-"""The name for a value that an operation did not find: it is lost, or the operation was late.
+"""Decides whether an operation missed a value because the value was lost, or because the read was stale.
 
-A value is LOST if nobody can find it any more, as far as the history tells:
+A value counts as lost if the history shows that it can no longer be found:
 
     add 5     |==|
     read            |==| without 5
     read                   |==| with 5          the first read was stale
                        or: |==| without 5       5 is lost
 
-A single operation may always have been late, unless it found something newer. So may all operations while faults last: if a
-run has final reads, a value is lost only if these miss it.
+A single operation that misses the value may just be stale, unless it found a newer value. While faults are active, all
+operations may be stale. So if a run has final reads, a value counts as lost only if the final reads miss it.
 """
 
 from __future__ import annotations
@@ -31,11 +31,13 @@ def lost_or_stale(
     found_newer: bool,
     final_reads: int | None,
 ) -> Anomaly:
-    """Return `lost`, or "stale read". `early` shows that the value was there, and `late` did not find it.
+    """Return the anomaly name `lost` if a value was lost, and "stale read" otherwise.
 
-    `finds` says whether an operation found the value. It also returns True if the operation may have taken the value away, and
-    None if its result doesn't tell. `found_newer`: whether `late` found something that was written after `early` had returned.
-    `final_reads`: see `Violation`.
+    The operation `early` shows that the value existed, and the operation `late` did not find it.
+
+    `finds` returns whether an operation found the value or may have removed it, or None if its result does not say.
+    `found_newer` is true if `late` found a value that was written after `early` returned. `final_reads` is the position
+    in the history where the final reads begin, if there are any.
     """
     since = late.began if final_reads is None else min(late.began, final_reads)
     others = [(one, finds(one)) for one in history if one is not late and end_of(one) > since]
@@ -46,9 +48,11 @@ def lost_or_stale(
 
 
 def are_enough(misses: Sequence[HistoryOperation], final_reads: float | None) -> bool:
-    """Whether operations that missed a value show that it is lost, if nobody found it later.
+    """Return whether the operations that missed a value are enough to show that it is lost, given that none found it
+    later.
 
-    At least two final reads do. Without final reads any two do of which one was called after the other had returned.
+    If the run has final reads, at least two final reads must miss the value. Otherwise, any two non-overlapping
+    operations are enough.
     """
     if final_reads is not None:
         return len({one.began for one in misses if one.began > final_reads}) >= FEWEST_FINAL_READS
@@ -58,9 +62,9 @@ def are_enough(misses: Sequence[HistoryOperation], final_reads: float | None) ->
 def has_newer_value(
     history: Sequence[HistoryOperation], early: HistoryOperation, read: HistoryOperation, write: str
 ) -> bool:
-    """Whether a read of the whole container returned a value that was written only after `early` had returned.
+    """Return whether a read of the whole container returned a value that was first written after `early` returned.
 
-    `write` is the function that writes values.
+    `write` is the name of the operation that writes values.
     """
     older = {canonical(one.value) for one in history if one.f == write and not precedes(early, one)}
     newer = {canonical(one.value) for one in history if one.f == write and precedes(early, one)} - older

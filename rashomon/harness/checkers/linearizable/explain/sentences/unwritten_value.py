@@ -1,4 +1,6 @@
-"""Sentences for a value that was seen, though nobody had written it: from nowhere, from the future, or by a failed write."""
+"""Explains a value that an operation observed before it was written: never written, written later, or written by a
+failed call.
+"""
 
 from __future__ import annotations
 
@@ -26,9 +28,11 @@ _PAST = {
 def explain_unwritten_value(
     violation: Violation, observer: HistoryOperation, value: object, write: str, seen: str
 ) -> Explanation | None:
-    """Explain a value that `observer` saw before anybody wrote it. Returns None if somebody may have written it in time.
+    """Explain a value that `observer` saw before any client wrote it. Returns None if a client may have written it in
+    time.
 
-    `write` is the function that writes values, `seen` the beginning of the sentence: `p2 read 5 by 3.000 s`.
+    `write` is the name of the operation that writes values. `seen` is a clause that describes the observation, without
+    a final period, such as `p2 read 5 by 3.000 s`.
     """
     name = canonical(value)
     writes = [
@@ -62,9 +66,11 @@ def explain_unwritten_value(
 def explain_other_type(
     observer: HistoryOperation, value: object, writes: Iterable[tuple[HistoryOperation, object]], sentence: str
 ) -> Explanation | None:
-    """Extend the sentence about an unwritten value if it was written with another type, such as `58` for `"58"`.
+    """Add lines to the explanation of an unwritten value if the value was written with another type, such as `58` for
+    `"58"`.
 
-    `writes` has each write with its value. Returns None if no such write was called before `observer` returned.
+    `writes` contains each write with the value that it wrote. Returns None if no such write was called before
+    `observer` returned.
     """
     text = _as_text(value)
     for write, written in writes:
@@ -79,16 +85,17 @@ def explain_other_type(
 
 
 def _as_text(value: object) -> str:
-    """Return a value as a client would print it, without the blanks and capitals that differ between languages."""
+    """Format a value as a client might print it, in lowercase and without whitespace, since these vary between languages."""
     return "".join((value if isinstance(value, str) else json.dumps(value)).lower().split())
 
 
 def explain_unwritten_element(
     violation: Violation, reads: Sequence[HistoryOperation], write: str
 ) -> Explanation | None:
-    """Explain a value that a read of the whole container returned before anybody wrote it. Returns None if there is none.
+    """Explain a value that a read of the whole container returned before any client wrote it. Returns None if there is
+    none.
 
-    Prefers a value that somebody wrote later, or tried to write.
+    Prefers a value that a client wrote later or tried to write.
     """
     explanations = list(islice(_unwritten_elements(violation, reads, write), _MAX_TRIED))
     return next((one for one in explanations if one.also_named), explanations[0] if explanations else None)

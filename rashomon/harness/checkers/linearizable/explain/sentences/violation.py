@@ -1,4 +1,4 @@
-"""`Violation`: what a sentence is made from. `Explanation`: the sentence, with the name of the anomaly."""
+"""Defines `Violation`, the input for explaining a violation, and `Explanation`, the result."""
 
 from __future__ import annotations
 
@@ -14,28 +14,28 @@ from rashomon.harness.history.operations import HistoryOperation
 
 @dataclass
 class Violation:
-    """A few operations of one key that contradict each other, and all else that is known of the key."""
+    """A few contradictory operations on one key, together with the rest of that key's history."""
 
     core: list[HistoryOperation]
-    """The operations that contradict each other, whatever else happened. In order of invocation."""
+    """The operations that contradict each other regardless of the rest of the history, in order of invocation."""
     shown: list[HistoryOperation]
-    """The core, and the operations that wrote the values that it saw."""
+    """The operations to show: the core, plus the writes of the values that the core observed."""
     history: Sequence[HistoryOperation]
-    """All operations of the key, also later ones."""
+    """All operations on the key that did not fail, including operations after the violation."""
     failed: Sequence[HistoryOperation]
-    """The operations of the key that were answered with a failure: they must never take effect."""
+    """The operations on the key that were reported as failed. They must never take effect."""
     model: Model
     budget: Budget
     final_reads: int | None = None
-    """The position in the history of a run after which only final reads were called; None if there were none."""
+    """The position in the history where the final reads begin, or None if the run had no final reads."""
     possible_states: Sequence[State] = ()
-    """The states that are possible when the last operation returns, before it takes effect. Empty if not known."""
+    """The possible model states just before the core's last operation takes effect. Empty if they are unknown."""
     assumes_owners: bool = False
     """Whether the core is a contradiction only if each process releases only a lock that it acquired itself."""
 
     def __post_init__(self) -> None:
         self.last = max(self.core, key=lambda one: one.ended or 0)
-        """The operation of the core that returned last. Until then, the history could be explained."""
+        """The operation of the core that returned last. The violation became evident when it returned."""
 
     @property
     def others(self) -> list[HistoryOperation]:
@@ -44,27 +44,29 @@ class Violation:
 
     @property
     def known(self) -> list[HistoryOperation]:
-        """All operations that had begun when the last one returned. Later ones can't explain anything."""
+        """The operations that were called before the core's last operation returned. Later operations cannot affect the
+        core.
+        """
         return [one for one in self.history if one.began < (self.last.ended or 0)]
 
 
 @dataclass(frozen=True)
 class Explanation:
-    """The name of an anomaly, and a sentence about it."""
+    """The name of an anomaly and the text that explains it, in the format of `Finding.sentence`."""
 
     anomaly: Anomaly
     sentence: str
     also_named: tuple[HistoryOperation, ...] = field(default=())
-    """Operations outside of the core that the sentence names, and that are shown too."""
+    """Operations outside the core that the text mentions. The finding shows them too."""
     suggests_initial_value: bool = False
-    """Whether the sentence suggests the option `--initial`."""
+    """Whether the text suggests the option `--initial`."""
 
 
 def did_by(one: HistoryOperation) -> str:
-    """`p2 added 5 (n1) by 2.000 s`."""
+    """Format an operation with its return time: `p2 added 5 (n1) by 2.000 s`."""
     return f"{did(one)} by {returned(one)}"
 
 
 def did_during(one: HistoryOperation) -> str:
-    """`p2 added 5 (n1) (1.000 s to 2.000 s)`."""
+    """Format an operation with its call and return times: `p2 added 5 (n1) (1.000 s to 2.000 s)`."""
     return f"{did(one)} ({span(one)})"
