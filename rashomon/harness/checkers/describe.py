@@ -113,7 +113,9 @@ def doubt_failures(failed: Sequence[HistoryOperation]) -> str:
 
     The hint quotes the errors of the `failed` operations, if they have any.
     """
-    errors = [show(error, _MAX_ERROR_LENGTH) for error in dict.fromkeys(one.error for one in failed) if error]
+    errors = [
+        show(error, _MAX_ERROR_LENGTH) for error in dict.fromkeys(operation.error for operation in failed) if error
+    ]
     if not errors:
         return "the history says that nothing happened then (fail): is that certain?"
     others = [f"{len(errors) - _MAX_ERRORS} other errors"] if len(errors) > _MAX_ERRORS else []
@@ -145,10 +147,10 @@ def round_times(sentence: str, are_compared: bool = True) -> str:
     def show(time: int, digits: int) -> str:
         return f"{time / 1e9:.3f}" if digits == 3 else f"{Decimal(time).scaleb(-9):.{digits}f}"
 
-    def replace(found: re.Match[str]) -> str:
-        time = int(found[1])
-        alike = [one for one in times if show(one, 3) == show(time, 3)] if are_compared else [time]
-        digits = next(digits for digits in range(3, 10) if len({show(one, digits) for one in alike}) == len(alike))
+    def replace(match: re.Match[str]) -> str:
+        time = int(match[1])
+        alike = [other for other in times if show(other, 3) == show(time, 3)] if are_compared else [time]
+        digits = next(digits for digits in range(3, 10) if len({show(other, digits) for other in alike}) == len(alike))
         return show(time, digits)
 
     return _TIME.sub(replace, sentence)

@@ -17,9 +17,9 @@ from rashomon.harness.history.formats.jepsen import RETURNING, is_transaction
 from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.history.values import show, show_steps, visible
 
-_WIDEST_AXIS = 48
-_WIDEST_STEP = 6
-_WIDEST_LABEL = 36
+_MAX_AXIS_WIDTH = 48
+_MAX_STEP_WIDTH = 6
+_MAX_LABEL_WIDTH = 36
 
 
 def first_line(sentence: str) -> str:
@@ -34,29 +34,29 @@ def draw_bars(operations: Sequence[Mapping[str, Any]]) -> list[str]:
     """
     times = {operation["call"] for operation in operations} | {operation["return"] for operation in operations}
     ordered = sorted(times - {None})
-    step = max(1, min(_WIDEST_STEP, _WIDEST_AXIS // max(1, len(ordered))))
+    step = max(1, min(_MAX_STEP_WIDTH, _MAX_AXIS_WIDTH // max(1, len(ordered))))
     # An operation that returns at the time of its call still has two ends.
-    column = {time: number * step for number, time in enumerate(ordered)}
+    column_by_time = {time: index * step for index, time in enumerate(ordered)}
     end = len(ordered) * step + 1
     labels = [_label(operation) for operation in operations]
     width = max(map(len, labels), default=0)
     return [
-        f"{label:<{width}}  {_bar(operation, column, end):<{end + 1}}  {time_span(operation)}"
+        f"{label:<{width}}  {_bar(operation, column_by_time, end):<{end + 1}}  {time_span(operation)}"
         for label, operation in zip(labels, operations, strict=True)
     ]
 
 
-def _bar(operation: Mapping[str, Any], column: Mapping[int, int], end: int) -> str:
-    begin = column[operation["call"]]
+def _bar(operation: Mapping[str, Any], column_by_time: Mapping[int, int], end: int) -> str:
+    begin = column_by_time[operation["call"]]
     if operation["return"] is None:
         return f"{' ' * begin}|{'-' * (end - begin)}"
-    return f"{' ' * begin}|{'-' * (column[operation['return']] - begin - 1)}|"
+    return f"{' ' * begin}|{'-' * (column_by_time[operation['return']] - begin - 1)}|"
 
 
 def _label(operation: Mapping[str, Any]) -> str:
     process = operation["process"]
     text = visible(f"{f'p{process}' if isinstance(process, int) else process} {describe_operation(operation)}")
-    return text if len(text) <= _WIDEST_LABEL else f"{text[: _WIDEST_LABEL - 3]}..."
+    return text if len(text) <= _MAX_LABEL_WIDTH else f"{text[: _MAX_LABEL_WIDTH - 3]}..."
 
 
 def describe_operation(operation: Mapping[str, Any]) -> str:

@@ -67,7 +67,7 @@ class Finding:
         object.__setattr__(self, "sentence", round_times(self.sentence))
 
 
-_MOST_PLAIN_CHARACTERS = 12
+_MAX_SIMPLE_VALUE_LENGTH = 12
 
 
 def sort_findings(findings: Iterable[Finding]) -> list[Finding]:
@@ -77,19 +77,21 @@ def sort_findings(findings: Iterable[Finding]) -> list[Finding]:
     first, and earlier violations first.
     """
 
-    def place(finding: Finding) -> tuple[bool, bool, bool, int, int]:
-        values = [one[name] for one in finding.operations for name in ("value", "result")]
-        is_odd = not all(map(_is_plain, values))
+    def sort_key(finding: Finding) -> tuple[bool, bool, bool, int, int]:
+        values = [operation[name] for operation in finding.operations for name in ("value", "result")]
+        has_complex_values = not all(map(_is_simple_value, values))
         is_lost = finding.anomaly.startswith("lost")
-        return not is_lost, not finding.minimal, is_odd, len(finding.operations), finding.prefix_end or 0
+        return not is_lost, not finding.minimal, has_complex_values, len(finding.operations), finding.prefix_end or 0
 
-    return sorted(findings, key=place)
+    return sorted(findings, key=sort_key)
 
 
-def _is_plain(value: Any) -> bool:
+def _is_simple_value(value: Any) -> bool:
     """Return whether a value is easy to read: a short scalar, or a flat list of short scalars."""
     parts = value if isinstance(value, list | tuple) else [value]
-    return not any(isinstance(part, list | tuple | dict) or len(show(part)) > _MOST_PLAIN_CHARACTERS for part in parts)
+    return not any(
+        isinstance(part, list | tuple | dict) or len(show(part)) > _MAX_SIMPLE_VALUE_LENGTH for part in parts
+    )
 
 
 @dataclass(frozen=True)

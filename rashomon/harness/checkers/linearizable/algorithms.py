@@ -61,8 +61,8 @@ class ModelAlgorithms(Generic[ModelType]):
         self, operations: Sequence[HistoryOperation], budget: Budget, progress: SearchProgress
     ) -> PartitionResult:
         """Decide a history that `decide_fast` left undecided. A subclass may split it into smaller parts first."""
-        found = self.search(operations, budget, progress)
-        return PartitionResult(found.linearizable, "search", found.proof, found.failing_operation)
+        result = self.search(operations, budget, progress)
+        return PartitionResult(result.linearizable, "search", result.proof, result.failing_operation)
 
     def independent_parts(self, operations: Sequence[HistoryOperation]) -> Sequence[Sequence[HistoryOperation]]:
         """Split the operations into parts that don't affect each other, so that each can be linearized separately."""

@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 _MIN_MB_TO_EXPLAIN = 16  # memory reserved for findings, even if the verdicts used up the limit
 _MAX_KEYS_IN_SENTENCE = 5
 _MAX_UNDECIDED_IN_STATISTICS = 20
-_MAX_OPEN_IN_SENTENCE = 3
+_MAX_PENDING_IN_SENTENCE = 3
 
 
 class Linearizable(Checker):
@@ -61,14 +61,14 @@ class Linearizable(Checker):
             return self._unknown("there is no model to check against: name one in the options of the check")
         limits, parts = options.limits, []
         budget = Budget(limits)
-        seconds_judged = 0.0
+        seconds_used = 0.0
         try:
             for record in pair_events_in_parts(history, options.model.partition, most_operations(limits)):
                 if (rejection := self._rejection(record, options.model)) is not None:
                     return rejection
                 began = time.monotonic()
-                parts.append(self._judge(record, options.model, budget.remaining(seconds_judged), history))
-                seconds_judged += time.monotonic() - began
+                parts.append(self._judge(record, options.model, budget.remaining(seconds_used), history))
+                seconds_used += time.monotonic() - began
                 del record  # otherwise it would stay in memory while the next part is read
         except BadHistory as error:
             return self._unknown(f"the history is malformed: {error}")
@@ -105,8 +105,8 @@ class Linearizable(Checker):
             since = final_reads_begin(history)
             part.findings = explain_violations(violated, model, limits, budget.seconds_left, since)
             if since is not None and not were_cut_short(history, since):
-                found = (find_gone(partition.key, partition.operations, model, since) for partition in violated)
-                part.gone = [one for one in found if one is not None]
+                losses = (find_gone(partition.key, partition.operations, model, since) for partition in violated)
+                part.gone = [loss for loss in losses if loss is not None]
         elif self.linearization and not violated and not undecided:
             from rashomon.harness.checkers.linearizable.linearization import linearize_partitions  # slow to import
 
@@ -124,7 +124,7 @@ class Linearizable(Checker):
             findings = sort_findings(finding for part in parts for finding in part.findings)
             sentence = _violation_sentence(statistics["violating_keys"], undecided)
             gone = ""
-            if lost := [one for part in parts for one in part.gone]:
+            if lost := [loss for part in parts for loss in part.gone]:
                 from rashomon.harness.checkers.linearizable.explain.gone import describe_gone, gone_statistics
 
                 gone, statistics["gone"] = describe_gone(lost), gone_statistics(lost)
@@ -171,7 +171,7 @@ def _join_statistics(parts: Sequence[dict[str, Any]]) -> dict[str, Any]:
     joined = dict(parts[0])
     for part in parts[1:]:
         joined["most_open_at_once"], joined["most_open_key"] = max(
-            (one["most_open_at_once"], one["most_open_key"] or "") for one in (joined, part)
+            (statistics["most_open_at_once"], statistics["most_open_key"] or "") for statistics in (joined, part)
         )
         for name, value in part.items():
             if name == "algorithms":
@@ -230,13 +230,13 @@ def _undecided_reason(undecided: Sequence[KeyPartition], model: Model) -> tuple[
     progress, stopped = partition.progress, partition.stopped
     assert stopped is not None
     name = f"key {partition.key}" if partition.key or len(undecided) > 1 else "the history"
-    remedies = [stopped.remedy]
+    hints = [stopped.remedy]
     if progress.explored > 0 and stopped.limit in ("time", "memory"):
         has_many_crashed = 2 * progress.crashed_now > progress.open_now
-        remedies.insert(0, "rotate keys sooner" if has_many_crashed else "use fewer processes per key")
+        hints.insert(0, "rotate keys sooner" if has_many_crashed else "use fewer processes per key")
         if traits_of(model).is_faster_with_unique_values:
-            remedies.insert(0, "write every value once")
-    return name, f"{stopped.sentence}{_search_position(partition)}; {_join(remedies, 'or')}"
+            hints.insert(0, "write every value once")
+    return name, f"{stopped.sentence}{_search_position(partition)}; {_join(hints, 'or')}"
 
 
 def _search_position(partition: KeyPartition) -> str:
@@ -244,18 +244,20 @@ def _search_position(partition: KeyPartition) -> str:
     current = partition.progress.current_operation
     if current is None:
         return "" if partition.was_started else " before its turn came"
-    is_open = [one for one in partition.operations if one.began < end_of(current) <= end_of(one)]
-    stopped_at = next(one for one in is_open if one.index == current.index)
-    completed = [one for one in is_open if one.ended is not None and one is not stopped_at]
-    crashed = [one for one in is_open if one.ended is None]
-    named = list(map(what, completed[:_MAX_OPEN_IN_SENTENCE]))
-    if len(completed) > len(named):
-        named.append(f"{len(completed) - len(named):,} more")
+    pending = [
+        operation for operation in partition.operations if operation.began < end_of(current) <= end_of(operation)
+    ]
+    stopped_at = next(operation for operation in pending if operation.index == current.index)
+    completed = [operation for operation in pending if operation.ended is not None and operation is not stopped_at]
+    crashed = [operation for operation in pending if operation.ended is None]
+    listed = list(map(what, completed[:_MAX_PENDING_IN_SENTENCE]))
+    if len(completed) > len(listed):
+        listed.append(f"{len(completed) - len(listed):,} more")
     if crashed:
         first = f"{what(crashed[0])} at {called(crashed[0])}"
         count = "one operation" if len(crashed) == 1 else f"{len(crashed):,} operations"
-        named.append(f"{count} of unknown outcome ({'since' if len(crashed) > 1 else 'it is'} {first})")
-    others = f", while {_join(named, 'and')} {'was' if len(is_open) == 2 else 'were'} open" if named else ""
+        listed.append(f"{count} of unknown outcome ({'since' if len(crashed) > 1 else 'it is'} {first})")
+    others = f", while {_join(listed, 'and')} {'was' if len(pending) == 2 else 'were'} open" if listed else ""
     return f" at {what(stopped_at)} ({span(stopped_at)}){others}"
 
 
@@ -285,7 +287,7 @@ def _search_window(partition: KeyPartition, current: HistoryOperation) -> tuple[
 def _statistics(partitions: Sequence[KeyPartition], record: PairedOperations) -> dict[str, Any]:
     algorithms = Counter(partition.result.algorithm for partition in partitions if partition.result is not None)
     concurrency = [(max_concurrency(partition.operations), partition.key) for partition in partitions]
-    most_open, most_open_key = max(concurrency, default=(0, None))
+    max_pending, max_pending_key = max(concurrency, default=(0, None))
     undecided = [partition for partition in partitions if partition.result is None]
     types = Counter(map(attrgetter("type"), record.operations))
     return {
@@ -298,8 +300,8 @@ def _statistics(partitions: Sequence[KeyPartition], record: PairedOperations) ->
         "undecided_keys": [partition.key for partition in undecided],
         "undecided": [_undecided_statistics(partition) for partition in undecided[:_MAX_UNDECIDED_IN_STATISTICS]],
         "violating_keys": [partition.key for partition in partitions if partition.is_violated],
-        "most_open_at_once": most_open,
-        "most_open_key": most_open_key,
+        "most_open_at_once": max_pending,
+        "most_open_key": max_pending_key,
         "configurations": sum(partition.progress.explored for partition in partitions),
     }
 

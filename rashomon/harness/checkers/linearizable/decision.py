@@ -92,11 +92,11 @@ def merge_orders(orders: Sequence[Sequence[HistoryOperation]]) -> list[HistoryOp
     """
     if len(orders) == 1:
         return list(orders[0])
-    moments: list[tuple[int, int, HistoryOperation]] = []
-    for number, order in enumerate(orders):
-        moment = -1
+    points: list[tuple[int, int, HistoryOperation]] = []
+    for order_index, order in enumerate(orders):
+        point = -1
         for operation in order:
-            moment = max(moment, operation.began)
-            moments.append((moment, number, operation))
-    moments.sort(key=lambda entry: entry[:2])  # the sort is stable, so ties within one order keep their sequence
-    return [operation for _, _, operation in moments]
+            point = max(point, operation.began)
+            points.append((point, order_index, operation))
+    points.sort(key=lambda entry: entry[:2])  # the sort is stable, so ties within one order keep their sequence
+    return [operation for _, _, operation in points]

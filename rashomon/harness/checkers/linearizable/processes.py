@@ -287,7 +287,7 @@ def _limit_memory(memory_mb: int) -> None:
         held_kb = int(next(line for line in lines if line.startswith("VmData:")).split()[1])
         import resource  # not on Windows, which has no /proc either
 
-        _, most = resource.getrlimit(resource.RLIMIT_DATA)
+        _, hard_limit = resource.getrlimit(resource.RLIMIT_DATA)
         wanted = held_kb * 1024 + int((memory_mb * _EXTRA_MEMORY_FACTOR + _EXTRA_MEMORY_MB) * 2**20)
-        if most == resource.RLIM_INFINITY or wanted < most:
-            resource.setrlimit(resource.RLIMIT_DATA, (wanted, most))
+        if hard_limit == resource.RLIM_INFINITY or wanted < hard_limit:
+            resource.setrlimit(resource.RLIMIT_DATA, (wanted, hard_limit))

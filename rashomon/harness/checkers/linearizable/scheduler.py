@@ -75,13 +75,13 @@ def max_concurrency(operations: Sequence[HistoryOperation]) -> int:
     """Return the maximum number of operations pending at once. An operation with an unknown outcome stays pending forever."""
     ends: list[float] = sorted(operation.ended for operation in operations if operation.ended is not None)
     ends.append(NEVER)
-    returned = most = 0
+    returned = maximum = 0
     for called, operation in enumerate(operations, 1):
         while ends[returned] < operation.began:
             returned += 1
-        if called - returned > most:
-            most = called - returned
-    return most
+        if called - returned > maximum:
+            maximum = called - returned
+    return maximum
 
 
 class ProgressReporter:
@@ -146,7 +146,10 @@ def decide_partitions(
             if partition.result is None:
                 partition.stopped = stopped.with_traceback(None)
         return
-    waiting = sorted((one for one in partitions if one.result is None), key=lambda one: len(one.operations))
+    waiting = sorted(
+        (partition for partition in partitions if partition.result is None),
+        key=lambda partition: len(partition.operations),
+    )
     if not waiting:
         return
     jobs = budget.limits.jobs or available_processors()
@@ -197,10 +200,12 @@ def _search_briefly(
 
 def _search_here(partitions: Sequence[KeyPartition], model: Model, budget: Budget, reporter: ProgressReporter) -> None:
     while partitions:
-        for number, partition in enumerate(partitions):
-            budget.limit_seconds(max(0.0, budget.seconds_left / (len(partitions) - number)))
+        for index, partition in enumerate(partitions):
+            budget.limit_seconds(max(0.0, budget.seconds_left / (len(partitions) - index)))
             _search(partition, model, budget, reporter)
-        out_of_time = [one for one in partitions if one.stopped is not None and one.stopped.limit == "time"]
+        out_of_time = [
+            partition for partition in partitions if partition.stopped is not None and partition.stopped.limit == "time"
+        ]
         # The last partition had all the remaining time, so retry only if some of it is left.
         partitions = out_of_time if budget.seconds_left > 0 else []
         for partition in partitions:
@@ -231,13 +236,15 @@ def _search_in_processes(
     out_of_memory: list[KeyPartition] = []
     with ProcessPool(jobs) as pool:
         while partitions:
-            partition_of = {Job(_decide_in_process, (one.operations, unguarded)): one for one in partitions}
-            for job, partition in partition_of.items():
+            partition_by_job = {
+                Job(_decide_in_process, (partition.operations, unguarded)): partition for partition in partitions
+            }
+            for job, partition in partition_by_job.items():
                 partition.progress = job.progress
                 reporter.started(partition)
             try:
-                for job in pool.run(list(partition_of), limits, deadline, budget.check):
-                    partition = partition_of[job]
+                for job in pool.run(list(partition_by_job), limits, deadline, budget.check):
+                    partition = partition_by_job[job]
                     partition.progress, partition.stopped = job.progress, job.stopped
                     if job.value is not None:
                         partition.result = _with_own_operations(job.value, partition.operations)
@@ -249,10 +256,16 @@ def _search_in_processes(
                 return
             if time.monotonic() >= deadline:
                 return
-            out_of_time = [one for one in partitions if one.stopped is not None and one.stopped.limit == "time"]
+            out_of_time = [
+                partition
+                for partition in partitions
+                if partition.stopped is not None and partition.stopped.limit == "time"
+            ]
             if min(jobs, len(partitions)) > 1:  # otherwise the key already had the whole memory limit
                 out_of_memory += [
-                    one for one in partitions if one.stopped is not None and one.stopped.limit == "memory"
+                    partition
+                    for partition in partitions
+                    if partition.stopped is not None and partition.stopped.limit == "memory"
                 ]
             partitions = out_of_time
             if not out_of_time:

@@ -30,7 +30,7 @@ from rashomon.harness.history.operations import HistoryOperation
 
 _MAX_SHORT = 200
 """A history with at most this many operations is searched as a whole. Longer histories are searched in parts."""
-_MAX_PART = 200
+_MAX_PART_OPERATIONS = 200
 """The maximum size of a part that is searched for the first violation. A tenth of the history is allowed if that is more."""
 
 
@@ -53,13 +53,13 @@ def find_counterexamples(
     The search stops when the budget is exhausted, but always yields at least one counterexample.
     """
     search = _ViolationSearch(operations, model, budget)
-    found = False
+    has_yielded = False
     try:
         for counterexample in search.find(result):
             yield counterexample
-            found = True
+            has_yielded = True
     except Stopped:
-        if not found:
+        if not has_yielded:
             yield _unproved_counterexample(operations, result)
 
 
@@ -70,7 +70,7 @@ class _ViolationSearch:
         self.operations = operations
         self.model = model
         self.budget = budget
-        self.end = max(max(one.began, return_of(one)) for one in operations)
+        self.end = max(max(operation.began, return_of(operation)) for operation in operations)
         self.weakened: dict[int, HistoryOperation | None] = {}
         """The weakened replacement of each failing operation found so far, by operation index. None means that it was
         removed.
@@ -106,8 +106,8 @@ class _ViolationSearch:
 
     def _rest(self, operations: Sequence[HistoryOperation]) -> list[HistoryOperation]:
         """Return the operations with each weakened operation replaced or removed, and without the values in `unwritten`."""
-        rest = [self.weakened.get(one.index, one) for one in operations]
-        kept = [one for one in rest if one is not None]
+        rest = [self.weakened.get(operation.index, operation) for operation in operations]
+        kept = [operation for operation in rest if operation is not None]
         return _without_values(kept, self.unwritten, self.model) if self.unwritten else kept
 
     def _part(self, result: PartitionResult) -> tuple[Sequence[HistoryOperation], PartitionResult]:
@@ -119,10 +119,10 @@ class _ViolationSearch:
         if not result.proof or len(operations) <= _MAX_SHORT:
             return operations, result
         part = explainer_of(self.model).operations_around(result.proof, operations)
-        if part is None or len(part) > max(_MAX_PART, len(operations) // 10):
+        if part is None or len(part) > max(_MAX_PART_OPERATIONS, len(operations) // 10):
             return operations, result
-        found = self._decide(part)
-        return (operations, result) if found.linearizable else (part, found)
+        part_result = self._decide(part)
+        return (operations, result) if part_result.linearizable else (part, part_result)
 
     def _counterexample(
         self, part: Sequence[HistoryOperation], result: PartitionResult, explained: int
@@ -133,7 +133,7 @@ class _ViolationSearch:
         Returns None if the violation has already been reported. In that case its failing operation is weakened further.
         """
         failing = result.failing_operation
-        if failing is None and (not result.proof or len(part) <= max(_MAX_PART, len(self.operations) // 10)):
+        if failing is None and (not result.proof or len(part) <= max(_MAX_PART_OPERATIONS, len(self.operations) // 10)):
             part, result, failing = self._first_violation(part, result, explained)
         failing = failing or max(result.proof, key=return_of)
         proof = None
@@ -163,7 +163,7 @@ class _ViolationSearch:
         One wrong result often contradicts many operations. The earliest contradiction usually gives the clearest
         explanation.
         """
-        ends = sorted(one.ended for one in part if one.ended is not None)
+        ends = sorted(operation.ended for operation in part if operation.ended is not None)
         good, bad = bisect_left(ends, explained + 1) - 1, len(ends) - 1
         whole, look_right_before, attempt = part, True, result
         while True:
@@ -178,24 +178,24 @@ class _ViolationSearch:
             else:
                 probe = bad - 1 if look_right_before else (good + bad) // 2
                 look_right_before = not look_right_before
-            beginning = prefix_until(whole, ends[probe] + 1, self.model)
-            attempt = self._decide(beginning)
+            prefix = prefix_until(whole, ends[probe] + 1, self.model)
+            attempt = self._decide(prefix)
             if attempt.linearizable:
                 good = probe
             else:
-                part, result, bad = beginning, attempt, probe
-        failing = next(one for one in whole if one.ended == ends[bad])
+                part, result, bad = prefix, attempt, probe
+        failing = next(operation for operation in whole if operation.ended == ends[bad])
         if part is not whole and len(result.proof) > 2:
             # Results that were returned later often make the proof smaller.
-            known = [one for one in whole if one.began < ends[bad]]
+            known = [operation for operation in whole if operation.began < ends[bad]]
             later = self._decide(known)
             if len(later.proof) < len(result.proof) and failing in later.proof:
                 return known, later, failing
         return part, result, failing
 
     def _originals(self, changed: Sequence[HistoryOperation]) -> list[HistoryOperation]:
-        indexes = {one.index for one in changed}
-        return [one for one in self.operations if one.index in indexes]
+        indexes = {operation.index for operation in changed}
+        return [operation for operation in self.operations if operation.index in indexes]
 
     def _weaken(self, failing: HistoryOperation) -> None:
         model, explainer = self.model, explainer_of(self.model)

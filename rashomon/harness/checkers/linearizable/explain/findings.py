@@ -31,7 +31,7 @@ from rashomon.harness.history.values import canonical
 _CHECKER = "linearizable"
 _MAX_FINDINGS = 20
 """The maximum number of findings for a history. Every non-linearizable key still gets one finding, even beyond this limit."""
-_MAX_FINDINGS_OF_A_KEY = 5
+_MAX_FINDINGS_PER_KEY = 5
 _MAX_UNPROVED_OPERATIONS = 12
 """The maximum number of operations shown in a finding whose proof could not be minimized."""
 MOST_EXTRA_SECONDS = 5.0
@@ -129,17 +129,17 @@ def _explain_here(
     final_reads: int | None = None,
 ) -> list[Finding]:
     deadline = time.monotonic() + _with_extra_time(seconds_left, limits)
-    firsts: list[Finding] = []
-    others: list[Finding] = []
-    for number, partition in enumerate(partitions):
+    first_findings: list[Finding] = []
+    further_findings: list[Finding] = []
+    for index, partition in enumerate(partitions):
         assert partition.result is not None
-        share = max(0.0, deadline - time.monotonic()) / (len(partitions) - number)
+        share = max(0.0, deadline - time.monotonic()) / (len(partitions) - index)
         budget = Budget(Limits(share, limits.memory_mb, limits.cancelled))
         with garbage_collection_paused() if partition.result.algorithm == "near-linear" else nullcontext():
             findings = _findings_of_partition(partition, limit_guarded_model(model, budget), budget, final_reads)
-        firsts += findings[:1]
-        others += findings[1:]
-    return firsts + sort_findings(others)[: max(0, _MAX_FINDINGS - len(firsts))]
+        first_findings += findings[:1]
+        further_findings += findings[1:]
+    return first_findings + sort_findings(further_findings)[: max(0, _MAX_FINDINGS - len(first_findings))]
 
 
 def _findings_of_partition(
@@ -150,7 +150,7 @@ def _findings_of_partition(
     view.final_reads = final_reads
     by_subject: dict[frozenset[object], Finding] = {}
     counterexamples = find_counterexamples(view.operations, view.model, view.result, budget)
-    for counterexample in islice(counterexamples, _MAX_FINDINGS_OF_A_KEY):
+    for counterexample in islice(counterexamples, _MAX_FINDINGS_PER_KEY):
         by_subject.setdefault(_subject(counterexample), _finding(view, counterexample, budget))
     by_sentence: dict[str, Finding] = {}
     for finding in by_subject.values():
@@ -163,7 +163,9 @@ def _subject(counterexample: Counterexample) -> frozenset[object]:
 
     The key ignores which operation read a value, because many reads can observe the same lost write.
     """
-    return frozenset(canonical(one.result) if one.f == "read" else one for one in counterexample.proof.shown)
+    return frozenset(
+        canonical(operation.result) if operation.f == "read" else operation for operation in counterexample.proof.shown
+    )
 
 
 @dataclass
@@ -179,7 +181,9 @@ class _View:
     final_reads: int | None = None
 
     def __post_init__(self) -> None:
-        self._originals = {one.index: one for one in (*self.partition.operations, *self.partition.failed)}
+        self._originals = {
+            operation.index: operation for operation in (*self.partition.operations, *self.partition.failed)
+        }
 
     def original(self, one: HistoryOperation) -> HistoryOperation:
         """Return the partition's original operation for an operation that may have been translated."""
@@ -189,7 +193,7 @@ class _View:
         """Return the original operations to show in the finding, including any that justify the translation."""
         shown = set(map(self.original, counterexample.proof.shown))
         shown |= set(self.evidence(counterexample))
-        return sorted(shown, key=lambda one: one.began)
+        return sorted(shown, key=lambda operation: operation.began)
 
     def evidence(self, counterexample: Counterexample) -> list[HistoryOperation]:
         """Return the operations of the partition that justify the translation of the core."""
@@ -220,15 +224,17 @@ def _finding(view: _View, counterexample: Counterexample, budget: Budget) -> Fin
         explanation = _explain(view, counterexample, budget)
     shown = view.shown(counterexample)
     if len(shown) > _MAX_UNPROVED_OPERATIONS and not proof.is_minimal:
-        shown = sorted(shown, key=lambda one: abs(one.began - failing.began))[:_MAX_UNPROVED_OPERATIONS]
-    by_index = {one.index: one for one in (*map(view.original, explanation.also_named), *shown)}
+        shown = sorted(shown, key=lambda operation: abs(operation.began - failing.began))[:_MAX_UNPROVED_OPERATIONS]
+    by_index = {operation.index: operation for operation in (*map(view.original, explanation.also_named), *shown)}
     not_minimal = "" if proof.is_minimal or not proof.core else _NOT_MINIMAL
     return Finding(
         checker=_CHECKER,
         anomaly=explanation.anomaly,
         sentence=explanation.sentence + not_minimal,
         key=view.partition.key,
-        operations=[one.as_json() for one in sorted(by_index.values(), key=lambda one: one.began)],
+        operations=[
+            operation.as_json() for operation in sorted(by_index.values(), key=lambda operation: operation.began)
+        ],
         prefix_end=_end(view, counterexample),
         minimal=proof.is_minimal,
         suggests_initial_value=explanation.suggests_initial_value,
@@ -242,7 +248,7 @@ def _end(view: _View, counterexample: Counterexample) -> int | None:
     extended.
     """
     known = [counterexample.failing_operation, *view.evidence(counterexample)]
-    return max((one.return_ns for one in known if one.return_ns is not None), default=None)
+    return max((operation.return_ns for operation in known if operation.return_ns is not None), default=None)
 
 
 def _explain(view: _View, counterexample: Counterexample, budget: Budget) -> Explanation:

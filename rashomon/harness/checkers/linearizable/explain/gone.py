@@ -21,7 +21,7 @@ _CHANGES = frozenset({"write", "cas", "put", "delete", "append", "add", "remove"
 _WRITES = frozenset({"write", "cas", "put"})
 FEWEST_FINAL_READS = 2
 """The number of final reads needed to conclude that a write is lost. A single read could merely be stale."""
-_MOST_KEYS_IN_SENTENCE = 3
+_MAX_KEYS_IN_SENTENCE = 3
 
 
 class Gone(NamedTuple):
@@ -55,8 +55,12 @@ def find_gone(key: str, operations: Sequence[HistoryOperation], model: Model, fi
     path = traits_of(model).gone_rule
     if path is None:
         return None
-    changes = [one for one in operations if one.f in _CHANGES and one.result is not False]
-    last_reads = [one for one in operations if one.f in READ_FUNCTIONS and one.type == "ok" and one.began > final_reads]
+    changes = [operation for operation in operations if operation.f in _CHANGES and operation.result is not False]
+    last_reads = [
+        operation
+        for operation in operations
+        if operation.f in READ_FUNCTIONS and operation.type == "ok" and operation.began > final_reads
+    ]
     is_settled = all(end_of(change) <= final_reads for change in changes if change.type == "ok")
     if len(last_reads) < FEWEST_FINAL_READS or not is_settled:
         return None
@@ -69,24 +73,24 @@ def describe_gone(gone: Sequence[Gone]) -> str:
     """Summarize losses: `at least 824 acknowledged writes were lost (keys x1, x4; acknowledged between 2.1 s and 9.3 s)`."""
     statistics = gone_statistics(gone)
     count, first, last = (statistics[name] for name in ("operations", "first_acknowledged", "last_acknowledged"))
-    functions = {operation.f for one in gone for operation in one.candidates}
+    functions = {operation.f for loss in gone for operation in loss.candidates}
     noun = "write" if functions <= _WRITES else functions.pop() if len(functions) == 1 else "operation"
     when = f"at {first:.1f} s" if f"{first:.1f}" == f"{last:.1f}" else f"between {first:.1f} s and {last:.1f} s"
-    keys = [one.key for one in sorted(gone, key=lambda one: -one.number) if one.key]
-    more = f" and {len(keys) - _MOST_KEYS_IN_SENTENCE:,} more" if len(keys) > _MOST_KEYS_IN_SENTENCE else ""
-    names = f"{'key' if len(keys) == 1 else 'keys'} {', '.join(keys[:_MOST_KEYS_IN_SENTENCE])}{more}; " if keys else ""
+    keys = [loss.key for loss in sorted(gone, key=lambda loss: -loss.number) if loss.key]
+    more = f" and {len(keys) - _MAX_KEYS_IN_SENTENCE:,} more" if len(keys) > _MAX_KEYS_IN_SENTENCE else ""
+    names = f"{'key' if len(keys) == 1 else 'keys'} {', '.join(keys[:_MAX_KEYS_IN_SENTENCE])}{more}; " if keys else ""
     verb = "is" if count == 1 else "are"
     return f"at least {count:,} acknowledged {noun}{'s' * (count > 1)} {verb} gone ({names}acknowledged {when})"
 
 
 def gone_statistics(gone: Sequence[Gone]) -> dict[str, Any]:
     """Return the number of lost operations, in total and by key, and their first and last acknowledgment times in seconds."""
-    times = [operation.return_ns or 0 for one in gone for operation in one.candidates]
+    times = [operation.return_ns or 0 for loss in gone for operation in loss.candidates]
     return {
-        "operations": sum(one.number for one in gone),
+        "operations": sum(loss.number for loss in gone),
         "first_acknowledged": round(min(times) / 1e9, 3),
         "last_acknowledged": round(max(times) / 1e9, 3),
-        "by_key": {one.key: one.number for one in gone},
+        "by_key": {loss.key: loss.number for loss in gone},
     }
 
 

@@ -18,9 +18,11 @@ def prefix_until(operations: Sequence[HistoryOperation], end: int, model: Model)
     Read-only operations with an unknown outcome are omitted.
     """
     known = [
-        one if end_of(one) < end or one.ended is None else unfinished(one) for one in operations if one.began < end
+        operation if end_of(operation) < end or operation.ended is None else unfinished(operation)
+        for operation in operations
+        if operation.began < end
     ]
-    return [one for one in known if one.type == "ok" or not model.pure(one)]
+    return [operation for operation in known if operation.type == "ok" or not model.pure(operation)]
 
 
 def unfinished(operation: HistoryOperation) -> HistoryOperation:

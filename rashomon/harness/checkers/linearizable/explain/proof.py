@@ -82,11 +82,13 @@ def prove(
         alone = [
             operation for operation in named if operation.type == "ok" and explainer.saw_too_many(operation, operations)
         ]
-        return Proof(alone[:1] or named, True, alone[:1] or [one for one in named if one.type == "ok"])
+        return Proof(
+            alone[:1] or named, True, alone[:1] or [operation for operation in named if operation.type == "ok"]
+        )
     end = max(map(return_of, [failing, *([] if result.failing_operation else named)]))
 
     def as_recorded(part: Sequence[HistoryOperation]) -> list[HistoryOperation]:
-        return [recorded.get(one.index, one) for one in part if one.began < end]
+        return [recorded.get(operation.index, operation) for operation in part if operation.began < end]
 
     history = as_recorded(operations)
     core, assumes_owners = None, False
@@ -100,29 +102,37 @@ def prove(
                 history = with_possible_writers(history, as_recorded(operations), model)
         elif explainer.is_container:
             for part in explainer.parts_to_project(named, operations):
-                values = _few_values(prefix_until(part, end + 1, model), model, budget)
+                values = _find_conflicting_values(prefix_until(part, end + 1, model), model, budget)
                 if values:  # empty if only log positions conflict, because a projection drops the positions
                     history = project(as_recorded(part), model, values)
                     break
         candidates = as_recorded(named) if is_named else history
-        certain = [one for one in candidates if one.type == "ok" and end_of(one) <= end and one.index not in recorded]
+        certain = [
+            operation
+            for operation in candidates
+            if operation.type == "ok" and end_of(operation) <= end and operation.index not in recorded
+        ]
         certain.sort(key=lambda operation: explainer.rank_candidate(operation, failing, is_named))
         core, assumes_owners = explainer.find_core(history, certain, end, budget)
     except Stopped:
         pass
     if core is None:
-        concurrent = [one for one in history if end_of(one) > failing.began and end_of(failing) > one.began]
+        concurrent = [
+            operation
+            for operation in history
+            if end_of(operation) > failing.began and end_of(failing) > operation.began
+        ]
         return Proof(concurrent, is_minimal=False)
     shown = with_writers(core.operations, history, model)
     all_writers = with_all_writers(core.operations, history, model) if is_named else []
     return Proof(shown, core.is_minimal, core.operations, all_writers, assumes_owners, core.possible_states)
 
 
-def _few_values(operations: Sequence[HistoryOperation], model: Model, budget: Budget) -> set[Hashable]:
+def _find_conflicting_values(operations: Sequence[HistoryOperation], model: Model, budget: Budget) -> set[Hashable]:
     """Return a few values of a container whose operations alone are not linearizable, or an empty set if there are none."""
 
     def fails(kept: Sequence[Hashable]) -> bool:
         return not decide(project(operations, model, set(kept)), model, budget).linearizable
 
-    found = find_smallest((values_of(operations, model) or [])[::-1], fails)
-    return set(found) if fails(found) else set()
+    smallest = find_smallest((values_of(operations, model) or [])[::-1], fails)
+    return set(smallest) if fails(smallest) else set()

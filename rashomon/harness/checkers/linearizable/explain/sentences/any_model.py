@@ -11,7 +11,7 @@ _MAX_REASONS = 2
 
 def explain(violation: Violation) -> Explanation:
     """List the operations of the proof, and say why the model rejects the last of them."""
-    listed = [did_during(one) for one in violation.shown[:_MAX_LISTED]]
+    listed = [did_during(operation) for operation in violation.shown[:_MAX_LISTED]]
     more = len(violation.shown) - len(listed)
     reason = _reason(violation)
     if len(violation.shown) == 1:
@@ -25,6 +25,6 @@ def _reason(violation: Violation) -> str:
     states = violation.possible_states
     if NEVER_READ in states:
         return ""  # this abstract state cannot be passed to the model
-    answers = [violation.model.step(state, violation.last) for state in states]
-    reasons = list(dict.fromkeys(answer for answer in answers if isinstance(answer, str)))
+    results = [violation.model.step(state, violation.last) for state in states]
+    reasons = list(dict.fromkeys(result for result in results if isinstance(result, str)))
     return f" ({'; or '.join(reasons)})" if 0 < len(reasons) <= _MAX_REASONS else ""

@@ -19,34 +19,34 @@ from rashomon.harness.checkers.linearizable.explain.values import values_of
 from rashomon.harness.history.operations import HistoryOperation
 
 _EXPLAINED_ALREADY = ("value from nowhere", "value from the future", "failed write seen")
-_COUNTING = ("no such place", "no such sum", "counter too high")
+_COUNTING_ANOMALIES = ("no such place", "no such sum", "counter too high")
 """Anomalies whose explanations count operations. They mention failed operations even if these do not explain the
 violation.
 """
 _MAX_TRIED = 8
-_MAX_NAMED = 3
+_MAX_LISTED = 3
 
 
 def add_failed_operations(violation: Violation, explanation: Explanation) -> Explanation:
     """Extend an explanation with the failed operations that would explain the violation if they had taken effect."""
-    failed = _related(violation, explanation.anomaly in _COUNTING)
+    failed = _related_failed_writes(violation, explanation.anomaly in _COUNTING_ANOMALIES)
     if not failed or explanation.anomaly in _EXPLAINED_ALREADY:
         return explanation
     needed = find_explaining(violation, failed)
     if needed:
-        sentence = f"{explanation.sentence}, {_not_counting(needed)}"
+        sentence = f"{explanation.sentence}, {_describe_failed(needed)}"
         return dataclasses.replace(
             explanation, anomaly="failed write seen", sentence=sentence, also_named=(*explanation.also_named, *needed)
         )
-    if explanation.anomaly not in _COUNTING:
+    if explanation.anomaly not in _COUNTING_ANOMALIES:
         return explanation
-    also_named = (*explanation.also_named, *failed[:_MAX_NAMED])
+    also_named = (*explanation.also_named, *failed[:_MAX_LISTED])
     return dataclasses.replace(
-        explanation, sentence=f"{explanation.sentence}, {_not_counting(failed)}", also_named=also_named
+        explanation, sentence=f"{explanation.sentence}, {_describe_failed(failed)}", also_named=also_named
     )
 
 
-def _related(violation: Violation, are_counted: bool) -> list[HistoryOperation]:
+def _related_failed_writes(violation: Violation, are_counted: bool) -> list[HistoryOperation]:
     """Return the failed writes that were called before the last operation of the core returned.
 
     Unless `are_counted` is true, only writes of values that occur in the core are considered.
@@ -68,23 +68,23 @@ def find_explaining(violation: Violation, operations: Sequence[HistoryOperation]
     """
     if len(operations) > _MAX_TRIED or _is_violation_with(violation, []) is not True:
         return []
-    choices = [[one] for one in operations]
-    if 1 < len(operations) <= _MAX_NAMED:
+    choices = [[operation] for operation in operations]
+    if 1 < len(operations) <= _MAX_LISTED:
         choices.append(list(operations))
     return next((choice for choice in choices if _is_violation_with(violation, choice) is False), [])
 
 
 def _is_violation_with(violation: Violation, failed: Sequence[HistoryOperation]) -> bool | None:
     """Return whether the core stays contradictory if the `failed` operations may have taken effect, or None if undecided."""
-    possible = [replace(one, type="info", result=None, return_ns=None, ended=None) for one in failed]
-    history = sorted([*violation.known, *possible], key=lambda one: one.began)
+    possible = [replace(operation, type="info", result=None, return_ns=None, ended=None) for operation in failed]
+    history = sorted([*violation.known, *possible], key=lambda operation: operation.began)
     return is_contradiction(violation.core, history, violation.model, violation.budget)
 
 
-def _not_counting(failed: Sequence[HistoryOperation]) -> str:
-    names = " and ".join(map(what, failed[:_MAX_NAMED]))
-    if len(failed) > _MAX_NAMED:
-        names += f" and {len(failed) - _MAX_NAMED} more"
+def _describe_failed(failed: Sequence[HistoryOperation]) -> str:
+    names = " and ".join(map(what, failed[:_MAX_LISTED]))
+    if len(failed) > _MAX_LISTED:
+        names += f" and {len(failed) - _MAX_LISTED} more"
     if len(failed) == 1:
         said = f"not counting {names}, which was answered with a failure: it must never happen"
     else:

@@ -40,10 +40,12 @@ def lost_or_stale(
     in the history where the final reads begin, if there are any.
     """
     since = late.began if final_reads is None else min(late.began, final_reads)
-    others = [(one, finds(one)) for one in history if one is not late and end_of(one) > since]
+    others = [
+        (operation, finds(operation)) for operation in history if operation is not late and end_of(operation) > since
+    ]
     if any(found for _, found in others):
         return "stale read"
-    misses = [late, *(one for one, found in others if found is False and precedes(early, one))]
+    misses = [late, *(operation for operation, found in others if found is False and precedes(early, operation))]
     return lost if (found_newer and final_reads is None) or are_enough(misses, final_reads) else "stale read"
 
 
@@ -55,8 +57,8 @@ def are_enough(misses: Sequence[HistoryOperation], final_reads: float | None) ->
     operations are enough.
     """
     if final_reads is not None:
-        return len({one.began for one in misses if one.began > final_reads}) >= FEWEST_FINAL_READS
-    return max((one.began for one in misses), default=0) > min(map(end_of, misses), default=NEVER)
+        return len({operation.began for operation in misses if operation.began > final_reads}) >= FEWEST_FINAL_READS
+    return max((operation.began for operation in misses), default=0) > min(map(end_of, misses), default=NEVER)
 
 
 def has_newer_value(
@@ -66,6 +68,10 @@ def has_newer_value(
 
     `write` is the name of the operation that writes values.
     """
-    older = {canonical(one.value) for one in history if one.f == write and not precedes(early, one)}
-    newer = {canonical(one.value) for one in history if one.f == write and precedes(early, one)} - older
+    older = {
+        canonical(operation.value) for operation in history if operation.f == write and not precedes(early, operation)
+    }
+    newer = {
+        canonical(operation.value) for operation in history if operation.f == write and precedes(early, operation)
+    } - older
     return not newer.isdisjoint(map(canonical, values_read(read)))

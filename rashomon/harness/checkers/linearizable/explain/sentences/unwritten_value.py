@@ -36,29 +36,35 @@ def explain_unwritten_value(
     """
     name = canonical(value)
     writes = [
-        one for one in violation.history if one.f == write and canonical(one.value) == name and one is not observer
+        operation
+        for operation in violation.history
+        if operation.f == write and canonical(operation.value) == name and operation is not observer
     ]
-    effective = [one for one in writes if one.result is not False]
+    effective = [operation for operation in writes if operation.result is not False]
     if effective:
-        first = min(effective, key=lambda one: one.began)
+        first = min(effective, key=lambda operation: operation.began)
         if not precedes(observer, first):
             return None
         began = f"{who(first)} began to {write} {show(value)} only at {called(first)}{via(first)}"
         return Explanation("value from the future", f"{seen}, but {began}", (first,))
-    failed = [one for one in violation.failed if one.f == write and canonical(one.value) == name]
-    for one in failed:
-        if not precedes(observer, one):
-            answered = f"{what(one)} {'had been' if precedes(one, observer) else 'was'} answered with a failure"
-            sentence = f"{seen}, but {answered}: it must never happen; {doubt_failures([one])}"
-            return Explanation("failed write seen", sentence, (one,))
-    for one in failed[:1]:
-        began = f"{who(one)} began to {write} {show(value)} only at {called(one)}{via(one)}"
-        return Explanation("value from the future", f"{seen}, but {began}, and that failed", (one,))
+    failed = [
+        operation for operation in violation.failed if operation.f == write and canonical(operation.value) == name
+    ]
+    for operation in failed:
+        if not precedes(observer, operation):
+            answered = (
+                f"{what(operation)} {'had been' if precedes(operation, observer) else 'was'} answered with a failure"
+            )
+            sentence = f"{seen}, but {answered}: it must never happen; {doubt_failures([operation])}"
+            return Explanation("failed write seen", sentence, (operation,))
+    for operation in failed[:1]:
+        began = f"{who(operation)} began to {write} {show(value)} only at {called(operation)}{via(operation)}"
+        return Explanation("value from the future", f"{seen}, but {began}, and that failed", (operation,))
     nobody = f"{seen}, but nobody ever {_PAST[write]} {show(value)}"
-    for one in writes:
-        if not precedes(observer, one):
+    for operation in writes:
+        if not precedes(observer, operation):
             why = "found it there already" if write == "add" else "was refused"
-            return Explanation("value from nowhere", f"{nobody}: {what(one)} {why}", (one,))
+            return Explanation("value from nowhere", f"{nobody}: {what(operation)} {why}", (operation,))
     attempts = ((operation, operation.value) for operation in violation.history if operation.f == write)
     return explain_other_type(observer, value, attempts, nobody) or Explanation("value from nowhere", nobody)
 
@@ -98,14 +104,19 @@ def explain_unwritten_element(
     Prefers a value that a client wrote later or tried to write.
     """
     explanations = list(islice(_unwritten_elements(violation, reads, write), _MAX_TRIED))
-    return next((one for one in explanations if one.also_named), explanations[0] if explanations else None)
+    return next(
+        (explanation for explanation in explanations if explanation.also_named),
+        explanations[0] if explanations else None,
+    )
 
 
 def _unwritten_elements(violation: Violation, reads: Sequence[HistoryOperation], write: str) -> Iterator[Explanation]:
     for read in reads:
         verb = "was shown" if read.f == "list" else "read"
-        in_time = [one for one in violation.history if one.f == write and not precedes(read, one)]
-        written = {canonical(one.value) for one in in_time if one.result is not False}
+        in_time = [
+            operation for operation in violation.history if operation.f == write and not precedes(read, operation)
+        ]
+        written = {canonical(operation.value) for operation in in_time if operation.result is not False}
         for value in values_read(read):
             if canonical(value) not in written:
                 seen = f"{who(read)} {verb} {show(value)}{via(read)} by {returned(read)}"

@@ -34,20 +34,20 @@ class Violation:
     """Whether the core is a contradiction only if each process releases only a lock that it acquired itself."""
 
     def __post_init__(self) -> None:
-        self.last = max(self.core, key=lambda one: one.ended or 0)
+        self.last = max(self.core, key=lambda operation: operation.ended or 0)
         """The operation of the core that returned last. The violation became evident when it returned."""
 
     @property
     def others(self) -> list[HistoryOperation]:
         """The core without its last operation."""
-        return [one for one in self.core if one is not self.last]
+        return [operation for operation in self.core if operation is not self.last]
 
     @property
     def known(self) -> list[HistoryOperation]:
         """The operations that were called before the core's last operation returned. Later operations cannot affect the
         core.
         """
-        return [one for one in self.history if one.began < (self.last.ended or 0)]
+        return [operation for operation in self.history if operation.began < (self.last.ended or 0)]
 
 
 @dataclass(frozen=True)
@@ -62,11 +62,11 @@ class Explanation:
     """Whether the text suggests the option `--initial`."""
 
 
-def did_by(one: HistoryOperation) -> str:
+def did_by(operation: HistoryOperation) -> str:
     """Format an operation with its return time: `p2 added 5 (n1) by 2.000 s`."""
-    return f"{did(one)} by {returned(one)}"
+    return f"{did(operation)} by {returned(operation)}"
 
 
-def did_during(one: HistoryOperation) -> str:
+def did_during(operation: HistoryOperation) -> str:
     """Format an operation with its call and return times: `p2 added 5 (n1) (1.000 s to 2.000 s)`."""
-    return f"{did(one)} ({span(one)})"
+    return f"{did(operation)} ({span(operation)})"
