@@ -1,12 +1,16 @@
-"""Linearizations: finds the order that explains a valid history, and verifies such an order independently.
+"""Finds a linearization of a valid history, and verifies a linearization independently.
 
-    order = find_linearization(operations, model, budget)      # of one key; the arguments are those of `decide.decide`
+    order = find_linearization(operations, model, budget)      # for one key, with the same arguments as `decide.decide`
     if order is not None:
         assert verify_linearization(order, operations, model) is None
 
-`find_linearization` uses the algorithms that decide histories. `verify_linearization` shares nothing with them, and checks
-four things: every acknowledged operation is in the order once, an operation of unknown outcome at most once, no operation comes
-before one that had returned when it was invoked, and the model accepts each step.
+`find_linearization` uses the same algorithms as the checker. `verify_linearization` shares no code with them, and
+checks that:
+
+- every acknowledged operation appears exactly once,
+- every operation with an unknown outcome appears at most once,
+- the order respects real-time order, and
+- the model accepts every step.
 """
 
 from __future__ import annotations
@@ -32,10 +36,11 @@ _OPERATIONS_PER_BUDGET_CHECK = 256
 def find_linearization(
     operations: Sequence[HistoryOperation], model: Model, budget: Budget
 ) -> list[HistoryOperation] | None:
-    """Return the operations of one key in an order that explains them, or None if there is no such order.
+    """Return a linearization of the operations on one key, or None if they are not linearizable.
 
-    Operations of unknown outcome may be missing in it, if no result depends on them. The arguments are those of
-    `decide.decide`. Takes memory in proportion to the history. Raises `Stopped` when the budget is spent.
+    The linearization may omit an operation with an unknown outcome if no result depends on it. The arguments are the
+    same as for `decide.decide`. Memory use is proportional to the length of the history. Raises `Stopped` when the
+    budget is exhausted.
     """
     algorithms = algorithms_of(model)
     with garbage_collection_paused():
@@ -66,9 +71,10 @@ def verify_linearization(
     model: Model,
     budget: Budget | None = None,
 ) -> str | None:
-    """Return None if the order explains the operations of one key, else a sentence that says why it doesn't.
+    """Return None if `order` is a linearization of the operations on one key, and otherwise a message that says why
+    not.
 
-    Takes one step of the model for each operation. If the model allows several next states, all of them are followed.
+    The model takes one step for each operation. If it allows several successor states, all of them are followed.
     """
     problem = _problem_of_membership(order, operations) or _problem_of_time(order)
     if problem is not None:
@@ -105,7 +111,10 @@ def _problem_of_membership(order: Sequence[HistoryOperation], operations: Sequen
 
 
 def _problem_of_time(order: Sequence[HistoryOperation]) -> str | None:
-    """Going backwards, compare each invocation with the earliest return among the operations that follow in the order."""
+    """Return a message if `order` violates real-time order, and None otherwise.
+
+    Scans the order backwards, comparing each invocation with the earliest return among the operations that follow it.
+    """
     earliest: HistoryOperation | None = None
     for operation in reversed(order):
         if earliest is not None and earliest.ended is not None and earliest.ended < operation.began:
@@ -158,7 +167,7 @@ def _places_in_process(
 
 
 def _verified_places(budget: Budget, operations: Sequence[HistoryOperation], model: Model) -> list[int]:
-    """Return a verified linearization, as places in `operations`: another process has copies of the operations."""
+    """Return a verified linearization as indexes into `operations`, because a worker process has only copies of them."""
     order = find_linearization(operations, model, budget)
     problem = "there is none" if order is None else verify_linearization(order, operations, model, budget)
     if order is None or problem is not None:

@@ -1,25 +1,28 @@
-"""The search: decides any history of any model. It takes time exponential in the number of concurrent operations.
+"""The generic linearizability search for any model. Its running time is exponential in the number of concurrent
+operations.
 
-It builds an order operation by operation, and goes back when nothing fits (Wing and Gong, "Testing and verifying concurrent
-objects", 1993). The next operation can be any one that was called before every other one that is left returned:
+It builds a linearization one operation at a time and backtracks when stuck (Wing and Gong, "Testing and verifying
+concurrent objects", 1993). An operation can come next if it was called before every other remaining operation returned:
 
     write 1   |=====|                      write 1, read 1, write 2: valid
-    write 2      |===========|             write 2, write 1, read 1: valid too, if nothing follows
-    read -> 1          |==|                write 1, write 2: read 1 returns first, and doesn't fit any more: go back
+    write 2      |===========|             write 2, write 1, read 1: also valid, if nothing follows
+    read -> 1          |==|                write 1, write 2: the read of 1 is now impossible, so backtrack
 
-A CONFIGURATION is where an order has come to: the state of the model, and which operations are left. One that failed isn't
-tried again (Lowe, "Testing for linearizability", 2016). A few rules keep the number of configurations small:
+A *configuration* is a model state plus the set of remaining operations. Failed configurations are cached (Lowe,
+"Testing for linearizability", 2016). An operation is *pure* if it never changes the state, *active* if it can, and
+*crashed* if its outcome is unknown. These rules keep the number of configurations small:
 
-- A pure operation (one that never changes the state) comes as soon as the state allows its result.
-- Then the operation that returns first is tried first. Most histories are explained by this alone.
-- Of equal operations (same function, value and result) only the one that returns first is tried.
-- If the first operation that doesn't fit could not follow even if the others took effect any number of times, go back at once.
-- An operation of unknown outcome (a crashed one) is tried last, and only if another operation could not come next without it.
-- A configuration isn't tried if one failed that has the same state and the same active operations left, no more pure ones left,
-  and has used no more crashed operations of any kind.
+- A pure operation is linearized as soon as the state allows its result.
+- Next, the operation that returns first is tried first. This alone linearizes most histories.
+- Among identical operations (same function, value and result), only the first to return is tried.
+- Backtrack at once if the first blocked operation stays blocked even when the others take effect any number of times.
+- A crashed operation is tried last, and only if it enables another operation.
+- A configuration is skipped if a failed configuration had the same state and remaining active operations, no additional
+  remaining pure operations, and used no more crashed operations of any kind.
 
-Crashed operations make a proof that nothing fits long. So a second search takes turns with the first: it lets each of them take
-effect any number of times, and needn't remember how often. If even that explains nothing, the history is not linearizable.
+Crashed operations make it slow to prove a violation. So a second, relaxed search alternates with the first. It lets
+them take effect any number of times and need not count their uses. If even that search fails, the history is not
+linearizable.
 """
 
 from __future__ import annotations
@@ -42,23 +45,23 @@ CONFIGURATIONS_PER_BUDGET_CHECK = 256
 _MAX_STATES_AHEAD = 100
 _CONFIGURATIONS_PER_TURN = 2_000
 _CONFIGURATIONS_PER_OPERATION = 4
-"""A turn has so many more configurations for each operation: one turn is enough for most histories that can be explained."""
+"""The number of configurations added to a search's turn per operation, so that one turn suffices for most valid histories."""
 
 
 @dataclass
 class SearchProgress:
-    """How far a search has come. Still readable when the search was stopped: it explains the verdict `unknown`."""
+    """The progress of a search. If a limit stops the search, this is used to explain the verdict `unknown`."""
 
     explored: int = 0
-    """How many configurations were looked at."""
+    """The number of configurations that the search has visited."""
     current_operation: HistoryOperation | None = None
-    """The first operation, by its return, that no order explained so far."""
+    """The earliest-returning operation that the search has not yet been able to linearize."""
     open_now: int = 0
-    """How many operations were open when it returned, with the crashed ones."""
+    """The number of operations that were pending when `current_operation` returned, including indeterminate operations."""
     crashed_now: int = 0
 
     def check(self, budget: Budget, operations: Sequence[HistoryOperation], position: float) -> None:
-        """Check the budget. If it is spent, `locate` the search."""
+        """Check the budget. If it is exhausted, record the search's position with `locate` and raise `Stopped`."""
         try:
             budget.check()
         except Stopped:
@@ -66,14 +69,16 @@ class SearchProgress:
             raise
 
     def locate(self, operations: Sequence[HistoryOperation], position: float) -> None:
-        """Remember where a search stands: an order explains what returned before this position, but not what returned there."""
+        """Record that the search has linearized the operations that returned before `position`, but not the next to
+        return.
+        """
         self.current_operation = operation_returning_at(position, operations)
         is_open = [one for one in operations if one.began < position <= end_of(one)]
         self.open_now, self.crashed_now = len(is_open), sum(one.ended is None for one in is_open)
 
 
 class SearchTurn:
-    """The present turn of a search."""
+    """Counts configurations to decide when a search must let the next search take its turn."""
 
     def __init__(
         self,
@@ -88,9 +93,10 @@ class SearchTurn:
         self._size = self._left = configurations + _CONFIGURATIONS_PER_OPERATION * len(operations)
 
     def is_over(self, position: float) -> bool:
-        """Ask this after every `CONFIGURATIONS_PER_BUDGET_CHECK` configurations. Then the next turn begins.
+        """Return whether the turn is over, and if so reset it. Call this every `CONFIGURATIONS_PER_BUDGET_CHECK`
+        configurations.
 
-        `position` is where the search stands, see `SearchProgress.locate`. Raises `Stopped` if the budget is spent.
+        `position` is passed to `SearchProgress.locate`. Raises `Stopped` if the budget is exhausted.
         """
         self._progress.check(self._budget, self._operations, position)
         self._left -= CONFIGURATIONS_PER_BUDGET_CHECK
@@ -103,20 +109,21 @@ class SearchTurn:
 
 @dataclass
 class SearchResult:
-    """Whether the history is linearizable."""
+    """The result of a search: a linearization, or information about the violation."""
 
     linearizable: bool
     failing_operation: HistoryOperation | None = None
-    """If it isn't, and if known: an order explains all operations that returned before this one. It is probably the first that
-    can't be explained by the time it returns."""
+    """The operation at which a failed search got stuck, if known. All operations that returned before it can be
+    linearized.
+    """
     proof: list[HistoryOperation] = field(default_factory=list)
-    """If it isn't, and if known: operations that prove it."""
+    """Operations that prove that the history is not linearizable. Empty if the search did not identify any."""
     order: list[HistoryOperation] = field(default_factory=list)
-    """If it is: an order that explains the history."""
+    """A linearization of the history, if it is linearizable."""
 
 
 Turns = Iterator[SearchResult | None]
-"""A search that can be interrupted: yields None after each turn, and at last its result. Ends without one if it gives up."""
+"""An interruptible search. It yields None after each turn and finally its result, or ends without a result if it gives up."""
 
 
 def take_turns(*searches: Turns) -> SearchResult:
@@ -143,48 +150,46 @@ def search_any(
     progress: SearchProgress | None = None,
     is_relaxed: bool = False,
 ) -> Turns:
-    """Search for an order that explains the history.
+    """Search for a linearization of one partition's operations, updating `progress`.
 
-    `operations` belong to one partition, in the order of their invocations, without those that have a `model.problem`.
-    `progress` is updated while the search runs. Raises `Stopped` when the budget is spent.
-
-    `is_relaxed`: let crashed operations take effect any number of times. This search gives up if it finds an order.
+    `operations` must be in order of invocation and valid for the model. Raises `Stopped` when the budget is exhausted.
+    If `is_relaxed` is true, indeterminate operations may take effect any number of times. A relaxed search can only
+    prove violations, so it gives up if it finds an order.
     """
     yield from _Search(operations, model, budget, progress or SearchProgress(), is_relaxed).turns()
 
 
 class _Crashed(NamedTuple):
-    """Equal crashed operations. The one that was called first is used first."""
+    """A group of identical operations with an unknown outcome. The search uses them in order of invocation."""
 
     kind: int
     operations: list[HistoryOperation]
     calls: list[float]
-    """And `NEVER` at the end."""
+    """The call positions of `operations`, followed by the sentinel `NEVER`."""
 
 
 _Choice = tuple[int, int, int]
-"""What may come next: an active operation or -1, the next state, and a place in `crashed` or -1."""
+"""A possible next step of the search: (index of an active operation or -1, next state, index into `crashed` or -1)."""
 
 _Configuration = tuple[int, int, int, list[int], tuple[int, ...], float]
-"""A configuration, after all pure operations that fit:
+"""A configuration of the search, after all possible pure (read-only) operations have been linearized. Its fields are:
 
-- the first active operation, by its return, that is left; and the later ones that are done, as bits of their slots;
-- the state;
-- the pure operations that are open and don't fit;
-- how many operations of each entry of `crashed` were used;
-- the first return of all operations that are left.
+- the remaining active operation that returns first, and a slot mask of the later active operations that are linearized;
+- the model state, and the pending pure operations that this state does not allow;
+- the number of operations used from each entry of `crashed`;
+- the earliest return position among all remaining operations.
 """
 
 _Step = tuple[_Configuration, list[int], _Choice, list[_Choice] | None]
-"""A configuration on the way, the pure operations that came right before, what was chosen, and what else can be tried (None:
-not known yet)."""
+"""A search step: (configuration, pure operations just before it, choice taken, untried choices or None if not computed)."""
 
 
 class _Search:
-    """A search for an order. Operations, their kinds and states are numbers here.
+    """One search for a linearization. Operations, kinds (groups of identical operations) and states are stored as
+    integers.
 
-    The completed operations are: the active ones in the order of their returns, a sentinel, then the pure ones. Those that are
-    left are in two linked lists, active and pure, each in the order of calls.
+    `operations` holds the completed active operations in order of return, then a sentinel, then the pure operations.
+    The remaining operations are kept in two linked lists, one active and one pure, each in order of invocation.
     """
 
     def __init__(
@@ -201,7 +206,7 @@ class _Search:
         self.progress = progress
         self.is_relaxed = is_relaxed
         self.samples: list[HistoryOperation] = []
-        """By kind: an operation of this kind."""
+        """One representative operation for each group of identical operations, indexed by kind."""
         active: list[tuple[HistoryOperation, int]] = []
         pure: list[tuple[HistoryOperation, int]] = []
         crashed: dict[int, list[HistoryOperation]] = {}
@@ -232,7 +237,7 @@ class _Search:
         self.slots = self._assign_slots(by_call)
         end = len(self.operations)
         self.first_active, self.first_pure = end, end + 1
-        """The places in `next` that begin the two lists. Both end with the sentinel."""
+        """The indexes in `next` of the heads of the active and the pure linked list. Both lists end with the sentinel."""
         self.next = [count] * (end + 2)
         self.previous = [count] * (end + 2)
         for head, places in ((self.first_active, by_call), (self.first_pure, range(count + 1, end))):
@@ -241,11 +246,11 @@ class _Search:
                 head = place
         self.states: list[State] = []
         self.next_states: list[dict[int, tuple[int, ...]]] = []
-        """By state and kind: the states that may follow."""
+        """A cache of the model's successor states, indexed by state and then by kind of operation."""
         self.numbers: dict[tuple[int, State], int] = {}
-        """By abstraction and state."""
+        """Maps each pair of an abstraction index and a model state to the integer that represents the state."""
         self.abstraction_of: list[int] = []
-        """By state: a place in `abstractions`."""
+        """For each state, the index in `abstractions` of the abstraction that the state belongs to."""
         self.abstractions: list[Model] = [model]
         self.abstraction_starts: list[int] = [-1]
         """For each abstraction of a `ModelWithAbstractions`, the position from which it applies."""
@@ -254,18 +259,18 @@ class _Search:
                 self.abstraction_starts.append(start)
                 self.abstractions.append(abstraction)
         self.failed: dict[tuple[int, int, int], list[_Configuration]] = {}
-        """Configurations that failed or are being tried, by their first three parts."""
+        """Configurations that have failed or are being explored, grouped by state and remaining active operations."""
         self.most_states_ahead = _MAX_STATES_AHEAD
         self.may_follow: dict[tuple[int, int, frozenset[int]], bool] = {}
-        """By state, kind, and the kinds of other operations."""
+        """A cache of the results of `_may_follow`, keyed by its arguments."""
         self.path: list[_Step] = []
         self.last_pure: list[int] = []
-        """The pure operations that came after the path."""
+        """The pure (read-only) operations that were linearized after the last step of `path`."""
         self.furthest: float = -1
-        """The latest position such that an order explains all operations that returned before."""
+        """The latest event position such that the search has linearized all operations that returned before it."""
 
     def _assign_slots(self, by_call: Sequence[int]) -> list[int]:
-        """Return a small number for each active operation, such that no two operations that are open at once have the same."""
+        """Assign each active operation a small slot number, so that concurrent operations have different slots."""
         slots = [0] * (len(by_call) + 1)
         free: list[int] = []
         returned = used = 0
@@ -387,7 +392,7 @@ class _Search:
         return order + [self.operations[one] for one in self.last_pure]
 
     def _number(self, abstraction: int, state: State) -> int:
-        """Return the number of a state."""
+        """Return the integer that represents a model state, assigning a new one if needed."""
         name = abstraction, state
         number = self.numbers.get(name)
         if number is None:
@@ -398,7 +403,7 @@ class _Search:
         return number
 
     def _step(self, state: int, kind: int) -> tuple[int, ...]:
-        """Return the states that may follow, and remember them. None follows if the operation can't happen in this state."""
+        """Return the cached successor states for an operation of the given kind. Empty if the model rejects the operation."""
         known = self.next_states[state].get(kind)
         if known is None:
             abstraction = self.abstraction_of[state]
@@ -408,7 +413,7 @@ class _Search:
         return known
 
     def _abstract(self, state: int, position: float) -> int:
-        """Return the state in the abstraction that applies at this position."""
+        """Convert a state to the abstraction that applies at the given event position."""
         abstraction = bisect_right(self.abstraction_starts, position) - 1
         if abstraction == self.abstraction_of[state]:
             return state
@@ -417,7 +422,7 @@ class _Search:
         return self._number(abstraction, model.abstract(self.states[state]))
 
     def _is_known(self, configuration: _Configuration, known: Sequence[_Configuration]) -> bool:
-        """Return whether one of these, which have the same state and active operations left, is as good."""
+        """Return whether a `known` configuration, with the same state and remaining active operations, dominates this one."""
         _, _, _, left, used, deadline = configuration
         for _, _, _, other_left, other_used, other_deadline in known:
             if (
@@ -429,9 +434,11 @@ class _Search:
         return False
 
     def _choices(self, configuration: _Configuration) -> list[_Choice]:
-        """Return what may come next, the most likely at the end. Leaves out the active operation that returns first of all.
+        """Return the possible next steps, most promising last, except the default step of taking the first operation to
+        return.
 
-        The configuration is remembered as one that failed, unless one of these choices leads to an order.
+        This also records the configuration as failed, which is correct unless one of the steps leads to a
+        linearization.
         """
         first_left, _, state, left, used, deadline = configuration
         self.failed.setdefault(configuration[:3], []).append(configuration)
@@ -441,7 +448,7 @@ class _Search:
         urgent = kinds[first]
         now = self._step(state, urgent)
         waiting = first_pure if now else first
-        """The first operation that doesn't fit yet. Those that are called before it returns must make it fit."""
+        """The first operation that the state does not allow. Only operations called before it returns can enable it."""
         end = deadline if waiting == self.sentinel else returns[waiting]
         helpful: set[int] = set()
         open_kinds = {kinds[place] for place in left}
@@ -481,7 +488,9 @@ class _Search:
         ]
 
     def _may_follow(self, state: int, kind: int, others: frozenset[int]) -> bool:
-        """Return whether an operation may follow this state after others, each of them any number of times."""
+        """Return whether an operation of `kind` is possible after applying operations of the `others` kinds any number
+        of times.
+        """
         known = self.may_follow.get((state, kind, others))
         if known is None:
             states = [state]
@@ -489,14 +498,14 @@ class _Search:
                 for other in others:
                     states += [after for after in self._step(one, other) if after not in states]
                 if len(states) > self.most_states_ahead:
-                    self.most_states_ahead -= 1  # a model with many states: it isn't worth it
+                    self.most_states_ahead -= 1  # the model has too many states for this lookahead to pay off
                     return True
             known = any(self._step(after, kind) for after in states)
             self.may_follow[state, kind, others] = known
         return known
 
     def _enables(self, state: int, after: int, kinds: Iterable[int]) -> bool:
-        """Return whether an operation of these kinds can follow `after`, but not `state`, or has another effect there."""
+        """Return whether an operation of one of `kinds` has a successor state from `after` that it lacks from `state`."""
         for kind in kinds:
             new, old = self._step(after, kind), self._step(state, kind)
             if new != old and not set(new) <= set(old):

@@ -1,23 +1,25 @@
-"""Finds the core of a violation: a few operations that contradict each other, whatever else happened. For any model.
+"""Finds the core of a violation: a few operations that contradict each other regardless of the rest of the history.
 
-A part of a history may contradict itself though the whole doesn't: two acquires of a lock, without the release between them.
-So operations are not left out, but made OPTIONAL: an optional operation may have happened as it was recorded, or not at all.
-Any order that explains the history explains it with optional operations too. If no order does, the operations that are not
-optional are a core. It is minimal if none of them can be made optional.
+This works for any model. Simply removing operations would be unsound, because part of a history can be contradictory
+although the whole is not. An example is two acquires of a lock without the release between them. Operations are
+therefore made *optional* instead: an optional operation either happened as recorded or did not happen. A linearization
+of the history remains valid when operations become optional. So if no linearization exists, the operations that are
+still required form a core. The core is minimal if none of its operations can be made optional.
 
     p1  acquire  |==|                      core
-    p2  release         |==| refused       optional
-    p3  acquire               |==|         core: no release can have come in between
+    p2  release         |==| rejected      optional
+    p3  acquire               |==|         core: no release can have happened in between
 
-The test of a core goes through the events and keeps every configuration that is possible at each moment: a state, and which of
-the open operations have taken effect. It begins with the first operation of the core. What is possible before, with everything
-optional, is computed once. Two tests are made:
+To test a candidate core, we sweep over the events and maintain the set of all possible configurations. A configuration
+is a model state together with the set of pending operations that have taken effect. The sweep starts at the first
+operation of the core. The configurations before that point, where every operation is optional, are computed only once.
+There are two tests:
 
-    repeated    An optional operation that returned may take effect several times while it is open. So it needn't be remembered
-                whether it did. What can't be explained even so is a core.
+    repeated    An optional operation that returned may take effect several times while it is pending, so the test
+                need not track whether it did. Operations that fail even this relaxed test are a core.
     exact       Every operation takes effect at most once.
 
-This shares no code with the search that gives the verdict, so every proof is checked twice.
+This module shares no code with the search that produces the verdict, so every proof is checked independently.
 """
 
 from __future__ import annotations
@@ -36,32 +38,35 @@ _T = TypeVar("_T")
 
 _MAX_CONFIGURATIONS = 2000
 _MAX_REPEATED = 200
-"""The same if operations may be repeated: a queue in which a value can be put again and again has infinitely many states."""
+"""The maximum number of configurations in the test that lets operations take effect repeatedly.
+
+The limit is low because this test can have infinitely many states, for example if a value is enqueued again and again.
+"""
 _FEW_OPERATIONS = 10
-"""For so few, only the exact test is made."""
+"""For histories with at most this many operations, `find_core` runs only the exact test."""
 _FIRST_WIDTH = 4
 _MAX_STARTS = 2000
-"""Tests begin at one of the last so many events, or at the first one."""
+"""A test can start at the first event, or at one of this many events at the end of the history."""
 _STEPS_PER_BUDGET_CHECK = 256
 
 _Configuration = tuple[State, int]
-"""A state, and the bits of the open operations that have taken effect."""
+"""A model state, and a bit mask of the pending operations that have taken effect."""
 
 
 class _TooMany(Exception):
-    """More configurations are possible than a test keeps."""
+    """Raised when the number of possible configurations exceeds the limit of a test."""
 
 
 @dataclass
 class Core:
-    """Operations that contradict each other, whatever else happened."""
+    """A set of operations that contradict each other regardless of the rest of the history."""
 
     operations: list[HistoryOperation]
-    """In order of invocation."""
+    """The operations of the core, in order of invocation."""
     is_minimal: bool
-    """Whether none of them can be made optional. False also if there were too many configurations to tell."""
+    """Whether every operation is needed for the contradiction. Also False if there were too many configurations to decide."""
     possible_states: list[State]
-    """The states that are possible when the last of them returns, before it takes effect: it fits none of these."""
+    """The possible model states just before the core's last operation takes effect. The model rejects it in all of them."""
 
 
 def find_core(
@@ -71,10 +76,13 @@ def find_core(
     budget: Budget,
     before: Sequence[State] = (),
 ) -> Core | None:
-    """Find a core among the operations `certain`, which have returned. The first of them are preferred.
+    """Find a core among the completed operations in `certain`, preferring operations that come earlier in that list.
 
-    `operations` are these and all others, which are optional. `before`: the states that are possible before them; by default,
-    the initial one. Returns None if there is no core, or too many configurations to find it. Raises `Stopped`.
+    `operations` contains the operations in `certain` and all others. The others are treated as optional. `before` lists
+    the possible model states at the start, and defaults to the initial state.
+
+    Returns None if there is no core, or if there are too many configurations to find one. Raises `Stopped` when the
+    budget is exhausted.
     """
     has_many = len(operations) > _FEW_OPERATIONS
     timeline = _Timeline(operations, model, budget, before or [model.initial()], has_starts=has_many)
@@ -106,7 +114,7 @@ def find_core(
 
 
 def _beginnings(things: Sequence[_T]) -> Iterator[Sequence[_T]]:
-    """Yield the first few things, then twice as many each time, up to all of them."""
+    """Yield prefixes of a sequence, doubling the length each time and ending with the whole sequence."""
     width = _FIRST_WIDTH
     while width < len(things):
         yield things[:width]
@@ -117,16 +125,19 @@ def _beginnings(things: Sequence[_T]) -> Iterator[Sequence[_T]]:
 def is_contradiction(
     certain: Collection[HistoryOperation], operations: Sequence[HistoryOperation], model: Model, budget: Budget
 ) -> bool | None:
-    """Whether these operations contradict each other, if all others are optional; None if that can't be told."""
+    """Return whether the operations in `certain` have no linearization when all other operations are optional.
+
+    Returns None if there are too many configurations to decide.
+    """
     repeated, exact = _Timeline(operations, model, budget, [model.initial()], has_starts=False).tests
     return repeated.fails(certain) or exact.fails(certain)
 
 
 def find_smallest(things: Sequence[_T], fails: Callable[[Sequence[_T]], object]) -> list[_T]:
-    """Return a few of these things, which fail together. None of them can be left out, and the first ones are preferred.
+    """Return a minimal subset of `items` for which `fails` is true, preferring earlier items.
 
-    Looks for the shortest beginning that fails. Its last thing is needed. Together with that one a shorter beginning fails, and
-    so on (after Junker, "QuickXplain", 2004).
+    The algorithm finds the shortest prefix that fails. The last item of that prefix is needed, so it is kept, and the
+    search is repeated on the items before it. This follows Junker, "QuickXplain", 2004.
     """
     found: list[_T] = []
     while things and not (found and fails(found)):
@@ -151,16 +162,19 @@ class _TimelineEntry:
 
     operation: HistoryOperation
     bit: int
-    """Different from those of all operations that are open at the same time."""
+    """The operation's bit in the mask of a configuration. Concurrent operations have different bits."""
     is_pure: bool
     steps: dict[State, tuple[State, ...]]
-    """The model's answers by state. Equal operations share them."""
+    """A cache of the model's successor states for this operation, by state. Identical operations share one cache."""
     must_follow: int
-    """Of equal operations that never return, only the first is tried: this is the bit of the one before, else 0."""
+    """The bit of the previous identical operation that never returned, or 0 if there is none.
+
+    That operation must take effect first. This avoids trying interchangeable operations in every order.
+    """
 
 
 class _Timeline:
-    """The events of a history, and the two tests."""
+    """The calls and returns of a history in real-time order, with the repeated and the exact test for a core."""
 
     def __init__(
         self,
@@ -170,16 +184,21 @@ class _Timeline:
         before: Sequence[State],
         has_starts: bool,
     ) -> None:
-        """`before`: the states that are possible at first. `has_starts`: whether tests may begin later, which pays for many of
-        them in a long history."""
+        """`before` lists the possible model states at the start.
+
+        If `has_starts` is true, tests can start in the middle of the history from precomputed configurations. This is
+        faster when many tests run on a long history.
+        """
         self.model = model
         self.budget = budget
         self.before = before
         self.has_starts = has_starts
         self.last_states: list[State] = []
-        """The states that were possible at the return at which a test failed last."""
+        """The model states that were possible at the return where a test most recently failed."""
         self.events: list[tuple[_TimelineEntry, bool]] = []
-        """Each operation, and whether it returns."""
+        """The events in real-time order. Each is an operation and a flag that is True for its return and False for its
+        call.
+        """
         steps: dict[object, dict[State, tuple[State, ...]]] = {}
         entries: dict[HistoryOperation, _TimelineEntry] = {}
         last_bit: dict[object, int] = {}
@@ -212,20 +231,20 @@ class _Timeline:
 
 
 class _Test:
-    """Tells whether operations contradict each other if all others are optional."""
+    """Tests whether a set of operations has no linearization when all other operations are optional."""
 
     def __init__(self, timeline: _Timeline, repeats: bool) -> None:
-        """`repeats`: whether optional operations that returned may take effect several times."""
+        """If `repeats` is true, an optional operation that returned may take effect several times."""
         self.timeline = timeline
         self.repeats = repeats
         self._starts: list[_Start] = []
         self._is_hopeless = False
-        """Whether repeated operations once led to too many configurations, as in a queue that only grows."""
+        """Whether repeating operations has produced too many configurations, for example in a queue that only grows."""
         self.was_unsure = False
-        """Whether a test had too many configurations to tell."""
+        """Whether any call of `fails` had too many configurations to decide."""
 
     def fails(self, certain: Collection[HistoryOperation]) -> bool | None:
-        """Return whether no order explains these operations; None if there are too many configurations to tell."""
+        """Return whether the operations in `certain` have no linearization, or None if there are too many configurations."""
         if not certain:
             return False
         if self._is_hopeless:
@@ -249,7 +268,11 @@ class _Test:
         return False
 
     def _find_starts(self) -> Iterator[_Start]:
-        """Yield what is possible before each call, if all operations are optional, as long as it isn't too much."""
+        """Yield the points at which a test can start, with the configurations that are possible if all operations are
+        optional.
+
+        Stops early if there are too many configurations.
+        """
         start = _Start(-1, 0, [(state, 0) for state in self.timeline.before], [])
         walk = _Walk(self.timeline, set(), self.repeats, start)
         yield start
@@ -267,7 +290,7 @@ class _Test:
 
 @dataclass(slots=True)
 class _Start:
-    """What is possible right before the event at `place`."""
+    """A point at which a test can start: the configurations that are possible just before the event at `event_index`."""
 
     position: int
     place: int
@@ -276,21 +299,24 @@ class _Start:
 
 
 class _Walk:
-    """Goes through the events, with all configurations that are possible at each moment."""
+    """Processes events in real-time order and maintains the set of all possible configurations."""
 
     def __init__(self, timeline: _Timeline, certain: set[HistoryOperation], repeats: bool, start: _Start) -> None:
         self.timeline = timeline
         self.certain = certain
         self.repeats = repeats
         self.writers = list(start.writers)
-        """The open operations that may change the state. All others matter only if they are certain."""
+        """The pending operations that can change the state. Read-only operations are tracked only if they are required."""
         self.pure: list[_TimelineEntry] = []
         self.optional_bits = sum(one.bit for one in start.writers)
         self.pure_bits = 0
         self.last_states: list[State] = []
         self._known: dict[_Configuration, list[int]] = {}
-        """By state and certain writers that took effect, the masks. Only those are kept for which no other one has used fewer
-        optional operations and explained more pure ones."""
+        """The masks of the current configurations, grouped by state and by the required writers that have taken effect.
+
+        A mask is dropped if another mask in its group dominates it, by using no additional optional operations and
+        including all of its read-only operations.
+        """
         self._size = 0
         self._steps = 0
         self._reset(start.configurations)
@@ -299,7 +325,7 @@ class _Walk:
         return [(state, mask) for (state, _), masks in self._known.items() for mask in masks]
 
     def pass_event(self, entry: _TimelineEntry, returns: bool) -> bool:
-        """Go past one event. Returns False if no configuration is possible after it."""
+        """Process one call or return. Returns False if no configuration is possible afterwards."""
         is_certain = entry.operation in self.certain
         if entry.is_pure and not is_certain:
             return True
@@ -336,7 +362,7 @@ class _Walk:
             self._add(state, mask)
 
     def _add(self, state: State, mask: int) -> bool:
-        """Keep the configuration, unless a known one allows at least as much. Returns whether it was kept."""
+        """Add a configuration unless an existing configuration dominates it. Returns whether it was added."""
         optional, pure = self.optional_bits, self.pure_bits
         masks = self._known.setdefault((state, mask & ~optional & ~pure), [])
         for other in masks:
@@ -353,7 +379,7 @@ class _Walk:
         return True
 
     def _close(self, waiting: list[_Configuration]) -> None:
-        """Add every configuration that the open operations can lead to from these."""
+        """Add every configuration that pending operations can reach from the configurations in `waiting`."""
         while waiting:
             self._steps += 1
             if self._steps % _STEPS_PER_BUDGET_CHECK == 0:
@@ -361,7 +387,7 @@ class _Walk:
             waiting += [one for one in self._after(*waiting.pop(), self.writers) if self._add(*one)]
 
     def _after(self, state: State, mask: int, writers: Iterable[_TimelineEntry]) -> Iterator[_Configuration]:
-        """Yield the configurations to which one of these open operations leads."""
+        """Yield the configurations that result when one of the pending `writers` takes effect."""
         for entry in writers:
             bit = entry.bit
             if mask & bit or mask & entry.must_follow != entry.must_follow:

@@ -1,11 +1,11 @@
-"""The values that operations write and see: what is left of a history without some of them, and who wrote which.
+"""Projects a history onto some of its values, and finds the operations that wrote a value.
 
-An order that explains the whole history of a queue, stack, set, log or mailbox also explains what remains when some values are
-left out. So if the remainder can't be explained, the whole history can't be explained either:
+A linearization of a queue, stack, set, log or mailbox stays valid when all operations on some values are removed. So if
+the projection onto the remaining values is not linearizable, neither is the whole history. An example of a projection:
 
     enqueue 1, enqueue 2, dequeue 2, read [1, 3]    ->  values 1 and 3:    enqueue 1, read [1, 3]
 
-The places that a log returned are left out too, since they count all values.
+A projection also drops the positions that a log returned, because a position depends on all values.
 """
 
 from __future__ import annotations
@@ -21,17 +21,19 @@ from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import canonical
 
 _READ_ALL = ("read", "list")
-"""Functions that return all values at once."""
+"""The names of the operations that return all values in a container."""
 
 
 def values_read(operation: HistoryOperation) -> list[Any]:
-    """Return the values that a read of the whole container returned; of a mailbox, the messages without their marks."""
+    """Return the values that a read of the whole container returned. For a mailbox, return the messages without their
+    marks.
+    """
     values = operation.result or []
     return [entry[0] for entry in values] if operation.f == "list" else list(values)
 
 
 def values_of(operations: Sequence[HistoryOperation], model: Model) -> list[Hashable] | None:
-    """Return all values in the order in which they were last written or seen; None if the model is no container."""
+    """Return all values, ordered by when they were last written or observed. Returns None if the model is not a container."""
     explainer = explainer_of(model)
     if not explainer.is_container:
         return None
@@ -52,7 +54,7 @@ def _values_in(operation: HistoryOperation, explainer: ModelExplainer[Any]) -> l
 def project(
     operations: Sequence[HistoryOperation], model: Model, values: Collection[Hashable]
 ) -> list[HistoryOperation]:
-    """Return the history of these values only. Operations keep their indexes."""
+    """Return the history restricted to the given values. Operations keep their indexes."""
     explainer = explainer_of(model)
     kept = []
     for operation in operations:
@@ -72,9 +74,9 @@ def project(
 def with_writers(
     core: Sequence[HistoryOperation], history: Sequence[HistoryOperation], model: Model
 ) -> list[HistoryOperation]:
-    """Return the core, and for each value that it saw the operation that most likely wrote it.
+    """Return the core, plus the most likely writer of each value that the core observed.
 
-    For models of users it isn't known what their operations write, so only the core is returned.
+    For a user's model, only the core is returned, because we do not know which values its operations write.
     """
     return [*core, *_writers_for(core, history, model)]
 
@@ -82,7 +84,7 @@ def with_writers(
 def with_all_writers(
     core: Sequence[HistoryOperation], history: Sequence[HistoryOperation], model: Model
 ) -> list[HistoryOperation]:
-    """Return the same, with the compare-and-sets that led to the values, one after the other."""
+    """Return the core, the writers of the values that it observed, and the chain of compare-and-sets behind these values."""
     shown = list(core)
     while writers := _writers_for(shown, history, model):
         shown += writers
@@ -92,7 +94,7 @@ def with_all_writers(
 def with_possible_writers(
     some: Sequence[HistoryOperation], history: Sequence[HistoryOperation], model: Model
 ) -> list[HistoryOperation]:
-    """Return these operations with all that may have written what they saw, what those saw, and so on."""
+    """Return the given operations, plus every operation that may have written a value that they observed, transitively."""
     explainer = explainer_of(model)
     writers: dict[Hashable, list[HistoryOperation]] = {}
     for one in history:
@@ -111,7 +113,7 @@ def with_possible_writers(
 def _writers_for(
     observers: Sequence[HistoryOperation], history: Sequence[HistoryOperation], model: Model
 ) -> list[HistoryOperation]:
-    """Return the writers of the values that these operations saw, and none of them wrote."""
+    """Return the writers of the values that the `observers` observed but did not write themselves."""
     explainer = explainer_of(model)
     written = {value for one in observers for value in explainer.values_written(one)}
     found: list[HistoryOperation] = []
@@ -129,8 +131,11 @@ def _writers_for(
 def _writer(
     observer: HistoryOperation, value: Hashable, history: Sequence[HistoryOperation], explainer: ModelExplainer[Any]
 ) -> HistoryOperation | None:
-    """Return the last write of the value that had returned before the observer was called, else the last that may have been
-    seen."""
+    """Return the most likely writer of a value that `observer` saw.
+
+    This is the last write of the value that precedes the observer. If there is none, it is the last concurrent write,
+    preferring acknowledged writes.
+    """
     candidates = [one for one in history if one is not observer and value in explainer.values_written(one)]
     before = [one for one in candidates if one.ended is not None and one.ended < observer.began]
     if before:
