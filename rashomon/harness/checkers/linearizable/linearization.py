@@ -76,28 +76,28 @@ def verify_linearization(
 
     The model takes one step for each operation. If it allows several successor states, all of them are followed.
     """
-    problem = _problem_of_membership(order, operations) or _problem_of_time(order)
+    problem = _check_membership(order, operations) or _check_real_time_order(order)
     if problem is not None:
         return problem
     states: set[State] = {model.initial()}
-    for number, operation in enumerate(order):
-        if budget is not None and number % _OPERATIONS_PER_BUDGET_CHECK == 0:
+    for position, operation in enumerate(order):
+        if budget is not None and position % _OPERATIONS_PER_BUDGET_CHECK == 0:
             budget.check()
-        refusal = ""
+        rejection = ""
         next_states: set[State] = set()
         for state in states:
-            answer = model.step(state, operation)
-            if isinstance(answer, str):
-                refusal = answer
+            result = model.step(state, operation)
+            if isinstance(result, str):
+                rejection = result
             else:
-                next_states.update(answer)
+                next_states.update(result)
         if not next_states:
-            return f"place {number} of the order, the {operation.f} of event {operation.index}: {refusal}"
+            return f"place {position} of the order, the {operation.f} of event {operation.index}: {rejection}"
         states = next_states
     return None
 
 
-def _problem_of_membership(order: Sequence[HistoryOperation], operations: Sequence[HistoryOperation]) -> str | None:
+def _check_membership(order: Sequence[HistoryOperation], operations: Sequence[HistoryOperation]) -> str | None:
     known, ordered = set(operations), set(order)
     if len(ordered) < len(order):
         return "an operation is in the order twice"
@@ -110,7 +110,7 @@ def _problem_of_membership(order: Sequence[HistoryOperation], operations: Sequen
     return None
 
 
-def _problem_of_time(order: Sequence[HistoryOperation]) -> str | None:
+def _check_real_time_order(order: Sequence[HistoryOperation]) -> str | None:
     """Return a message if `order` violates real-time order, and None otherwise.
 
     Scans the order backwards, comparing each invocation with the earliest return among the operations that follow it.
@@ -139,7 +139,7 @@ def linearize_partitions(
             pass
     model = limit_guarded_model(model, budget)
     return {
-        partition.key: [partition.operations[place] for place in _verified_places(budget, partition.operations, model)]
+        partition.key: [partition.operations[index] for index in _verified_indexes(budget, partition.operations, model)]
         for partition in partitions
     }
 
@@ -149,28 +149,30 @@ def _linearize_in_process(
 ) -> dict[str, list[HistoryOperation]]:
     assert isinstance(model, GuardedModel)
     deadline = time.monotonic() + budget.seconds_left
-    partition_of = {Job(_places_in_process, (one.operations, model.model)): one for one in partitions}
+    partition_by_job = {
+        Job(_indexes_in_process, (partition.operations, model.model)): partition for partition in partitions
+    }
     orders: dict[str, list[HistoryOperation]] = {}
     with ProcessPool(1) as pool:
-        for job in pool.run(list(partition_of), budget.limits, deadline, budget.check):
+        for job in pool.run(list(partition_by_job), budget.limits, deadline, budget.check):
             if job.stopped is not None:
                 raise job.stopped
-            partition = partition_of[job]
-            orders[partition.key] = [partition.operations[place] for place in job.value]
+            partition = partition_by_job[job]
+            orders[partition.key] = [partition.operations[index] for index in job.value]
     return {partition.key: orders[partition.key] for partition in partitions}
 
 
-def _places_in_process(
+def _indexes_in_process(
     budget: Budget, progress: SearchProgress, operations: list[HistoryOperation], model: Model
 ) -> list[int]:
-    return _verified_places(budget, operations, limit_guarded_model(guard_model(model), budget))
+    return _verified_indexes(budget, operations, limit_guarded_model(guard_model(model), budget))
 
 
-def _verified_places(budget: Budget, operations: Sequence[HistoryOperation], model: Model) -> list[int]:
+def _verified_indexes(budget: Budget, operations: Sequence[HistoryOperation], model: Model) -> list[int]:
     """Return a verified linearization as indexes into `operations`, because a worker process has only copies of them."""
     order = find_linearization(operations, model, budget)
     problem = "there is none" if order is None else verify_linearization(order, operations, model, budget)
     if order is None or problem is not None:
         raise AssertionError(f"a key was found valid, but the order that explains it doesn't: {problem}")
-    places = {operation: place for place, operation in enumerate(operations)}
-    return [places[operation] for operation in order]
+    index_by_operation = {operation: index for index, operation in enumerate(operations)}
+    return [index_by_operation[operation] for operation in order]

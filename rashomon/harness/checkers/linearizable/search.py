@@ -73,8 +73,8 @@ class SearchProgress:
         return.
         """
         self.current_operation = operation_returning_at(position, operations)
-        is_open = [one for one in operations if one.began < position <= end_of(one)]
-        self.open_now, self.crashed_now = len(is_open), sum(one.ended is None for one in is_open)
+        pending = [operation for operation in operations if operation.began < position <= end_of(operation)]
+        self.open_now, self.crashed_now = len(pending), sum(operation.ended is None for operation in pending)
 
 
 class SearchTurn:
@@ -140,7 +140,7 @@ def take_turns(*searches: Turns) -> SearchResult:
 
 
 def operation_returning_at(position: float, operations: Iterable[HistoryOperation]) -> HistoryOperation | None:
-    return next((one for one in operations if one.ended == position), None)
+    return next((operation for operation in operations if operation.ended == position), None)
 
 
 def search_any(
@@ -225,14 +225,19 @@ class _Search:
             elif not is_pure[kind]:
                 crashed.setdefault(kind, []).append(operation)
         self.crashed = [
-            _Crashed(kind, equals, [*(one.began for one in equals), NEVER]) for kind, equals in crashed.items()
+            _Crashed(kind, equals, [*(operation.began for operation in equals), NEVER])
+            for kind, equals in crashed.items()
         ]
         count = self.sentinel = len(active)
         active.sort(key=lambda entry: end_of(entry[0]))
-        self.operations: list[Any] = [*(one for one, _ in active), None, *(one for one, _ in pure)]
+        self.operations: list[Any] = [
+            *(operation for operation, _ in active),
+            None,
+            *(operation for operation, _ in pure),
+        ]
         self.kinds = [*(kind for _, kind in active), -1, *(kind for _, kind in pure)]
-        self.calls = [NEVER if one is None else one.began for one in self.operations]
-        self.returns = [end_of(one) for one in self.operations]
+        self.calls = [NEVER if operation is None else operation.began for operation in self.operations]
+        self.returns = [end_of(operation) for operation in self.operations]
         by_call = sorted(range(count), key=self.calls.__getitem__)
         self.slots = self._assign_slots(by_call)
         end = len(self.operations)
@@ -240,10 +245,10 @@ class _Search:
         """The indexes in `next` of the heads of the active and the pure linked list. Both lists end with the sentinel."""
         self.next = [count] * (end + 2)
         self.previous = [count] * (end + 2)
-        for head, places in ((self.first_active, by_call), (self.first_pure, range(count + 1, end))):
-            for place in places:
-                self.next[head], self.previous[place] = place, head
-                head = place
+        for head, indexes in ((self.first_active, by_call), (self.first_pure, range(count + 1, end))):
+            for index in indexes:
+                self.next[head], self.previous[index] = index, head
+                head = index
         self.states: list[State] = []
         self.next_states: list[dict[int, tuple[int, ...]]] = []
         """A cache of the model's successor states, indexed by state and then by kind of operation."""
@@ -274,14 +279,14 @@ class _Search:
         slots = [0] * (len(by_call) + 1)
         free: list[int] = []
         returned = used = 0
-        for place in by_call:
-            while self.returns[returned] < self.calls[place]:
+        for index in by_call:
+            while self.returns[returned] < self.calls[index]:
                 free.append(slots[returned])
                 returned += 1
             if free:
-                slots[place] = free.pop()
+                slots[index] = free.pop()
             else:
-                slots[place] = used
+                slots[index] = used
                 used += 1
         return slots
 
@@ -302,25 +307,25 @@ class _Search:
             progress.explored += 1
             if configurations % CONFIGURATIONS_PER_BUDGET_CHECK == 0 and turn.is_over(self.furthest):
                 yield None
-            answers = next_states[state]
+            successors_by_kind = next_states[state]
             pure: list[int] = []
             left: list[int] = []
             deadline = returns[first_left]
-            place = following[first_pure]
-            while calls[place] < deadline:
-                kind = kinds[place]
-                answer = answers.get(kind)
-                if answer is None:
-                    answer = self._step(state, kind)
-                if answer:
-                    pure.append(place)
-                    before, after = previous[place], following[place]
+            index = following[first_pure]
+            while calls[index] < deadline:
+                kind = kinds[index]
+                successors = successors_by_kind.get(kind)
+                if successors is None:
+                    successors = self._step(state, kind)
+                if successors:
+                    pure.append(index)
+                    before, after = previous[index], following[index]
                     following[before], previous[after] = after, before
                 else:
-                    left.append(place)
-                    if returns[place] < deadline:
-                        deadline = returns[place]
-                place = following[place]
+                    left.append(index)
+                    if returns[index] < deadline:
+                        deadline = returns[index]
+                index = following[index]
             if deadline == NEVER:
                 self.last_pure = pure
                 if not self.is_relaxed:
@@ -330,7 +335,7 @@ class _Search:
                 self.furthest = deadline
             if has_abstractions:
                 state = self._abstract(state, deadline)
-                answers = next_states[state]
+                successors_by_kind = next_states[state]
             configuration = (first_left, mask, state, left, used, deadline)
             known = failed.get((first_left, mask, state))
             choices: list[_Choice] | None = None
@@ -338,14 +343,14 @@ class _Search:
                 choices = []
             elif returns[first_left] == deadline:
                 kind = kinds[first_left]
-                answer = answers.get(kind)
-                if answer is None:
-                    answer = self._step(state, kind)
-                if answer:
-                    path.append((configuration, pure, (first_left, answer[0], -1), None))
+                successors = successors_by_kind.get(kind)
+                if successors is None:
+                    successors = self._step(state, kind)
+                if successors:
+                    path.append((configuration, pure, (first_left, successors[0], -1), None))
                     before, after = previous[first_left], following[first_left]
                     following[before], previous[after] = after, before
-                    state = answer[0]
+                    state = successors[0]
                     first_left += 1
                     while mask and mask >> slots[first_left] & 1:
                         mask ^= 1 << slots[first_left]
@@ -354,28 +359,28 @@ class _Search:
             if choices is None:
                 choices = self._choices(configuration)
             while not choices:
-                for place in reversed(pure):
-                    following[previous[place]] = previous[following[place]] = place
+                for index in reversed(pure):
+                    following[previous[index]] = previous[following[index]] = index
                 if not path:
                     failing = None if self.is_relaxed else operation_returning_at(self.furthest, self.history)
                     yield SearchResult(False, failing)
                     return
-                configuration, pure, (place, _, crashed), known_choices = path.pop()
+                configuration, pure, (index, _, crashed), known_choices = path.pop()
                 if crashed < 0:
-                    following[previous[place]] = previous[following[place]] = place
+                    following[previous[index]] = previous[following[index]] = index
                 choices = self._choices(configuration) if known_choices is None else known_choices
             choice = choices.pop()
             path.append((configuration, pure, choice, choices))
             first_left, mask, _, _, used, _ = configuration
-            place, state, crashed = choice
+            index, state, crashed = choice
             if crashed >= 0:
                 if not self.is_relaxed:
                     used = (*used[:crashed], used[crashed] + 1, *used[crashed + 1 :])
                 continue
-            before, after = previous[place], following[place]
+            before, after = previous[index], following[index]
             following[before], previous[after] = after, before
-            if place > first_left:
-                mask |= 1 << slots[place]
+            if index > first_left:
+                mask |= 1 << slots[index]
                 continue
             first_left += 1
             while mask and mask >> slots[first_left] & 1:
@@ -384,12 +389,12 @@ class _Search:
 
     def _order(self) -> list[HistoryOperation]:
         order: list[HistoryOperation] = []
-        for configuration, pure, (place, _, crashed), _ in self.path:
-            order += [self.operations[one] for one in pure]
+        for configuration, pure, (index, _, crashed), _ in self.path:
+            order += [self.operations[pure_index] for pure_index in pure]
             order.append(
-                self.crashed[crashed].operations[configuration[4][crashed]] if crashed >= 0 else self.operations[place]
+                self.crashed[crashed].operations[configuration[4][crashed]] if crashed >= 0 else self.operations[index]
             )
-        return order + [self.operations[one] for one in self.last_pure]
+        return order + [self.operations[pure_index] for pure_index in self.last_pure]
 
     def _number(self, abstraction: int, state: State) -> int:
         """Return the integer that represents a model state, assigning a new one if needed."""
@@ -404,13 +409,15 @@ class _Search:
 
     def _step(self, state: int, kind: int) -> tuple[int, ...]:
         """Return the cached successor states for an operation of the given kind. Empty if the model rejects the operation."""
-        known = self.next_states[state].get(kind)
-        if known is None:
+        successors = self.next_states[state].get(kind)
+        if successors is None:
             abstraction = self.abstraction_of[state]
-            answer = self.abstractions[abstraction].step(self.states[state], self.samples[kind])
-            known = () if isinstance(answer, str) else tuple([self._number(abstraction, after) for after in answer])
-            self.next_states[state][kind] = known
-        return known
+            result = self.abstractions[abstraction].step(self.states[state], self.samples[kind])
+            successors = (
+                () if isinstance(result, str) else tuple([self._number(abstraction, after) for after in result])
+            )
+            self.next_states[state][kind] = successors
+        return successors
 
     def _abstract(self, state: int, position: float) -> int:
         """Convert a state to the abstraction that applies at the given event position."""
@@ -428,7 +435,7 @@ class _Search:
             if (
                 other_deadline >= deadline
                 and all(map(le, other_used, used))
-                and all(place in left or self.calls[place] > deadline for place in other_left)
+                and all(index in left or self.calls[index] > deadline for index in other_left)
             ):
                 return True
         return False
@@ -451,17 +458,17 @@ class _Search:
         """The first operation that the state does not allow. Only operations called before it returns can enable it."""
         end = deadline if waiting == self.sentinel else returns[waiting]
         helpful: set[int] = set()
-        open_kinds = {kinds[place] for place in left}
+        open_kinds = {kinds[index] for index in left}
         first_of_kind: dict[int, int] = {}
-        place = self.next[self.first_active]
-        while calls[place] < end:
-            kind = kinds[place]
+        index = self.next[self.first_active]
+        while calls[index] < end:
+            kind = kinds[index]
             helpful.add(kind)
-            if calls[place] < deadline:
+            if calls[index] < deadline:
                 open_kinds.add(kind)
-                if kind != urgent and returns[place] < returns[first_of_kind.get(kind, self.sentinel)]:
-                    first_of_kind[kind] = place
-            place = self.next[place]
+                if kind != urgent and returns[index] < returns[first_of_kind.get(kind, self.sentinel)]:
+                    first_of_kind[kind] = index
+            index = self.next[index]
         open_crashed = []
         for number, crashed in enumerate(self.crashed):
             call = crashed.calls[used[number] if used else 0]
@@ -473,9 +480,9 @@ class _Search:
         if waiting != self.sentinel and not self._may_follow(state, kinds[waiting], frozenset(helpful)):
             return []
         choices = [(True, -deadline, first, after) for after in now[1:]]
-        for kind, place in first_of_kind.items():
+        for kind, index in first_of_kind.items():
             for after in self._step(state, kind):
-                choices.append((bool(self._step(after, urgent)), -returns[place], place, after))
+                choices.append((bool(self._step(after, urgent)), -returns[index], index, after))
         choices.sort()
         crashed_choices = []
         for number, kind, call in open_crashed:
@@ -484,7 +491,7 @@ class _Search:
                     crashed_choices.append((bool(self._step(after, urgent)), -call, number, after))
         crashed_choices.sort()
         return [(-1, after, number) for _, _, number, after in crashed_choices] + [
-            (place, after, -1) for _, _, place, after in choices
+            (index, after, -1) for _, _, index, after in choices
         ]
 
     def _may_follow(self, state: int, kind: int, others: frozenset[int]) -> bool:
@@ -494,9 +501,9 @@ class _Search:
         known = self.may_follow.get((state, kind, others))
         if known is None:
             states = [state]
-            for one in states:  # the list grows during the loop
+            for reachable in states:  # the list grows during the loop
                 for other in others:
-                    states += [after for after in self._step(one, other) if after not in states]
+                    states += [after for after in self._step(reachable, other) if after not in states]
                 if len(states) > self.most_states_ahead:
                     self.most_states_ahead -= 1  # the model has too many states for this lookahead to pay off
                     return True

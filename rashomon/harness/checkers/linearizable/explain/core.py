@@ -53,7 +53,7 @@ _Configuration = tuple[State, int]
 """A model state, and a bit mask of the pending operations that have taken effect."""
 
 
-class _TooMany(Exception):
+class _TooManyConfigurations(Exception):
     """Raised when the number of possible configurations exceeds the limit of a test."""
 
 
@@ -87,39 +87,39 @@ def find_core(
     has_many = len(operations) > _FEW_OPERATIONS
     timeline = _Timeline(operations, model, budget, before or [model.initial()], has_starts=has_many)
     exact = timeline.tests[-1]
-    found = next(
+    first_failure = next(
         (
-            (test, some)
+            (test, candidates)
             for test in (timeline.tests if has_many else [exact])
-            for some in (_beginnings(certain) if has_many else [certain])
-            if test.fails(some)
+            for candidates in (_growing_prefixes(certain) if has_many else [certain])
+            if test.fails(candidates)
         ),
         None,
     )
-    if found is None:
+    if first_failure is None:
         return None
-    test, some = found
-    core = find_smallest(sorted(some, key=lambda one: one.result is False), test.fails)
+    test, candidates = first_failure
+    core = find_smallest(sorted(candidates, key=lambda operation: operation.result is False), test.fails)
     is_minimal = test is exact and not exact.was_unsure
     if not is_minimal:
         is_minimal = True
-        for one in list(core):
-            rest = [other for other in core if other is not one]
+        for operation in list(core):
+            rest = [other for other in core if other is not operation]
             fails = exact.fails(rest)
             core = rest if fails else core
             is_minimal = is_minimal and fails is not None
     if not exact.fails(core):
         test.fails(core)
-    return Core(sorted(core, key=lambda one: one.began), is_minimal, timeline.last_states)
+    return Core(sorted(core, key=lambda operation: operation.began), is_minimal, timeline.last_states)
 
 
-def _beginnings(things: Sequence[_T]) -> Iterator[Sequence[_T]]:
+def _growing_prefixes(items: Sequence[_T]) -> Iterator[Sequence[_T]]:
     """Yield prefixes of a sequence, doubling the length each time and ending with the whole sequence."""
     width = _FIRST_WIDTH
-    while width < len(things):
-        yield things[:width]
+    while width < len(items):
+        yield items[:width]
         width *= 2
-    yield things
+    yield items
 
 
 def is_contradiction(
@@ -133,27 +133,27 @@ def is_contradiction(
     return repeated.fails(certain) or exact.fails(certain)
 
 
-def find_smallest(things: Sequence[_T], fails: Callable[[Sequence[_T]], object]) -> list[_T]:
+def find_smallest(items: Sequence[_T], fails: Callable[[Sequence[_T]], object]) -> list[_T]:
     """Return a minimal subset of `items` for which `fails` is true, preferring earlier items.
 
     The algorithm finds the shortest prefix that fails. The last item of that prefix is needed, so it is kept, and the
     search is repeated on the items before it. This follows Junker, "QuickXplain", 2004.
     """
-    found: list[_T] = []
-    while things and not (found and fails(found)):
-        explained, failing = 0, 1
-        while failing < len(things) and not fails([*found, *things[:failing]]):
-            explained, failing = failing, 2 * failing
-        failing = min(failing, len(things))
-        while failing - explained > 1:
-            middle = (explained + failing) // 2
-            if fails([*found, *things[:middle]]):
+    needed: list[_T] = []
+    while items and not (needed and fails(needed)):
+        passing, failing = 0, 1
+        while failing < len(items) and not fails([*needed, *items[:failing]]):
+            passing, failing = failing, 2 * failing
+        failing = min(failing, len(items))
+        while failing - passing > 1:
+            middle = (passing + failing) // 2
+            if fails([*needed, *items[:middle]]):
                 failing = middle
             else:
-                explained = middle
-        found.append(things[failing - 1])
-        things = things[: failing - 1]
-    return found
+                passing = middle
+        needed.append(items[failing - 1])
+        items = items[: failing - 1]
+    return needed
 
 
 @dataclass(slots=True, eq=False)
@@ -204,30 +204,38 @@ class _Timeline:
         last_bit: dict[object, int] = {}
         free: list[int] = []
         used = 0
-        moments = [(one.began, False, one) for one in operations]
-        moments += [(one.ended, True, one) for one in operations if one.ended is not None]
-        for _, returns, one in sorted(moments, key=lambda moment: moment[0]):
+        events = [(operation.began, False, operation) for operation in operations]
+        events += [(operation.ended, True, operation) for operation in operations if operation.ended is not None]
+        for _, returns, operation in sorted(events, key=lambda event: event[0]):
             if returns:
-                free.append(entries[one].bit)
+                free.append(entries[operation].bit)
             else:
                 if not free:
                     free.append(1 << used)
                     used += 1
                 bit = free.pop()
-                identity = one.f, one.key, canonical(one.value), one.type, canonical(one.result)
+                identity = (
+                    operation.f,
+                    operation.key,
+                    canonical(operation.value),
+                    operation.type,
+                    canonical(operation.result),
+                )
                 must_follow = last_bit.get(identity, 0)
-                if one.ended is None:
+                if operation.ended is None:
                     last_bit[identity] = bit
-                entries[one] = _TimelineEntry(one, bit, model.pure(one), steps.setdefault(identity, {}), must_follow)
-            self.events.append((entries[one], returns))
+                entries[operation] = _TimelineEntry(
+                    operation, bit, model.pure(operation), steps.setdefault(identity, {}), must_follow
+                )
+            self.events.append((entries[operation], returns))
         self.tests = _Test(self, repeats=True), _Test(self, repeats=False)
 
     def step(self, entry: _TimelineEntry, state: State) -> tuple[State, ...]:
-        known = entry.steps.get(state)
-        if known is None:
-            answer = self.model.step(state, entry.operation)
-            known = entry.steps[state] = () if isinstance(answer, str) else tuple(answer)
-        return known
+        next_states = entry.steps.get(state)
+        if next_states is None:
+            result = self.model.step(state, entry.operation)
+            next_states = entry.steps[state] = () if isinstance(result, str) else tuple(result)
+        return next_states
 
 
 class _Test:
@@ -251,17 +259,17 @@ class _Test:
             return None
         if not self._starts:
             self._starts = list(self._find_starts())
-        first_call, last_return = min(one.began for one in certain), max(map(end_of, certain))
+        first_call, last_return = min(operation.began for operation in certain), max(map(end_of, certain))
         start = self._starts[bisect_right(self._starts, first_call, key=lambda start: start.position) - 1]
         try:
-            walk = _Walk(self.timeline, set(certain), self.repeats, start)
+            sweep = _Sweep(self.timeline, set(certain), self.repeats, start)
             for entry, returns in self.timeline.events[start.place :]:
-                if not walk.pass_event(entry, returns):
-                    self.timeline.last_states = walk.last_states
+                if not sweep.pass_event(entry, returns):
+                    self.timeline.last_states = sweep.last_states
                     return True
                 if returns and entry.operation.ended == last_return:
                     break
-        except _TooMany:
+        except _TooManyConfigurations:
             self._is_hopeless = self.repeats
             self.was_unsure = True
             return None
@@ -274,17 +282,17 @@ class _Test:
         Stops early if there are too many configurations.
         """
         start = _Start(-1, 0, [(state, 0) for state in self.timeline.before], [])
-        walk = _Walk(self.timeline, set(), self.repeats, start)
+        sweep = _Sweep(self.timeline, set(), self.repeats, start)
         yield start
         if not self.timeline.has_starts:
             return
         try:
             events = self.timeline.events
-            for place, (entry, returns) in enumerate(self.timeline.budget.checking(events)):
-                if not returns and entry.operation.type == "ok" and place >= len(events) - _MAX_STARTS:
-                    yield _Start(entry.operation.began, place, walk.configurations(), list(walk.writers))
-                walk.pass_event(entry, returns)
-        except _TooMany:
+            for event_index, (entry, returns) in enumerate(self.timeline.budget.checking(events)):
+                if not returns and entry.operation.type == "ok" and event_index >= len(events) - _MAX_STARTS:
+                    yield _Start(entry.operation.began, event_index, sweep.configurations(), list(sweep.writers))
+                sweep.pass_event(entry, returns)
+        except _TooManyConfigurations:
             self._is_hopeless = self.repeats
 
 
@@ -298,7 +306,7 @@ class _Start:
     writers: list[_TimelineEntry]
 
 
-class _Walk:
+class _Sweep:
     """Processes events in real-time order and maintains the set of all possible configurations."""
 
     def __init__(self, timeline: _Timeline, certain: set[HistoryOperation], repeats: bool, start: _Start) -> None:
@@ -308,7 +316,7 @@ class _Walk:
         self.writers = list(start.writers)
         """The pending operations that can change the state. Read-only operations are tracked only if they are required."""
         self.pure: list[_TimelineEntry] = []
-        self.optional_bits = sum(one.bit for one in start.writers)
+        self.optional_bits = sum(writer.bit for writer in start.writers)
         self.pure_bits = 0
         self.last_states: list[State] = []
         self._known: dict[_Configuration, list[int]] = {}
@@ -337,19 +345,19 @@ class _Walk:
                 fitting = [
                     (state, mask | bit) for state, mask in self.configurations() if self.timeline.step(entry, state)
                 ]
-                self._close([one for one in fitting if self._add(*one)])
+                self._close([new for new in fitting if self._add(*new)])
             else:
                 self.writers.append(entry)
                 self.optional_bits |= 0 if is_certain else bit
                 self._close(
-                    [one for old in self.configurations() for one in self._after(*old, [entry]) if self._add(*one)]
+                    [new for old in self.configurations() for new in self._after(*old, [entry]) if self._add(*new)]
                 )
             return True
         (self.pure if entry.is_pure else self.writers).remove(entry)
         before = self.configurations()
         if is_certain:
             self.last_states = list(dict.fromkeys(state for state, _ in before))
-            before = [one for one in before if one[1] & bit]
+            before = [configuration for configuration in before if configuration[1] & bit]
         self.optional_bits &= ~bit
         self.pure_bits &= ~bit
         if is_certain or not self.repeats:
@@ -375,7 +383,7 @@ class _Walk:
         masks.append(mask)
         self._size += 1
         if self._size > (_MAX_REPEATED if self.repeats else _MAX_CONFIGURATIONS):
-            raise _TooMany
+            raise _TooManyConfigurations
         return True
 
     def _close(self, waiting: list[_Configuration]) -> None:
@@ -384,7 +392,7 @@ class _Walk:
             self._steps += 1
             if self._steps % _STEPS_PER_BUDGET_CHECK == 0:
                 self.timeline.budget.check()
-            waiting += [one for one in self._after(*waiting.pop(), self.writers) if self._add(*one)]
+            waiting += [new for new in self._after(*waiting.pop(), self.writers) if self._add(*new)]
 
     def _after(self, state: State, mask: int, writers: Iterable[_TimelineEntry]) -> Iterator[_Configuration]:
         """Yield the configurations that result when one of the pending `writers` takes effect."""
@@ -397,7 +405,7 @@ class _Walk:
                 if is_optional and after == state:
                     continue
                 following = mask if is_optional and self.repeats and entry.operation.type == "ok" else mask | bit
-                for one in self.pure:
-                    if self.timeline.step(one, after):
-                        following |= one.bit
+                for reader in self.pure:
+                    if self.timeline.step(reader, after):
+                        following |= reader.bit
                 yield after, following

@@ -92,22 +92,22 @@ def with_all_writers(
 
 
 def with_possible_writers(
-    some: Sequence[HistoryOperation], history: Sequence[HistoryOperation], model: Model
+    operations: Sequence[HistoryOperation], history: Sequence[HistoryOperation], model: Model
 ) -> list[HistoryOperation]:
     """Return the given operations, plus every operation that may have written a value that they observed, transitively."""
     explainer = explainer_of(model)
     writers: dict[Hashable, list[HistoryOperation]] = {}
-    for one in history:
-        for value in explainer.values_written(one):
-            writers.setdefault(value, []).append(one)
-    found = {one.index: one for one in some}
-    waiting = list(some)
+    for operation in history:
+        for value in explainer.values_written(operation):
+            writers.setdefault(value, []).append(operation)
+    operations_by_index = {operation.index: operation for operation in operations}
+    waiting = list(operations)
     while waiting:
         for value in explainer.values_seen(waiting.pop()):
-            new = [one for one in writers.pop(value, []) if one.index not in found]
-            found |= {one.index: one for one in new}
+            new = [operation for operation in writers.pop(value, []) if operation.index not in operations_by_index]
+            operations_by_index |= {operation.index: operation for operation in new}
             waiting += new
-    return sorted(found.values(), key=lambda one: one.began)
+    return sorted(operations_by_index.values(), key=lambda operation: operation.began)
 
 
 def _writers_for(
@@ -115,17 +115,17 @@ def _writers_for(
 ) -> list[HistoryOperation]:
     """Return the writers of the values that the `observers` observed but did not write themselves."""
     explainer = explainer_of(model)
-    written = {value for one in observers for value in explainer.values_written(one)}
-    found: list[HistoryOperation] = []
+    written = {value for operation in observers for value in explainer.values_written(operation)}
+    writers: list[HistoryOperation] = []
     for observer in observers:
         for value in explainer.values_seen(observer):
             if value in written or value == model.initial():
                 continue
             writer = _writer(observer, value, history, explainer)
             if writer is not None:
-                found.append(writer)
+                writers.append(writer)
                 written.add(value)
-    return found
+    return writers
 
 
 def _writer(
@@ -136,9 +136,11 @@ def _writer(
     This is the last write of the value that precedes the observer. If there is none, it is the last concurrent write,
     preferring acknowledged writes.
     """
-    candidates = [one for one in history if one is not observer and value in explainer.values_written(one)]
-    before = [one for one in candidates if one.ended is not None and one.ended < observer.began]
+    candidates = [
+        operation for operation in history if operation is not observer and value in explainer.values_written(operation)
+    ]
+    before = [operation for operation in candidates if operation.ended is not None and operation.ended < observer.began]
     if before:
-        return max(before, key=lambda one: one.ended or 0)
-    during = [one for one in candidates if observer.ended is None or one.began < observer.ended]
-    return max(during, key=lambda one: (one.type == "ok", one.began), default=None)
+        return max(before, key=lambda operation: operation.ended or 0)
+    during = [operation for operation in candidates if observer.ended is None or operation.began < observer.ended]
+    return max(during, key=lambda operation: (operation.type == "ok", operation.began), default=None)
