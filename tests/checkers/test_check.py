@@ -91,9 +91,9 @@ def test_a_result_is_true_only_if_something_was_judged_and_is_valid() -> None:
     check(FRESH).assert_valid()
     for result, said in [
         (check(STALE), snapshot("^stale read: p0 began to read at 40.000 s")),
-        (check([], "register"), snapshot("^there is nothing to judge")),
-        (check([timeout]), snapshot("^there is nothing to judge")),
-        (check([{**FRESH[0], "type": "fail"}]), snapshot("^there is nothing to judge")),
+        (check([], "register"), snapshot("^there is nothing to check")),
+        (check([timeout]), snapshot("^there is nothing to check")),
+        (check([{**FRESH[0], "type": "fail"}]), snapshot("^there is nothing to check")),
         (check(FRESH, limits=Limits(time_seconds=0)), snapshot("undecided: the time limit")),
     ]:
         assert not result

@@ -152,7 +152,7 @@ ANOMALIES: dict[str, tuple[Model, list[HistoryOperation], str, int, str]] = {
         [at(3, "contains", 5, True, 5, 6)],
         snapshot("value from nowhere"),
         1,
-        snapshot("but nobody ever added 5"),
+        snapshot("No client added 5."),
     ),
     "queue: equal values, taken too often": (
         Queue(),
@@ -228,7 +228,7 @@ ANOMALIES: dict[str, tuple[Model, list[HistoryOperation], str, int, str]] = {
         [at(3, "contains", 5, True, 0, 0.5), ADD],
         snapshot("value from the future"),
         2,
-        snapshot("but p1 began to add 5 only at 1.000 s"),
+        snapshot("p1's add of 5 (n1) did not begin until 1.000 s."),
     ),
     "set: phantom": (
         Set(),
@@ -341,14 +341,14 @@ ANOMALIES: dict[str, tuple[Model, list[HistoryOperation], str, int, str]] = {
         [at(2, "list", None, [["m", False]], 5, 6)],
         snapshot("value from nowhere"),
         1,
-        snapshot('p2 was shown "m" (n2) by 6.000 s, but nobody ever sent "m"'),
+        snapshot('p2 listed "m" (n2) by 6.000 s.\nNo client sent "m".'),
     ),
     "mail: from the future": (
         Mailbox(),
         [at(2, "mark", "m", True, 1, 2), at(1, "send", "m", None, 3, 4)],
         snapshot("value from the future"),
         2,
-        snapshot('p2 marked "m" (n2) by 2.000 s, but p1 began to send "m" only at 3.000 s (n1)'),
+        snapshot('p2 marked "m" (n2) by 2.000 s.\np1\'s send of "m" (n1) did not begin until 3.000 s.'),
     ),
     "mail: in two orders": (
         Mailbox(),
@@ -368,8 +368,8 @@ ANOMALIES: dict[str, tuple[Model, list[HistoryOperation], str, int, str]] = {
         snapshot("counter too high"),
         1,
         snapshot(
-            "p2 read 8 (n2), asked at 3.000 s and answered at 4.000 s, but the sum was at most 2 by then: only 1 add can have been "
-            "done"
+            "p2 read 8 (n2), asked at 3.000 s and answered at 4.000 s, but the sum was at most 2 by then: only 1 "
+            "add can have been done"
         ),
     ),
     "counter: adds that returned greater sums": (
@@ -493,8 +493,10 @@ def test_a_users_own_model_has_small_findings_with_its_own_reasons() -> None:
     assert [one["result"] for one in finding.operations] == [20, 20]
     assert finding.sentence == (
         snapshot(
-            "no order explains what these saw: p1 was answered 20 to take (n1) (20.000 s to 20.500 s); p2 was answered 20 to "
-            "take (n2) (30.000 s to 31.000 s) (the next number is 21)"
+            "The results of 2 operations contradict each other.\n"
+            "p1 received 20 in response to take (n1) (20.000 s to 20.500 s).\n"
+            "p2 received 20 in response to take (n2) (30.000 s to 31.000 s).\n"
+            "The model rejects p2's take (n2): the next number is 21."
         )
     )
 
@@ -681,8 +683,8 @@ def test_a_set_read_that_overlaps_with_what_it_lacks_says_what_it_found() -> Non
     finding = finding_of(Set(), *history)
     assert finding.sentence == (
         snapshot(
-            "p3 did not find 5 in the set (n3) (2.000 s to 7.000 s), but p1 added 5 (n1) by 3.000 s, before p2 began to add 6 at "
-            "4.000 s (n2), which it did find"
+            "p3 did not find 5 in the set (n3) (2.000 s to 7.000 s), but p1 added 5 (n1) by 3.000 s, before p2 "
+            "began to add 6 at 4.000 s (n2), which it did find"
         )
     )
 

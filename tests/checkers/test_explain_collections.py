@@ -53,7 +53,7 @@ TOLD: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]]
         "set",
         [row("add", 2, None, 0, 1), row("read", None, [3], 2, 3), row("read", None, [2, 3], 4, 5)],
         [
-            ("value from nowhere", snapshot("p2 read 3 by 3.000 s, but nobody ever added 3"), {2}),
+            ("value from nowhere", snapshot("p2 read 3 by 3.000 s.\nNo client added 3."), {2}),
             (
                 "stale read",
                 snapshot("p2 did not find 2 in the set (2.000 s to 3.000 s), but p1 added 2 by 1.000 s"),
@@ -70,7 +70,7 @@ TOLD: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]]
                 snapshot("p2 did not find 2 in the set (2.000 s to 3.000 s), but p1 added 2 by 1.000 s"),
                 {1, 2},
             ),
-            ("value from nowhere", snapshot("nobody ever added 3"), {2}),
+            ("value from nowhere", snapshot("No client added 3."), {2}),
         ],
     ),
     "set: two reads that differ by what nobody added": (
@@ -82,7 +82,7 @@ TOLD: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]]
             row("read", None, [2, 3], 6, 7),
         ],
         [
-            ("value from nowhere", snapshot("p3 read 3 by 5.000 s, but nobody ever added 3"), {3}),
+            ("value from nowhere", snapshot("p3 read 3 by 5.000 s.\nNo client added 3."), {3}),
             (
                 "stale read",
                 snapshot("p3 did not find 2 in the set (4.000 s to 5.000 s), but p1 added 2 by 1.000 s"),
@@ -123,7 +123,7 @@ TOLD: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]]
         [
             (
                 "value from the future",
-                snapshot('p1 read "a" by 1.000 s, but p2 began to append "a" only at 2.000 s'),
+                snapshot('p1 read "a" by 1.000 s.\np2\'s append of "a" did not begin until 2.000 s.'),
                 {1, 2},
             )
         ],
@@ -135,8 +135,8 @@ TOLD: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]]
             (
                 "lost entry",
                 snapshot(
-                    'p2\'s append of "b" was given place 0 by 3.000 s, which leaves no room for p1\'s append of "a", acknowledged '
-                    "before p2 began at 2.000 s"
+                    "p2's append of \"b\" was given place 0 by 3.000 s, which leaves no room for p1's append of "
+                    '"a", acknowledged before p2 began at 2.000 s'
                 ),
                 {1, 2},
             )
@@ -157,8 +157,12 @@ TOLD: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]]
         "set",
         [row("add", 1, False, 0, 4), row("contains", 1, True, 2, 5)],
         [
-            ("value from nowhere", snapshot("but nobody ever added 1"), {1}),
-            ("value from nowhere", snapshot("nobody ever added 1: p1's add of 1 found it there already"), {1, 2}),
+            ("value from nowhere", snapshot("No client added 1."), {1}),
+            (
+                "value from nowhere",
+                snapshot("No client added 1.\np1's add of 1 reported that it was already present."),
+                {1, 2},
+            ),
         ],
     ),
     "set: an add that was told nothing found nothing missing": (
@@ -229,7 +233,11 @@ TOLD: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]]
             row("add", 2, None, 19, 23),
         ],
         [
-            ("value from the future", snapshot("p1 read 2 by 5.000 s, but p4 began to add 2 only at 19.000 s"), {1, 4}),
+            (
+                "value from the future",
+                snapshot("p1 read 2 by 5.000 s.\np4's add of 2 did not begin until 19.000 s."),
+                {1, 4},
+            ),
             (
                 "stale read",
                 snapshot("p3 did not find 3 in the set (6.000 s to 10.000 s), but p2 added 3 by 3.000 s"),
@@ -263,8 +271,8 @@ TOLD: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]]
             (
                 "counter too low",
                 snapshot(
-                    "p2 added 2 and was told the sum 2, asked at 4.000 s and answered at 7.000 s, but the sum was at least 4 by "
-                    "then: p1 added 2 by 2.000 s"
+                    "p2 added 2 and was told the sum 2, asked at 4.000 s and answered at 7.000 s, but the sum was "
+                    "at least 4 by then: p1 added 2 by 2.000 s"
                 ),
                 {1, 2},
             )
@@ -298,7 +306,9 @@ TOLD: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]]
         [
             (
                 "failed write seen",
-                snapshot("p2 dequeued 1 by 3.000 s, but p1's enqueue of 1 had been answered with a failure"),
+                snapshot(
+                    "p1's enqueue of 1 was reported as failed, so it must not take effect.\np2 dequeued 1 by 3.000 s."
+                ),
                 {1, 2},
             )
         ],
@@ -314,7 +324,7 @@ TOLD: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]]
         [
             (
                 "failed write seen",
-                snapshot("not counting p2's enqueue of 1, which was answered with a failure"),
+                snapshot("p2's enqueue of 1 was reported as failed, so it must not take effect."),
                 {1, 2, 3, 4},
             )
         ],
@@ -325,7 +335,7 @@ TOLD: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]]
         [
             (
                 "failed write seen",
-                snapshot("p2 popped 1 by 3.000 s, but p1's push of 1 had been answered with a failure"),
+                snapshot("p1's push of 1 was reported as failed, so it must not take effect.\np2 popped 1 by 3.000 s."),
                 {1, 2},
             )
         ],
@@ -336,7 +346,7 @@ TOLD: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]]
         [
             (
                 "failed write seen",
-                snapshot("p2 read 1 by 3.000 s, but p1's add of 1 had been answered with a failure"),
+                snapshot("p1's add of 1 was reported as failed, so it must not take effect.\np2 read 1 by 3.000 s."),
                 {1, 2},
             )
         ],
@@ -344,7 +354,7 @@ TOLD: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]]
     "set: an add that failed only later": (
         "set",
         [row("contains", 1, True, 0, 1), row("add", 1, None, 2, 3, FAILS)],
-        [("value from the future", snapshot("but p2 began to add 1 only at 2.000 s, and that failed"), {1, 2})],
+        [("value from the future", snapshot("p2's add of 1 did not begin until 2.000 s, and it failed."), {1, 2})],
     ),
     "log: a failed append": (
         "log",
@@ -352,7 +362,7 @@ TOLD: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]]
         [
             (
                 "failed write seen",
-                snapshot("p2 read 1 by 3.000 s, but p1's append of 1 had been answered with a failure"),
+                snapshot("p1's append of 1 was reported as failed, so it must not take effect.\np2 read 1 by 3.000 s."),
                 {1, 2},
             )
         ],
@@ -360,7 +370,16 @@ TOLD: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]]
     "log: a failed append that took a place": (
         "log",
         [row("append", 1, None, 0, 1, FAILS), row("append", 2, 1, 2, 3)],
-        [("failed write seen", snapshot("no other append had begun by then, not counting p1's append of 1"), {1, 2})],
+        [
+            (
+                "failed write seen",
+                snapshot(
+                    "no other append had begun by then\n"
+                    "p1's append of 1 was reported as failed, so it must not take effect."
+                ),
+                {1, 2},
+            )
+        ],
     ),
     "counter: a failed add": (
         "counter",
@@ -369,7 +388,8 @@ TOLD: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]]
             (
                 "failed write seen",
                 snapshot(
-                    "nobody had begun to add anything, not counting p1's add of 1, which was answered with a failure"
+                    "nobody had begun to add anything\n"
+                    "p1's add of 1 was reported as failed, so it must not take effect."
                 ),
                 {1, 2},
             )
@@ -382,7 +402,8 @@ TOLD: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]]
             (
                 "counter too high",
                 snapshot(
-                    "nobody had begun to add anything, not counting p1's add of 1, which was answered with a failure"
+                    "nobody had begun to add anything\n"
+                    "p1's add of 1 was reported as failed, so it must not take effect."
                 ),
                 {1, 2},
             )
@@ -486,10 +507,16 @@ FAILED_AND_SEEN = {
         (
             "RuntimeError: status 504",
             snapshot(
-                '; the client calls "RuntimeError: status 504" a failure that did nothing (not_done): is that certain?'
+                'If the client is untested, check that "RuntimeError: status 504" always means that the operation '
+                "had no effect (`not_done`)."
             ),
         ),
-        ("", snapshot("; the history says that nothing happened then (fail): is that certain?")),
+        (
+            "",
+            snapshot(
+                "If the client is untested, check that it records `fail` only for operations that certainly had no effect."
+            ),
+        ),
     ],
 )
 def test_a_failed_write_that_was_seen_comes_with_its_error_and_the_question(model: str, error: str, doubt: str) -> None:
@@ -508,7 +535,10 @@ def test_the_errors_of_several_failed_writes_are_each_named_once() -> None:
     adds = [("add", 1, None, error) for error in ("timeout", "status 504", "timeout")]
     (finding,) = check(events_of(*adds, ("read", None, 3, None)), "counter").findings
     assert wording(finding.sentence).endswith(
-        snapshot('; the client calls "timeout" and "status 504" failures that did nothing (not_done): is that certain?')
+        snapshot(
+            'If the client is untested, check that "timeout" and "status 504" always mean that the operation had '
+            "no effect (`not_done`)."
+        )
     )
 
 

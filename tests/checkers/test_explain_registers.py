@@ -52,8 +52,8 @@ HISTORIES: dict[str, tuple[str, list[Row], str, str]] = {
         ],
         "order reversed",
         snapshot(
-            'row 3 read "abc" by 12.000 s, "b" behind "a", but row 1 appended "c" behind "b" by 5.000 s, and row 2\'s put of "a" '
-            "began only at 8.000 s"
+            'row 3 read "abc" by 12.000 s, "b" behind "a", but row 1 appended "c" behind "b" by 5.000 s, and row '
+            '2\'s put of "a" began only at 8.000 s'
         ),
     ),
     "an append read too early behind another one": (
@@ -79,8 +79,8 @@ HISTORIES: dict[str, tuple[str, list[Row], str, str]] = {
         [("cas", [1, 2], True, 0, 10), ("cas", [2, 1], True, 0, 10)],
         snapshot("cas in a circle"),
         snapshot(
-            "row 0 replaced 1 -> 2 by cas by 10.000 s, and row 1 replaced 2 -> 1 by cas by 10.000 s: each needs the other to have "
-            "come first"
+            "row 0 replaced 1 -> 2 by cas by 10.000 s, and row 1 replaced 2 -> 1 by cas by 10.000 s: each needs "
+            "the other to have come first"
         ),
     ),
     "three in a circle, two without an answer": (
@@ -88,8 +88,8 @@ HISTORIES: dict[str, tuple[str, list[Row], str, str]] = {
         [("cas", [1, 2], None, 0, None), ("cas", [2, 3], None, 0, None), ("cas", [3, 1], True, 0, 10)],
         snapshot("cas in a circle"),
         snapshot(
-            "row 0 replaced 1 -> 2 by cas, and row 1 replaced 2 -> 3 by cas, and row 2 replaced 3 -> 1 by cas by 10.000 s: each "
-            "needs another of them to have come first"
+            "row 0 replaced 1 -> 2 by cas, and row 1 replaced 2 -> 3 by cas, and row 2 replaced 3 -> 1 by cas by "
+            "10.000 s: each needs another of them to have come first"
         ),
     ),
     "a circle that only a read shows": (
@@ -119,15 +119,16 @@ HISTORIES: dict[str, tuple[str, list[Row], str, str]] = {
             ("acquire", "b", 4, 4, 5),
         ],
         "no order",
-        snapshot("row 3 released the lock (2.000 s to 3.000 s); row 4 was given the lock with the token 4"),
+        snapshot("row 3 released the lock (2.000 s to 3.000 s).\nrow 4 acquired the lock with the token 4"),
     ),
     "refused beside an acquire without an answer": (
         "lock",
         [("acquire", "a", None, 0, None), ("acquire", "b", False, 2, 3), ("acquire", "b", True, 4, 5)],
         snapshot("acquire refused wrongly"),
         snapshot(
-            "row 1 was refused the lock, asked at 2.000 s and answered at 3.000 s, but nobody can have held it then, whatever "
-            'became of row 0\'s acquire of "a" (from 0.000 s, outcome unknown): row 2 was given the lock by 5.000 s'
+            "row 1 was refused the lock, asked at 2.000 s and answered at 3.000 s, but nobody can have held it "
+            'then, whatever became of row 0\'s acquire of "a" (from 0.000 s, outcome unknown): row 2 acquired the '
+            "lock by 5.000 s"
         ),
     ),
     "refused beside an acquire without an answer, and a release": (
@@ -140,8 +141,8 @@ HISTORIES: dict[str, tuple[str, list[Row], str, str]] = {
         ],
         snapshot("acquire refused wrongly"),
         snapshot(
-            'but nobody can have held it then, whatever became of row 0\'s acquire of "a" (from 0.000 s, outcome unknown): row 2 '
-            "was given the lock by 5.000 s"
+            'but nobody can have held it then, whatever became of row 0\'s acquire of "a" (from 0.000 s, outcome '
+            "unknown): row 2 acquired the lock by 5.000 s"
         ),
     ),
     "write-once: found before the write that succeeded": (

@@ -204,7 +204,7 @@ def test_a_result_says_how_many_operations_are_gone_and_when_they_were_acknowled
     history.sort(key=lambda event: event["time"])
     result = Linearizable().check(history, CheckOptions(model=MODELS["register"]()))
     assert result.gone == snapshot(
-        "at least 3 acknowledged writes are gone (keys x, y; acknowledged between 2.1 s and 3.1 s)"
+        "at least 3 acknowledged writes were lost (keys x, y; acknowledged between 2.1 s and 3.1 s)"
     )
     assert result.statistics["gone"] == {
         "operations": 3,

@@ -57,7 +57,7 @@ def test_events_are_judged_by_the_model() -> None:
     assert result.verdict == "valid"
     assert result.statistics["algorithms"] == {"near-linear": 1}
     assert result.statistics["operations"] == 200
-    assert wording(result.sentence).startswith(snapshot("one order explains all 200 operations on 1 key"))
+    assert wording(result.sentence).startswith(snapshot("all 200 operations on 1 key are linearizable,"))
 
 
 def test_failed_operations_are_named_beside_those_that_the_order_has() -> None:
@@ -66,7 +66,7 @@ def test_failed_operations_are_named_beside_those_that_the_order_has() -> None:
 
     history = [event(0, "invoke", 1), event(1, "ok", 1), event(2, "invoke", 2), event(3, "fail", 2)]
     assert run_checker(Linearizable(), history, OPTIONS).sentence == (
-        snapshot("one order explains the one operation on 1 key; 1 more failed")
+        snapshot("the only operation on 1 key is linearizable; 1 more failed")
     )
 
 
@@ -94,7 +94,7 @@ def test_keys_are_judged_apart() -> None:
 def test_an_empty_history_is_valid_and_says_so() -> None:
     result = run_checker(Linearizable(), [], OPTIONS)
     assert result.verdict == "valid"
-    assert snapshot("nothing to judge") in wording(result.sentence)
+    assert snapshot("nothing to check") in wording(result.sentence)
 
 
 def test_a_history_that_cannot_be_is_unknown() -> None:
@@ -122,11 +122,11 @@ def test_the_time_limit_ends_a_search_and_says_where() -> None:
     assert result.verdict == "unknown"
     assert snapshot("key x is undecided: the time limit of 0.3 s was reached") in wording(result.sentence)
     assert snapshot("was reached at p4's cas 3 -> 4 (") in wording(result.sentence)
-    assert snapshot("while p5's write of 5, p6's cas 5 -> 6, p7's write of 7 and 53 more were open") in wording(
+    assert snapshot("while p5's write of 5, p6's cas 5 -> 6, p7's write of 7 and 53 more were pending") in wording(
         result.sentence
     )
     assert wording(result.sentence).endswith(
-        snapshot("write every value once, use fewer processes per key or raise the time limit")
+        snapshot("write each value only once, use fewer processes per key or raise the time limit")
     )
     assert result.statistics["undecided_keys"] == ["x"]
     assert result.statistics["configurations"] > 0
@@ -139,9 +139,9 @@ def test_operations_of_unknown_outcome_are_named_where_a_search_ends() -> None:
         if one.f == "write":
             one.type, one.return_ns, one.ended = "info", None, None
     sentence = check(history, Limits(time_seconds=0.3)).sentence
-    assert snapshot("and 31 operations of unknown outcome (since p1's write of 1 at 0.000 s) were open") in wording(
-        sentence
-    )
+    assert snapshot(
+        "and 31 operations with an unknown outcome (starting with p1's write of 1 at 0.000 s) were pending"
+    ) in wording(sentence)
     assert snapshot("rotate keys sooner") in wording(sentence)
 
 

@@ -170,7 +170,9 @@ def test_a_process_that_is_killed_makes_its_key_unknown() -> None:
     assert result.verdict == "violation"
     assert result.statistics["undecided_keys"] == ["a"]
     assert result.statistics["violating_keys"] == ["c"]
-    assert snapshot("was killed by the system, most likely for want of memory") in wording(result.sentence)
+    assert snapshot("the operating system killed the worker process, most likely because memory ran out") in wording(
+        result.sentence
+    )
 
 
 def test_a_model_defined_in_a_function_is_used_in_this_process() -> None:

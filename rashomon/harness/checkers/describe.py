@@ -69,7 +69,7 @@ def _verb_phrase(operation: HistoryOperation) -> str:
     f, value, result = operation.f, operation.value, operation.result
     if f == "cas":
         if result is False:
-            return f"was refused its cas {change(operation)}"
+            return f"had its cas {change(operation)} rejected"
         return f"replaced {change(operation)} by cas"
     if f in ("dequeue", "pop") and result is None and operation.type == "ok":
         return "found nothing to " + f
@@ -79,12 +79,12 @@ def _verb_phrase(operation: HistoryOperation) -> str:
         return "deleted it" if result is not False else "found nothing to delete"
     if f == "acquire":
         if operation.type != "ok":
-            return "asked for the lock"
+            return "requested the lock"
         if result is False:
-            return "was refused the lock"
-        return "was given the lock" + ("" if result in (None, True) else f" with the token {show(result)}")
+            return "was denied the lock"
+        return "acquired the lock" + ("" if result in (None, True) else f" with the token {show(result)}")
     if f == "release":
-        return "was refused its release" if result is False else "released the lock"
+        return "had its release rejected" if result is False else "released the lock"
     if f == "contains" and operation.type == "ok":
         return f"{'found' if result else 'did not find'} {show(value)}"
     if f in _PAST and value is not None:
@@ -92,8 +92,8 @@ def _verb_phrase(operation: HistoryOperation) -> str:
         return f"{_PAST[f]} {show(value)}{extra}"
     request = f if value is None else f"{f} of {show(value)}"
     if operation.type != "ok":
-        return f"asked for {request}"
-    return f"was answered {show(result)} to {request}"
+        return f"requested {request}"
+    return f"received {show(result)} in response to {request}"
 
 
 def seen(value: Any) -> str:
@@ -103,7 +103,8 @@ def seen(value: Any) -> str:
 
 
 REENTRANT_LOCK = (
-    "if a holder may take this lock again, check it with the model rashomon.harness.checkers.models.lock:ReentrantLock"
+    "if the holder is allowed to acquire this lock again, check the history with the model "
+    "rashomon.harness.checkers.models.lock:ReentrantLock"
 )
 
 
@@ -117,11 +118,15 @@ def doubt_failures(failed: Sequence[HistoryOperation]) -> str:
         show(error, _MAX_ERROR_LENGTH) for error in dict.fromkeys(operation.error for operation in failed) if error
     ]
     if not errors:
-        return "the history says that nothing happened then (fail): is that certain?"
+        return (
+            "If the client is untested, check that it records `fail` only for operations that certainly had no effect."
+        )
     others = [f"{len(errors) - _MAX_ERRORS} other errors"] if len(errors) > _MAX_ERRORS else []
-    what = "a failure" if len(errors) == 1 else "failures"
-    named = " and ".join([*errors[:_MAX_ERRORS], *others])
-    return f"the client calls {named} {what} that did nothing (not_done): is that certain?"
+    listed = " and ".join([*errors[:_MAX_ERRORS], *others])
+    means = "means" if len(errors) == 1 else "mean"
+    return (
+        f"If the client is untested, check that {listed} always {means} that the operation had no effect (`not_done`)."
+    )
 
 
 _TIME = re.compile(r"\0(-?\d+)\0")

@@ -144,9 +144,10 @@ class CheckResult:
         if not self.findings:
             raise AssertionError(self.sentence)
         first, *others = self.findings
-        more = f" (and {len(others)} more)" if others else ""
-        picture = "".join(f"\n    {line}" for line in draw_bars(first.operations))
-        raise AssertionError(f"{first.anomaly}: {first.sentence}{more}{picture}")
+        headline, *details = first.sentence.split("\n")
+        more = [f"({len(others)} more {'finding' if len(others) == 1 else 'findings'} not shown)"] if others else []
+        lines = [f"{first.anomaly}: {headline}", *details, *draw_bars(first.operations), *more]
+        raise AssertionError("\n    ".join(lines))
 
     def as_json(self) -> dict[str, Any]:
         """Return the result as a JSON-compatible dictionary. The key `linearization` is omitted if there is none."""

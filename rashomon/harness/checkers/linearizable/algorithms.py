@@ -50,7 +50,7 @@ class ModelAlgorithms(Generic[ModelType]):
     def linearize_fast(self, operations: Sequence[HistoryOperation], budget: Budget) -> list[HistoryOperation]:
         """Return a linearization of the operations without searching. Raises `Contradiction` or `Undecided`."""
         if self.fast is None:
-            raise Undecided("only a search decides this model")
+            raise Undecided("this model has no fast algorithm")
         return self.fast.linearize(operations, budget)
 
     def search(self, operations: Sequence[HistoryOperation], budget: Budget, progress: SearchProgress) -> SearchResult:

@@ -44,9 +44,7 @@ class Linearizable(Checker):
     """
 
     name = "linearizable"
-    question = (
-        "Can one order of the operations explain all results, each taking effect between its call and its return?"
-    )
+    question = "Is there a single order of the operations that explains all results and respects real-time order?"
 
     def __init__(self, linearization: bool = False, verdict_only: bool = False) -> None:
         """If `linearization` is true, the result for a valid history includes a linearization.
@@ -58,7 +56,7 @@ class Linearizable(Checker):
 
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
         if options.model is None:
-            return self._unknown("there is no model to check against: name one in the options of the check")
+            return self._unknown("no model was given: set `model` in the options of the check")
         limits, parts = options.limits, []
         budget = Budget(limits)
         seconds_used = 0.0
@@ -136,7 +134,7 @@ class Linearizable(Checker):
             linearization = {key: order for part in parts for key, order in part.linearization.items()}
             missing = next((part.no_linearization for part in parts if part.no_linearization), "")
             if missing:
-                sentence, linearization = f"{sentence}; the order itself was not found: {missing}", None
+                sentence, linearization = f"{sentence}; the linearization could not be computed: {missing}", None
         return CheckResult(self.name, "valid", sentence, statistics=statistics, linearization=linearization)
 
     def _rejection(self, record: PairedOperations, model: Model) -> CheckResult | None:
@@ -144,7 +142,7 @@ class Linearizable(Checker):
         for operation in record.operations:
             problem = model.problem(operation)
             if problem is not None:
-                sentence = f"the operation of event {operation.index} can't be judged: {problem}"
+                sentence = f"the operation at event {operation.index} cannot be checked: {problem}"
                 return CheckResult(self.name, "unknown", sentence, rejected=RejectedOperation(operation.f, problem))
         return None
 
@@ -183,9 +181,9 @@ def _join_statistics(parts: Sequence[dict[str, Any]]) -> dict[str, Any]:
 
 def _valid_sentence(statistics: dict[str, Any]) -> str:
     if not statistics["ok"]:
-        return "there is nothing to judge: no client completed an operation"
+        return "there is nothing to check: no client completed an operation"
     crashed, count = statistics["crashed"], statistics["ok"] + statistics["crashed"]
-    unknown = f", {crashed:,} of them of unknown outcome" if crashed else ""
+    unknown = f", including {crashed:,} with an unknown outcome" if crashed else ""
     keys = (
         f" on {statistics['keys']:,} keys"
         if statistics["keys"] > 1
@@ -194,17 +192,17 @@ def _valid_sentence(statistics: dict[str, Any]) -> str:
         else ""
     )
     failed = f"; {statistics['failed']:,} more failed" if statistics["failed"] else ""
-    return (
-        f"one order explains {f'all {count:,} operations' if count > 1 else 'the one operation'}{keys}{unknown}{failed}"
-    )
+    if count == 1:
+        return f"the only operation{keys} is linearizable{failed}"
+    return f"all {count:,} operations{keys} are linearizable{unknown}{failed}"
 
 
 def _violation_sentence(keys: Sequence[str], undecided: str) -> str:
-    sentence = "no order explains what the clients saw"
+    sentence = "the history is not linearizable"
     if list(keys) != [""]:
         names = ", ".join(key or "(none)" for key in keys[:_MAX_KEYS_IN_SENTENCE])
         more = len(keys) - _MAX_KEYS_IN_SENTENCE
-        sentence += f" of {'key' if len(keys) == 1 else 'keys'} {names}{f' and {more:,} more' if more > 0 else ''}"
+        sentence += f" for {'key' if len(keys) == 1 else 'keys'} {names}{f' and {more:,} more' if more > 0 else ''}"
     return f"{sentence}; {undecided}" if undecided else sentence
 
 
@@ -235,7 +233,7 @@ def _undecided_reason(undecided: Sequence[KeyPartition], model: Model) -> tuple[
         has_many_crashed = 2 * progress.crashed_now > progress.open_now
         hints.insert(0, "rotate keys sooner" if has_many_crashed else "use fewer processes per key")
         if traits_of(model).is_faster_with_unique_values:
-            hints.insert(0, "write every value once")
+            hints.insert(0, "write each value only once")
     return name, f"{stopped.sentence}{_search_position(partition)}; {_join(hints, 'or')}"
 
 
@@ -243,7 +241,7 @@ def _search_position(partition: KeyPartition) -> str:
     """Say at which operation the search stopped, and which other operations were pending when that operation returned."""
     current = partition.progress.current_operation
     if current is None:
-        return "" if partition.was_started else " before its turn came"
+        return "" if partition.was_started else " before this key was checked"
     pending = [
         operation for operation in partition.operations if operation.began < end_of(current) <= end_of(operation)
     ]
@@ -256,8 +254,8 @@ def _search_position(partition: KeyPartition) -> str:
     if crashed:
         first = f"{what(crashed[0])} at {called(crashed[0])}"
         count = "one operation" if len(crashed) == 1 else f"{len(crashed):,} operations"
-        listed.append(f"{count} of unknown outcome ({'since' if len(crashed) > 1 else 'it is'} {first})")
-    others = f", while {_join(listed, 'and')} {'was' if len(pending) == 2 else 'were'} open" if listed else ""
+        listed.append(f"{count} with an unknown outcome ({'starting with ' if len(crashed) > 1 else ''}{first})")
+    others = f", while {_join(listed, 'and')} {'was' if len(pending) == 2 else 'were'} pending" if listed else ""
     return f" at {what(stopped_at)} ({span(stopped_at)}){others}"
 
 

@@ -92,7 +92,7 @@ def verify_linearization(
             else:
                 next_states.update(result)
         if not next_states:
-            return f"place {position} of the order, the {operation.f} of event {operation.index}: {rejection}"
+            return f"the model rejects the {operation.f} of event {operation.index} at position {position}: {rejection}"
         states = next_states
     return None
 
@@ -173,6 +173,6 @@ def _verified_indexes(budget: Budget, operations: Sequence[HistoryOperation], mo
     order = find_linearization(operations, model, budget)
     problem = "there is none" if order is None else verify_linearization(order, operations, model, budget)
     if order is None or problem is not None:
-        raise AssertionError(f"a key was found valid, but the order that explains it doesn't: {problem}")
+        raise AssertionError(f"a key was found to be linearizable, but its linearization is invalid: {problem}")
     index_by_operation = {operation: index for index, operation in enumerate(operations)}
     return [index_by_operation[operation] for operation in order]

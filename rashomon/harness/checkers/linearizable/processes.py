@@ -188,7 +188,7 @@ class _Worker:
         if kind == "not transferable":
             raise NotTransferable(content[0])
         if kind == "crashed":
-            raise RuntimeError(f"in a process of the check:\n{content[0]}")
+            raise RuntimeError(f"a worker process of the checker crashed:\n{content[0]}")
         if kind == "value":
             job.value = content[0]
         else:
@@ -209,10 +209,10 @@ def _stopped_by_exit(code: int) -> Stopped:
     if code == -9:
         return Stopped(
             "killed",
-            "the process that judged it was killed by the system, most likely for want of memory",
-            "leave the check more memory, or let it use fewer processes at once",
+            "the operating system killed the worker process, most likely because memory ran out",
+            "make more memory available, or run the check with fewer worker processes",
         )
-    return Stopped("crash", f"the process that judged it ended with code {code}", "please report this")
+    return Stopped("crash", f"the worker process exited with code {code}", "please report this as a bug")
 
 
 # The code below runs in the worker process.

@@ -46,7 +46,7 @@ _MIN_ISOLATED_SECONDS = 6.0
 The cap is `EXTRA_TIME_SHARE` of the time limit, or this value if it is larger. Without a cap, a model step that never
 returns would use up all the remaining time.
 """
-_NOT_MINIMAL = " (a limit was reached: not all that is shown may be needed)"
+_NOT_MINIMAL = "\nThe checker reached a limit while reducing this proof, so some of its operations may be irrelevant."
 
 
 def explain_violations(
@@ -116,8 +116,9 @@ def _without_proof(failing: HistoryOperation) -> Explanation:
     when = seconds(failing.return_ns or failing.call_ns)
     return Explanation(
         "no order",
-        f"{did(failing)}, which can't be explained by the time it returns, at {when}; the operations that it contradicts were "
-        "not found within the limits",
+        "An operation returned a result that no linearization explains.\n"
+        f"{did(failing)}, and returned at {when}.\n"
+        "The checker reached a limit before it found the operations that contradict this result.",
     )
 
 

@@ -79,8 +79,8 @@ def describe_gone(gone: Sequence[Gone]) -> str:
     keys = [loss.key for loss in sorted(gone, key=lambda loss: -loss.number) if loss.key]
     more = f" and {len(keys) - _MAX_KEYS_IN_SENTENCE:,} more" if len(keys) > _MAX_KEYS_IN_SENTENCE else ""
     names = f"{'key' if len(keys) == 1 else 'keys'} {', '.join(keys[:_MAX_KEYS_IN_SENTENCE])}{more}; " if keys else ""
-    verb = "is" if count == 1 else "are"
-    return f"at least {count:,} acknowledged {noun}{'s' * (count > 1)} {verb} gone ({names}acknowledged {when})"
+    verb = "was" if count == 1 else "were"
+    return f"at least {count:,} acknowledged {noun}{'s' * (count > 1)} {verb} lost ({names}acknowledged {when})"
 
 
 def gone_statistics(gone: Sequence[Gone]) -> dict[str, Any]:

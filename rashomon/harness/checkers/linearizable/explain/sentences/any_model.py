@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from rashomon.harness.checkers.describe import what
 from rashomon.harness.checkers.linearizable.abstraction import NEVER_READ
 from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation, did_during
 
@@ -11,13 +12,18 @@ _MAX_REASONS = 2
 
 def explain(violation: Violation) -> Explanation:
     """List the operations of the proof, and say why the model rejects the last of them."""
-    listed = [did_during(operation) for operation in violation.shown[:_MAX_LISTED]]
-    more = len(violation.shown) - len(listed)
-    reason = _reason(violation)
-    if len(violation.shown) == 1:
-        return Explanation("no order", f"{listed[0]}, which can't have happened at any moment of its interval{reason}")
-    sentence = f"no order explains what these saw: {'; '.join(listed)}" + (f"; and {more} more" if more else "")
-    return Explanation("no order", sentence + reason)
+    count = len(violation.shown)
+    if count == 1:
+        lines = ["An operation returned a result that was impossible at every point between its call and its return."]
+    else:
+        lines = [f"The results of {count} operations contradict each other."]
+    in_call_order = sorted(violation.shown, key=lambda operation: operation.began)
+    lines += [f"{did_during(operation)}." for operation in in_call_order[:_MAX_LISTED]]
+    if count > _MAX_LISTED:
+        lines.append(f"The proof has {count - _MAX_LISTED} more.")
+    if reason := _reason(violation):
+        lines.append(f"The model rejects {what(violation.last)}: {reason.removesuffix('.')}.")
+    return Explanation("no order", "\n".join(lines))
 
 
 def _reason(violation: Violation) -> str:
@@ -27,4 +33,4 @@ def _reason(violation: Violation) -> str:
         return ""  # this abstract state cannot be passed to the model
     results = [violation.model.step(state, violation.last) for state in states]
     reasons = list(dict.fromkeys(result for result in results if isinstance(result, str)))
-    return f" ({'; or '.join(reasons)})" if 0 < len(reasons) <= _MAX_REASONS else ""
+    return "; or ".join(reasons) if len(reasons) <= _MAX_REASONS else ""

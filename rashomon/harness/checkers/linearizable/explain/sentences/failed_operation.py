@@ -34,16 +34,17 @@ def add_failed_operations(violation: Violation, explanation: Explanation) -> Exp
         return explanation
     needed = find_explaining(violation, failed)
     if needed:
-        sentence = f"{explanation.sentence}, {_describe_failed(needed)}"
+        conclusion = f"If {'it' if len(needed) == 1 else 'they'} took effect anyway, that would explain this violation."
+        sentence = "\n".join([explanation.sentence, _describe_failed(needed), conclusion, doubt_failures(needed)])
         return dataclasses.replace(
             explanation, anomaly="failed write seen", sentence=sentence, also_named=(*explanation.also_named, *needed)
         )
     if explanation.anomaly not in _COUNTING_ANOMALIES:
         return explanation
     also_named = (*explanation.also_named, *failed[:_MAX_LISTED])
-    return dataclasses.replace(
-        explanation, sentence=f"{explanation.sentence}, {_describe_failed(failed)}", also_named=also_named
-    )
+    conclusion = f"{'It is' if len(failed) == 1 else 'They are'} therefore not counted above."
+    sentence = "\n".join([explanation.sentence, _describe_failed(failed), conclusion, doubt_failures(failed)])
+    return dataclasses.replace(explanation, sentence=sentence, also_named=also_named)
 
 
 def _related_failed_writes(violation: Violation, are_counted: bool) -> list[HistoryOperation]:
@@ -86,7 +87,5 @@ def _describe_failed(failed: Sequence[HistoryOperation]) -> str:
     if len(failed) > _MAX_LISTED:
         names += f" and {len(failed) - _MAX_LISTED} more"
     if len(failed) == 1:
-        said = f"not counting {names}, which was answered with a failure: it must never happen"
-    else:
-        said = f"not counting {names}, which failed: they must never happen"
-    return f"{said}; {doubt_failures(failed)}"
+        return f"{names} was reported as failed, so it must not take effect."
+    return f"{names} were reported as failed, so they must not take effect."

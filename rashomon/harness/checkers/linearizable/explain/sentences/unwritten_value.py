@@ -15,6 +15,7 @@ from rashomon.harness.history.operations import HistoryOperation, precedes
 from rashomon.harness.history.values import canonical, show
 
 _MAX_TRIED = 50
+_FROM_THE_FUTURE = "A client observed a value before it was written."
 _PAST = {
     "add": "added",
     "append": "appended",
@@ -45,28 +46,28 @@ def explain_unwritten_value(
         first = min(effective, key=lambda operation: operation.began)
         if not precedes(observer, first):
             return None
-        began = f"{who(first)} began to {write} {show(value)} only at {called(first)}{via(first)}"
-        return Explanation("value from the future", f"{seen}, but {began}", (first,))
-    failed = [
-        operation for operation in violation.failed if operation.f == write and canonical(operation.value) == name
-    ]
-    for operation in failed:
-        if not precedes(observer, operation):
-            answered = (
-                f"{what(operation)} {'had been' if precedes(operation, observer) else 'was'} answered with a failure"
-            )
-            sentence = f"{seen}, but {answered}: it must never happen; {doubt_failures([operation])}"
-            return Explanation("failed write seen", sentence, (operation,))
-    for operation in failed[:1]:
-        began = f"{who(operation)} began to {write} {show(value)} only at {called(operation)}{via(operation)}"
-        return Explanation("value from the future", f"{seen}, but {began}, and that failed", (operation,))
-    nobody = f"{seen}, but nobody ever {_PAST[write]} {show(value)}"
-    for operation in writes:
-        if not precedes(observer, operation):
-            why = "found it there already" if write == "add" else "was refused"
-            return Explanation("value from nowhere", f"{nobody}: {what(operation)} {why}", (operation,))
+        sentence = f"{_FROM_THE_FUTURE}\n{seen}.\n{what(first)} did not begin until {called(first)}."
+        return Explanation("value from the future", sentence, (first,))
+    failed = [attempt for attempt in violation.failed if attempt.f == write and canonical(attempt.value) == name]
+    for attempt in failed:
+        if not precedes(observer, attempt):
+            lines = [
+                f"A client observed a value whose {write} had failed.",
+                f"{what(attempt)} was reported as failed, so it must not take effect.",
+                f"{seen}.",
+                doubt_failures([attempt]),
+            ]
+            return Explanation("failed write seen", "\n".join(lines), (attempt,))
+    for attempt in failed[:1]:
+        sentence = f"{_FROM_THE_FUTURE}\n{seen}.\n{what(attempt)} did not begin until {called(attempt)}, and it failed."
+        return Explanation("value from the future", sentence, (attempt,))
+    unwritten = f"A client observed a value that was never written.\n{seen}.\nNo client {_PAST[write]} {show(value)}."
+    for attempt in writes:
+        if not precedes(observer, attempt):
+            outcome = "reported that it was already present" if write == "add" else "was rejected"
+            return Explanation("value from nowhere", f"{unwritten}\n{what(attempt)} {outcome}.", (attempt,))
     attempts = ((operation, operation.value) for operation in violation.history if operation.f == write)
-    return explain_other_type(observer, value, attempts, nobody) or Explanation("value from nowhere", nobody)
+    return explain_other_type(observer, value, attempts, unwritten) or Explanation("value from nowhere", unwritten)
 
 
 def explain_other_type(
@@ -85,8 +86,9 @@ def explain_other_type(
             and _as_text(written) == text
             and not precedes(observer, write)
         ):
-            difference = f"{what(write)} differs only in its type: does the client convert values in both directions?"
-            return Explanation("value from nowhere", f"{sentence}: {difference}", (write,))
+            difference = f"The value of {what(write)} differs only in its type."
+            hint = "Check that the client converts values in both directions."
+            return Explanation("value from nowhere", f"{sentence}\n{difference}\n{hint}", (write,))
     return None
 
 
@@ -112,7 +114,7 @@ def explain_unwritten_element(
 
 def _unwritten_elements(violation: Violation, reads: Sequence[HistoryOperation], write: str) -> Iterator[Explanation]:
     for read in reads:
-        verb = "was shown" if read.f == "list" else "read"
+        verb = "listed" if read.f == "list" else "read"
         in_time = [
             operation for operation in violation.history if operation.f == write and not precedes(read, operation)
         ]
