@@ -1,4 +1,4 @@
-"""The public names, and the examples of docs/api.md."""
+"""The public names, and the examples of docs/how-to/extend.md."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import pytest
 
 import rashomon
 from tests.support import ROOT
-from tests.support.manual import code_blocks
+from tests.support.manual import example
 
 
 def test_every_public_name_can_be_imported() -> None:
@@ -33,9 +33,9 @@ def test_the_manual_names_all_of_them() -> None:
 
 @pytest.mark.slow
 def test_the_examples_of_the_manual_run_together(tmp_path: Path) -> None:
-    (tmp_path / "tickets.py").write_text("\n".join(code_blocks("api.md", "python")[2:]), "utf-8")
-    campaign = code_blocks("api.md", "yaml")[1]
-    (tmp_path / "tickets.yaml").write_text(campaign, "utf-8")
+    for title in ("tickets.py", "cut_clients.py", "tickets.yaml"):
+        (tmp_path / title).write_text(example("how-to/extend.md", title), "utf-8")
+    exec(example("how-to/extend.md", "my_traits.py"), {"__name__": "my_traits"})
     done = subprocess.run(
         [sys.executable, "-m", "rashomon", "run", "tickets.yaml"],
         cwd=tmp_path,

@@ -20,7 +20,7 @@ from rashomon.harness.checkers.liveness import CRASHED, NO_PROGRESS
 from tests.support import ROOT
 
 CHECKERS = Path(checkers.__file__).parent
-MANUAL = ROOT / "docs" / "verdicts.md"
+MANUAL = ROOT / "docs" / "concepts" / "anomalies.md"
 NAMED_BY = {"Explanation": 0, "accuse": 0}
 """Who is given a name, and as which argument."""
 
@@ -71,7 +71,7 @@ def test_the_manual_explains_all_findings_in_transactions() -> None:
 
 
 def test_a_campaign_can_expect_every_finding_of_the_manual() -> None:
-    section = MANUAL.read_text().partition("### Findings in transactions")[2].partition("\n#")[0]
+    section = MANUAL.read_text().partition("## Anomalies in transactions")[2].partition("\n#")[0]
     rows = re.findall(r"^\| ([^|]+) \|", section, re.MULTILINE)[1:]
     names = {name.strip() for row in rows for name in row.split(",")}
     assert "write skew" in names

@@ -17,7 +17,7 @@ from tests.support.brute import operation
 
 CHECKERS = ROOT / "harness" / "checkers"
 FILES = [
-    ROOT / "docs" / "checker.md",
+    ROOT / "docs" / "concepts" / "linearizability-checker.md",
     *sorted((CHECKERS / "linearizable").rglob("*.py")),
     *sorted((CHECKERS / "models").rglob("*.py")),
 ]

@@ -17,7 +17,7 @@ from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.errors import BadInput
 from rashomon.harness.runs.run import NoProgress, run
 from rashomon.harness.spec import ClientsSpec, FaultChoice, FaultStream, Named, NemesisSpec, RunSpec, SystemSpec
-from tests.support.manual import code_blocks
+from tests.support.manual import example
 from tests.support.snapshots import message_matches
 from tests.support.trial import RECOVERY_SECONDS, with_short_recovery
 from tests.support.waiting import wait_for
@@ -91,7 +91,7 @@ def test_faults_are_verified_without_the_help_of_the_replicas(
 
 @pytest.mark.long
 def test_the_example_of_the_manual_is_a_register_until_it_is_killed(tmp_path: Path) -> None:
-    (program,), (campaign,) = code_blocks("systems.md", "python")[-1:], code_blocks("systems.md", "yaml")[-1:]
+    program, campaign = (example("how-to/write-a-client.md", title) for title in ("dictionary.py", "dictionary.yaml"))
     (tmp_path / "dictionary.py").write_text(program, "utf-8")
     (tmp_path / "dictionary.yaml").write_text(with_short_recovery(campaign), "utf-8")
     command = [sys.executable, "-m", "rashomon", "run", "dictionary.yaml"]

@@ -21,7 +21,7 @@ from rashomon.node.acts import ActLog
 from rashomon.node.protocol import Message, Outcome, Record, Request
 from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.protocols.raft import Raft
-from tests.support.manual import code_blocks
+from tests.support import manual
 from tests.support.simulations import digest, simulated_spec
 from tests.support.snapshots import message_matches
 
@@ -174,7 +174,7 @@ def test_recorded_actions_are_checked(tmp_path: Path, monkeypatch: pytest.Monkey
         check_recorded_actions(SPEC, UserRaft, files, 2**63)
 
 
-# ---- the example of docs/api.md, through the commands
+# ---- the example of docs/how-to/write-a-protocol.md, through the commands
 
 RULE = "a read sees all acknowledged writes"
 BUG = "a bug in the invariants of CheckedCopies: CopiesInvariants.on_message raised KeyError: 'cuont' (checked.py, line"
@@ -183,8 +183,12 @@ LOCAL = "cluster: local\nduration_seconds: 2\nchecks: {checkers: [invariants]}"
 
 @pytest.fixture
 def example(tmp_path: Path) -> Path:
-    protocol, invariants = code_blocks("api.md", "python")[:2]
-    campaign = code_blocks("api.md", "yaml")[0].replace("copies:Copies", "checked:CheckedCopies")
+    protocol, invariants = (
+        manual.example("how-to/write-a-protocol.md", title) for title in ("copies.py", "checked.py")
+    )
+    campaign = manual.example("how-to/write-a-protocol.md", "copies.yaml").replace(
+        "copies:Copies", "checked:CheckedCopies"
+    )
     (tmp_path / "copies.py").write_text(protocol, "utf-8")
     (tmp_path / "checked.py").write_text(invariants, "utf-8")
     (tmp_path / "copies.yaml").write_text(f"{campaign}duration_seconds: 4\n", "utf-8")

@@ -1,6 +1,6 @@
 """Linearizability by trying every order of the operations. Imports nothing of the checker that it judges.
 
-Written from the manual (`docs/checking.md`, `rashomon list models`), so that a mistake in a model, in reading a history or in
+Written from the manual (and from `rashomon list models`), so that a mistake in a model, in reading a history or in
 an algorithm shows as a difference. It is for histories of up to ten operations.
 
 Histories are lists of operations as `rashomon.check` takes them: dicts with `f`, `value`, `result`, `type`, `key`, `call` and

@@ -12,3 +12,11 @@ DOCS = ROOT / "docs"
 def code_blocks(page: str, language: str) -> list[str]:
     """The code of this language on a page."""
     return re.findall(rf"^```{language}\n(.*?)^```", (DOCS / page).read_text("utf-8"), re.DOTALL | re.MULTILINE)
+
+
+def example(page: str, title: str) -> str:
+    """Return the code block with this title, such as `store.py`, from a page below `docs/`."""
+    pattern = rf'^```\w+ title="{re.escape(title)}"\n(.*?)^```'
+    blocks: list[str] = re.findall(pattern, (DOCS / page).read_text("utf-8"), re.DOTALL | re.MULTILINE)
+    assert len(blocks) == 1, f"{page} has {len(blocks)} blocks with the title {title}"
+    return blocks[0]

@@ -1,4 +1,4 @@
-"""Protocols as somebody writes them who knows only `docs/api.md`: they have no invariants, and nothing of the shipped ones."""
+"""Protocols as somebody writes them who knows only the manual: they have no invariants, and nothing of the shipped ones."""
 
 from __future__ import annotations
 

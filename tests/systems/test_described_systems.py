@@ -25,7 +25,7 @@ from rashomon.harness.systems.described import SHIPPED_SYSTEMS, DescribedSystem,
 from rashomon.harness.systems.programs.http_operations import HttpOperations, NotDone
 from rashomon.harness.systems.redact import _secrets
 from rashomon.harness.systems.system import Place
-from tests.support.manual import code_blocks
+from tests.support.manual import example
 from tests.support.snapshots import message_contains, message_matches, wording
 
 ADDRESSES = "addresses: ['10.0.0.1:80', db2, '[::1]:80']"
@@ -392,7 +392,7 @@ def served() -> Iterator[int]:
 
 
 def test_the_requests_of_the_manual_are_a_description(tmp_path: Path, secret: pytest.MonkeyPatch) -> None:
-    (description,) = (block for block in code_blocks("systems.md", "yaml") if "$API_TOKEN" in block)
+    description = example("how-to/test-a-service.md", "api.yaml")
     (tmp_path / "mine.yaml").write_text(description)
     (tmp_path / "campaign.yaml").write_text("systems: [{mine.yaml: {mode: stale}}]\n")
     (case,) = load_campaign(tmp_path / "campaign.yaml")
