@@ -1,4 +1,4 @@
-"""Systems by name. `kinds.py` has the clusters on which they run."""
+"""Creates a system from its name. `rashomon.harness.clusters.kinds` creates the cluster that runs the system."""
 
 from __future__ import annotations
 
@@ -15,9 +15,11 @@ from rashomon.node.protocols import PROTOCOLS
 def make_system(
     name: str, options: Mapping[str, Any] | None = None, machine: str = "kv", bugs: Sequence[str] = ()
 ) -> System:
-    """Return the system of that name: a shipped protocol; `package.module:Class`, a `Protocol` or a `System`; or a YAML file.
+    """Return the system called `name`: a built-in protocol, a `Protocol` or `System` given as `package.module:Class`,
+    or the path of a system description (a YAML file).
 
-    Raises `rashomon.node.registry.UnknownName`, or pydantic's `ValidationError` for bad options.
+    Raises `rashomon.node.registry.UnknownName` for an unknown name, and pydantic's `ValidationError` for invalid
+    options.
     """
     kind = described_system(name) if is_described(name) else PROTOCOLS[name]
     if isinstance(kind, type) and issubclass(kind, System):

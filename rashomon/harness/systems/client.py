@@ -1,4 +1,4 @@
-"""THE CONTRACT of a client: it sends one operation to one replica, and decides what the outcome is, also after a timeout.
+"""The client interface. A client sends one operation to one replica and classifies the outcome.
 
     class DictionaryClient(Client):
         def open(self, address, timeout_seconds):
@@ -11,22 +11,24 @@
         def close(self):
             self.connection.close()
 
-The outcome decides what a checker may conclude, so it has to be strict:
+Checkers rely on the outcome, so a client must classify it strictly:
 
-    Outcome.ok(result)     the system said that the operation happened
-    Outcome.fail(reason)   the operation certainly did not happen, and never will
-    Outcome.info(reason)   anything else: no answer in time, a connection that was cut, an answer nobody understands
+    Outcome.ok(result)     the system acknowledged the operation
+    Outcome.fail(reason)   the operation certainly did not take effect, and never will
+    Outcome.info(reason)   the outcome is unknown: a timeout, a broken connection, or a malformed response
 
-An exception from `open` counts as `fail`, since nothing was sent; an exception from `invoke`, such as a timeout, as `info`. The
-outcome then names the line of your file. An IndexError and the like are taken for mistakes of the client: if one comes while no
-fault is active, the verdict of the run is `unknown` (`rashomon.harness.checkers.client_errors`).
+An exception from `open` counts as `fail`, because nothing was sent. An exception from `invoke`, such as a timeout,
+counts as `info`, and the outcome names the line in your file that raised it. Programming errors such as `IndexError`
+are treated as bugs in the client. If such an error occurs while no fault is active, the verdict of the run is `unknown`
+(see `rashomon.harness.checkers.client_errors`).
 
-An operation must never get the answer to another one. On a connection that is used again this happens if an answer arrives
-late, or twice. So a connection is closed after each `info`, and the next operation opens a new one. A client whose protocol
-has numbers for requests should also compare them, and return `info` if they differ.
+An operation must never receive the response to another operation. On a reused connection, this can happen when a
+response arrives late or twice. The harness therefore closes the connection after every `info` outcome, and opens a new
+connection for the next operation. If the wire protocol has request IDs, the client should also compare them, and return
+`info` on a mismatch.
 
-An operation may be sent several times, to several replicas. Its outcome then follows from the outcomes of all attempts: see
-`rashomon.harness.workloads.client_process`.
+The harness may send an operation several times, to several replicas. `rashomon.harness.workloads.client_process`
+combines the outcomes of these attempts into the outcome of the operation.
 """
 
 from __future__ import annotations
@@ -43,42 +45,56 @@ from rashomon.node.machine import Operation
 from rashomon.node.protocol import Outcome
 
 _MOST_CHARACTERS = 300
-"""Of an error."""
+"""Error messages are truncated to this length."""
 
 
 class RequestId(NamedTuple):
-    """Identifies one operation. Every attempt to send it has the same id, so that a system can recognize a repetition."""
+    """Identifies one operation. All retries of the operation carry the same ID, so that a system can detect duplicates."""
 
     client: str
     sequence: int
-    """Grows by one with each operation of the client."""
+    """The client's sequence number, which increases by one with each of its operations."""
 
 
 Connect = Callable[[tuple[str, int], float], socket.socket]
-"""Opens a TCP connection to `(host, port)` within so many seconds, as `socket.create_connection` does. Raises `OSError`."""
+"""A function that opens a TCP connection, like `socket.create_connection`. It takes `(host, port)` and a timeout in
+seconds, and raises `OSError` on failure.
+"""
 
 
 class Client(ABC):
-    """A connection to one replica. One thread uses it, for one operation at a time."""
+    """A connection to one replica of the system under test.
+
+    Subclass `Client`, implement `open`, `invoke` and `close`, and return an instance from `System.client`. Each
+    instance is used by a single thread, for one operation at a time. After an operation with an unknown outcome,
+    Rashomon closes the instance and creates a new instance, so that a late response cannot be attributed to the next
+    operation.
+    """
 
     @abstractmethod
     def open(self, address: str, timeout_seconds: float) -> None:
-        """Connect to the replica at `address` (`host:port`), or let `invoke` do so.
+        """Connect to the replica at `address` (`host:port`). A client may also postpone connecting until `invoke`.
 
-        No later call may take much longer than `timeout_seconds`.
+        Later calls on this client must not take much longer than `timeout_seconds`. If `open` raises an exception, the
+        operation is recorded as `fail`, because nothing was sent.
         """
 
     @abstractmethod
     def invoke(self, operation: Operation, request: RequestId) -> Outcome:
-        """Send the operation once, and return its outcome. A client doesn't retry."""
+        """Send the operation exactly once, without retries, and return its outcome.
+
+        Return `Outcome.ok(result)` if the system acknowledged the operation, `Outcome.fail(reason)` if it certainly had
+        no effect, and `Outcome.info(reason)` if the outcome is unknown. An exception counts as `info`. `request` is the
+        same for every retry of an operation, so a system can use it to detect duplicates.
+        """
 
     @abstractmethod
     def close(self) -> None:
-        """Close the connection. Called once, also after `open` or `invoke` has raised."""
+        """Close the connection. This method is called once, even if `open` or `invoke` has raised an exception."""
 
 
 class Connections:
-    """The connections of one thread to all replicas, each opened when it is first used."""
+    """One thread's connections to all replicas. Each connection is opened on first use."""
 
     def __init__(self, client: Callable[[], Client], addresses: Mapping[str, str], timeout_seconds: float) -> None:
         self._client = client
@@ -87,9 +103,10 @@ class Connections:
         self._open: dict[str, Client] = {}
 
     def send(self, replica: str, operation: Operation, request: RequestId) -> Outcome:
-        """Send the operation to the replica, once. An exception of the client becomes `fail` or `info`.
+        """Send the operation to the replica once. An exception from the client becomes a `fail` or `info` outcome.
 
-        After `info` the connection is closed: a late answer on it could be taken for that of the next operation.
+        The connection is closed after an `info` outcome, because a late response could be attributed to the next
+        operation.
         """
         client = self._open.get(replica)
         if client is None:
@@ -119,6 +136,6 @@ def _close(client: Client) -> None:
 
 
 def _reason(error: Exception, client: Client) -> str:
-    if type(client).__module__.startswith("rashomon."):  # its errors aren't those of a user's file
+    if type(client).__module__.startswith("rashomon."):  # a built-in client has no user file to point to
         return str(OperationError(type(error).__name__, str(error) or "no reason given"))[:_MOST_CHARACTERS]
     return describe(error, type(client))[0][:_MOST_CHARACTERS]

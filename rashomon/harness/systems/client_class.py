@@ -1,4 +1,7 @@
-"""What the class of a client can do, read from its file without importing it: this Python may lack the client's libraries."""
+"""Finds the methods of a user's client class by parsing its source file.
+
+The file is not imported, because the client's libraries may be installed only for another Python interpreter.
+"""
 
 from __future__ import annotations
 
@@ -18,10 +21,12 @@ _ENOUGH = [
     {"acquire", "release"},
     {"transaction"},
 ]
-"""Methods with which a client can do something."""
+"""A client class can run at least one workload if it has all the methods in any of these sets."""
 _CALLED = {"connect", "role", "cas", "remove", "contains"}.union(*_ENOUGH)
 _ANY = "__getattr__"
-"""Stands for all that may add methods which can't be seen."""
+"""A member name that marks a class which may gain methods at run time, through `__getattr__`, `setattr`, a class
+decorator or a metaclass.
+"""
 
 
 class Method(NamedTuple):
@@ -29,7 +34,7 @@ class Method(NamedTuple):
     parameters: ast.arguments
 
     def takes(self, count: int) -> bool:
-        """Return whether it can be called with so many arguments besides `self`."""
+        """Return whether the method can be called with `count` positional arguments in addition to `self`."""
         named, given = len(self.parameters.posonlyargs + self.parameters.args), count + 1
         return (
             named - len(self.parameters.defaults) <= given
@@ -41,19 +46,24 @@ class Method(NamedTuple):
 class ClientClass(NamedTuple):
     path: Path
     members: dict[str, Method | None]
-    """Its methods, and those that it inherits. None if the parameters are uncertain, as after a decorator."""
+    """The class's own and inherited methods, by name. The value is None if the signature is uncertain, as for a
+    decorated method.
+    """
     has_all: bool = True
-    """Whether all of its base classes are in the same file."""
+    """Whether all base classes are defined in the same file, so that every inherited method is known."""
 
     @property
     def methods(self) -> frozenset[str] | None:
-        """Return the names of its methods; None if it may have others that it needs."""
+        """The names of the class's methods, or None if the class may have required methods that parsing cannot find."""
         found = frozenset(self.members)
         is_enough = _ANY not in found or any(functions <= found for functions in _ENOUGH)
         return found if self.has_all and is_enough else None
 
     def problem_of_call(self, name: str, count: int, arguments: str = "") -> str | None:
-        """Say where and why a method can't be called with so many arguments; None if it can, or if that isn't certain."""
+        """Return an error message if the method `name` cannot be called with `count` arguments.
+
+        Returns None if the call is valid, or if the method's signature is uncertain.
+        """
         method = self.members.get(name)
         if method is None or method.takes(count):
             return None
@@ -63,7 +73,9 @@ class ClientClass(NamedTuple):
 
 
 def read_class(path: Path, name: str) -> ClientClass:
-    """Raises `BadInput` if the file can't be read, or has no such class."""
+    """Parse the file at `path` and describe its class `name`. Raises `BadInput` if the file is unreadable or has no
+    such class.
+    """
     try:
         module = ast.parse(path.read_bytes())
     except OSError as error:
@@ -106,7 +118,9 @@ def _read(node: ast.ClassDef, classes: dict[str, ClientClass], unknown: ClientCl
 
 
 def _run_by(definition: ast.AST) -> Iterator[ast.AST]:
-    """Yield what runs when a module is imported, or a class is defined: all but the inside of functions and classes."""
+    """Yield the syntax nodes that run when a module is imported or a class is defined. The bodies of nested functions
+    and classes are skipped.
+    """
     for node in ast.iter_child_nodes(definition):
         yield node
         if not isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda | ast.ClassDef):

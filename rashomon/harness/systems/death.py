@@ -1,7 +1,8 @@
-"""Why a replica ended that no fault had killed.
+"""Classifies the exit of a replica that was not killed by a fault.
 
-an exception, an assertion, a segmentation fault          a crash: a bug of the system under test
-a signal from outside, a full disk, too little memory     proves nothing: `Death.doubt` says why
+An exception, a failed assertion or a segmentation fault is a crash, which is a bug in the system under test. An
+external signal, a full disk or a lack of memory proves nothing about the system. In these cases, `Death.doubt` gives
+the reason.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ _OWN_SIGNALS = {
     signal.SIGSYS,
     signal.SIGTRAP,
 }
-"""With these the system ends a program because of what the program itself did."""
+"""Signals that terminate a program because of an error in the program itself."""
 _SHORTAGE_CODES = (errno.ENOSPC, errno.EDQUOT, errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.EADDRINUSE)
 _SHORTAGES = [
     *map(os.strerror, _SHORTAGE_CODES),
@@ -38,33 +39,33 @@ _SHORTAGES = [
 ]
 _SHORTAGE = re.compile("|".join(re.escape(words) for words in _SHORTAGES), re.IGNORECASE)
 _SHORTAGE_CHARACTERS = 4096
-"""At the end of a log: an earlier shortage is not why a replica ended."""
+"""Only this many characters at the end of a log are searched for resource errors. An earlier error did not cause the exit."""
 _ERROR = re.compile(
     r"^(?=\S).*?(error|exception|panic\w*|fatal|caused by)\b(.*:\s*\S|$)|^exception in thread", re.IGNORECASE
 )
-"""A line that names an error. The lines of a stack trace are indented."""
+"""Matches a log line that reports an error. Indented lines are excluded, because they belong to stack traces."""
 
 _TROUBLE = re.compile(
     r"\b(error|exception|panic|fatal|abort(ed|ing)?|fail(ed|ure)?|cannot|can't|could ?n[o']t|unable|denied|refused|invalid|"
     r"illegal|unknown|unrecogni[sz]ed|unexpected|no such|not found|missing|already in use)\b",
     re.IGNORECASE,
 )
-"""Words of a line that may name an error, if no line does it as plainly as `_ERROR` wants it."""
+"""Matches words that suggest an error. This pattern is the fallback if no log line matches `_ERROR`."""
 _MINOR = re.compile(r"\b(debug|info|note|notice|warn(ing)?)\b", re.IGNORECASE)
 _LEVEL_CHARACTERS = 80
-"""At the beginning of a line: there it says how weighty it is."""
+"""The log level is expected within this many characters of the start of a line."""
 
 
 class Death(NamedTuple):
-    """The end of a replica that no fault had killed."""
+    """The unexpected exit of a replica, that is, an exit that the harness did not cause by killing the replica."""
 
     replica: str
     reason: str
-    """`exit code 5; its last words: ...`"""
+    """The exit status and the end of the replica's log, for example `exit code 5; last output: ...`."""
     doubt: str | None = None
-    """Why this may be no bug of the system, in words; None if it crashed."""
+    """A reason why the exit may not be a bug in the system under test, or None if the replica crashed."""
     by_fault: bool = False
-    """Whether a fault of the run made it end, such as a full disk."""
+    """Whether an injected fault, such as a full disk, caused the exit."""
 
     @property
     def sentence(self) -> str:
@@ -73,10 +74,11 @@ class Death(NamedTuple):
 
 
 def describe_death(replica: str, exit_code: int | None, log: str, harmless: Mapping[int, str], lines: int = 1) -> Death:
-    """Judge the end of a process. `exit_code` is negative for a signal, as in `subprocess`, or 128 more, as in shells.
+    """Decide whether a replica's exit was a crash, and describe it.
 
-    `log` is the end of the replica's log, of which so many `lines` are quoted, and `harmless` are the system's exit codes that
-    are no crash, with their meaning.
+    For a signal, `exit_code` is either the negated signal number (as in `subprocess`) or 128 plus that number (as in
+    shells). `log` is the end of the replica's log, and the last `lines` lines of it are quoted. `harmless` maps the
+    exit codes that do not indicate a crash to their meaning.
     """
     last_words = f"; its last words: {last_words_of(log, lines)}" if log.strip() else ""
     if exit_code is None:
@@ -99,17 +101,20 @@ def describe_death(replica: str, exit_code: int | None, log: str, harmless: Mapp
 
 
 def last_line(log: str) -> str:
-    """Return the last line that isn't blank, without its colours; empty if there is none."""
+    """Return the last non-blank line of a log without color codes, or an empty string if there is no such line."""
     return last_lines(log, 1)
 
 
 def last_lines(log: str, count: int) -> str:
-    """Return the last `count` lines that aren't blank, with ` / ` between them and without colours; empty if there are none."""
+    """Return the last `count` non-blank lines of a log, joined by ` / ` and without color codes."""
     return " / ".join([line.strip() for line in COLOUR.sub("", log).splitlines() if line.strip()][-count:])
 
 
 def last_words_of(log: str, count: int) -> str:
-    """Return the last lines, and before them the last one that names an error: Node, Java and Go write long traces after it."""
+    """Return the last `count` lines of a log, preceded by the last line that reports an error if that line is earlier.
+
+    Node.js, Java and Go print long stack traces after the error message, so the last lines alone often omit the cause.
+    """
     lines = [line for line in COLOUR.sub("", log).splitlines() if line.strip()]
     errors = [line.strip() for line in lines if _ERROR.search(line)]
     if not errors or any(_ERROR.search(line) for line in lines[-count:]):
@@ -118,9 +123,10 @@ def last_words_of(log: str, count: int) -> str:
 
 
 def first_error_of(log: str) -> str:
-    """Return the first line that names an error; empty if there is none.
+    """Return the first log line that reports an error, or an empty string if there is no such line.
 
-    What follows it is often its consequence, or advice: "Please check all of the above before submitting a bug report".
+    Later lines often contain only consequences of the first error, or general advice such as "Please check all of the
+    above before submitting a bug report".
     """
     lines = [line for line in COLOUR.sub("", log).splitlines() if line.strip()]
     for pattern in (_ERROR, _TROUBLE):

@@ -1,28 +1,28 @@
-"""Systems that are described in two files: how a replica runs, in YAML, and how a client speaks to it, in Python.
+"""External systems: a YAML description says how to run a replica, and a Python class implements the client.
 
-`etcd.yaml`::
+For example, `etcd.yaml`::
 
-    client: etcd_client.py:Etcd     # a class with a method for each operation that it can do: see `programs/clients.py`
-    leader_role: leader             # what the class's `role` says of the replica that leads
-    options: {serializable: false}  # options for campaigns, with their defaults
-    run: |                          # a shell script, or several by name, if a replica has several programs
+    client: etcd_client.py:Etcd     # a class with one method per operation; see `programs/clients.py`
+    leader_role: leader             # what the class's `role` method returns for the leader
+    options: {serializable: false}  # options that a campaign can set, with their defaults
+    run: |                          # a shell script, or a mapping of scripts if a replica has several programs
       exec etcd --name $ME --data-dir data --initial-cluster "$CLUSTER" ...
 
-Scripts run in the replica's folder. They are given `$ME` (`n1`), `$REPLICAS` (`n1 n2 n3`), `$COUNT` (3), `$HERE` (the folder of
-this file), `$PYTHON` (the Python that has the client's libraries), and each option by its name. The class has the options as
-`self.options`; one that is called `isolation` says at which level its transactions run. `$START` is 1 when a replica is
-started first, and 2 after its first kill: so a cluster can be founded once. The names of the replicas are host names, and each
-replica has all ports to itself.
+Scripts run in the replica's directory. Their environment has `$ME` (`n1`), `$REPLICAS` (`n1 n2 n3`), `$COUNT` (3),
+`$HERE` (the directory of the description), `$PYTHON` (the interpreter with the client's libraries), and one variable
+per option. `$START` counts the replica's starts from 1, so a script can bootstrap the cluster only once. Replica names
+are host names, and each replica can use any port. The client class receives the options as `self.options`. An option
+called `isolation` sets the isolation level of its transactions.
 
-**Members.** Replicas can join and leave if the class has `members()`, which returns the names of those that count now, and
-`join(name)` and `leave(name)`, which ask the connected replica for a change. A replica that is no member runs nothing but an
-idle shell. When it joins, `run` is started in an empty folder, with `$MEMBERS` (`n1 n2 n4`) and `$STATE`: `existing`, or `new`
-for those that found the cluster.
+**Membership changes** need three client methods. `members()` returns the names of the current members. `join(name)` and
+`leave(name)` request a change from the connected replica. A replica that is not a member runs only an idle shell. When
+it joins, `run` starts in an empty directory, with `$MEMBERS` (`n1 n2 n4`) and `$STATE` set to `existing`. For the
+initial members, `$STATE` is `new`.
 
-A cluster that runs already has `addresses` in place of `run`. Its clients also find the replicas as `n1`, `n2`, ... at their
-usual ports, so the class is the same.
+The description of an already running cluster has `addresses` instead of `run`. Its clients still reach the replicas as
+`n1`, `n2`, ... on the usual ports, so the same client class works.
 
-`description.py` has the schema of the YAML file, and `described_client.py` the client.
+`description.py` defines the schema of the YAML file, and `external_client.py` connects the harness to the client class.
 """
 
 from __future__ import annotations
@@ -71,28 +71,30 @@ SHIPPED_SYSTEMS = Path(rashomon.__file__).parent / "systems"
 _SLOWER_IF_TRACED = 4
 
 _IDLE = "while sleep 60; do :; done"
-"""What a replica runs that is no member."""
+"""The shell script that a replica runs while it is not a member of the cluster."""
 _CANNOT_START = 127
-"""The exit code if there is no such program, of a shell and of `programs/inside.py`."""
+"""The exit code with which a shell, or `programs/inside.py`, reports that a program does not exist."""
 
 _VARIABLE = re.compile(r"\$(?:(\w+)|\{(\w+)\})")
 _PROGRAM_SUFFIXES = (".py", ".js", ".mjs", ".cjs", ".ts", ".jar", ".sh", ".rb", ".pl", ".php", ".lua", ".exs", ".dll")
 
 
 class DescribedSystem(System):
-    """The base class of all described systems; `described_system` makes the class of one file."""
+    """The base class of all external systems. `load_external_system` creates a subclass for each description file."""
 
     path: ClassVar[Path]
     description: ClassVar[Description]
     methods: ClassVar[frozenset[str] | None]
-    """The methods of the client's class; None if they can't be known without importing it."""
+    """The methods of the client class, or None if they cannot be determined without importing the class."""
     client_class: ClassVar[ClientClass | None]
-    """What its file says of it; None if the client speaks HTTP."""
+    """The result of parsing the client's source file, or None if the description uses `http` instead of a client class."""
 
     socket_path: Path | None = None
-    """Where `programs/clients.py` listens for clients; set by the cluster."""
+    """The Unix socket on which `programs/clients.py` serves the workload's clients. Set when the cluster starts."""
     status_socket_path: Path | None = None
-    """The same for the harness itself, whose links no fault touches."""
+    """The Unix socket of a second client process, which the harness uses for status requests. Faults never affect its
+    links.
+    """
     _is_traced = False
     quoted_lines = 3
     needs_others = True
@@ -104,17 +106,19 @@ class DescribedSystem(System):
         "a description with `run`, and a client class with the methods `members()`, `join(name)` and `leave(name)`"
     )
     key_prefix: str = ""
-    """Precedes all keys in the system, though not in the history: a cluster that runs already has keys of its own."""
+    """A prefix for all keys sent to the system, which protects existing data in an already running cluster. The history
+    records keys without the prefix.
+    """
 
     def __init__(self, options: BaseModel | None = None) -> None:
         super().__init__(options)
         self._members_at_start: dict[str, Sequence[str]] = {}
-        """By replica that has joined or left: the members since then, or none."""
+        """For each replica that has joined or left: the member list when it joined, or an empty list if it left."""
         self.ready_seconds = self.description.ready_seconds
         self.assemble_command = ["sh", "-euc", self.description.assemble] if self.description.assemble else []
 
     def enable_sync_tracing(self) -> bool:
-        """Let the writes and syncs of its replicas be noted, for a loss of power. To be called before they start."""
+        """Trace the replicas' writes and syncs so that a power loss can be simulated. Call this before the replicas start."""
         self._is_traced = True
         self.ready_seconds = self.description.ready_seconds * _SLOWER_IF_TRACED
         return True
@@ -156,12 +160,12 @@ class DescribedSystem(System):
         return self.description.client.rpartition(":")[2] or f"`http` of {self.path.name}"
 
     def problem_of_call(self, function: str, arguments: int) -> str | None:
-        """Say why clients can't call the method of an operation with so many arguments; None if nothing is wrong."""
+        """Return why the client's method `function` cannot be called with this many arguments, or None if it can."""
         return self.client_class.problem_of_call(function, arguments) if self.client_class is not None else None
 
     @property
     def problem_of_environment(self) -> str | None:
-        """Say why the headers of requests can't have their environment variables; None if they can."""
+        """An error message if an HTTP header refers to an environment variable that is unset or unusable, otherwise None."""
         http = self.description.http
         for headers in [] if http is None else [http.headers, *(one.headers for one in http.operations.values())]:
             for header, text in headers.items():
@@ -174,7 +178,7 @@ class DescribedSystem(System):
 
     @property
     def how_to_install(self) -> str:
-        """Say how to install what is missing; empty if the system doesn't come with Rashomon."""
+        """Advice on installing the missing software of a built-in system description. Empty for a user's description."""
         return f" (`sudo scripts/install-systems {self.path.stem}` installs what it needs)" if self._is_shipped else ""
 
     @property
@@ -192,7 +196,7 @@ class DescribedSystem(System):
         everyone = sorted([place.replica, *place.peers], key=lambda name: int(name[1:]))
         return {
             "START": str(place.start),
-            **self.option_variables,  # one may be called `START`, too
+            **self.option_variables,  # an option may also be called `START`
             "ME": place.replica,
             "REPLICAS": " ".join(everyone),
             "COUNT": str(len(everyone)),
@@ -208,17 +212,17 @@ class DescribedSystem(System):
         return self.changes_members and self.parts.get(replica) == SPARE
 
     def _members_of(self, replica: str) -> Sequence[str] | None:
-        """Return the members since the replica has joined or left; None if it is one of the founders."""
+        """Return the member list when the replica joined, an empty list for a non-member, or None for an initial member."""
         return self._members_at_start.get(replica, () if self._is_spare(replica) else None)
 
     def _is_idle(self, replica: str) -> bool:
-        """Whether the replica is no member, and so only waits."""
+        """Return whether the replica is currently not a member, and therefore runs only an idle shell."""
         members = self._members_of(replica)
         return members is not None and not members
 
     def starts_anew(self, replica: str, members: Sequence[str]) -> bool:
         if self._is_idle(replica) != bool(members):
-            return False  # it was so before
+            return False  # the replica's membership has not changed
         self._members_at_start[replica] = members
         return True
 
@@ -245,12 +249,12 @@ class DescribedSystem(System):
 
     @property
     def _python(self) -> str:
-        """The Python that has the client's libraries."""
+        """The Python interpreter that has the client's libraries."""
         return self.description.python or sys.executable
 
     @property
     def client_command(self) -> list[str]:
-        """Python, the class of the client and its options: see `programs/clients.py`."""
+        """The interpreter, the client class and its options as JSON, for starting `programs/clients.py`."""
         options = self.options.model_dump()
         if http := self.description.http:
             if problem := self.problem_of_environment:
@@ -263,7 +267,7 @@ class DescribedSystem(System):
         return [self._python, f"{self.path.parent / self.description.client}", json.dumps(options)]
 
     def start_clients(self, run: RunClients, replicas: Sequence[str]) -> None:
-        """Start two processes with objects of the client's class: for clients, and for the statuses that the harness reads."""
+        """Start two processes that run the client class: one for the workload, and one for the harness's status requests."""
         python, *arguments = self.client_command
 
         def start(member: str) -> Path:
@@ -317,7 +321,7 @@ class DescribedSystem(System):
         client = DescribedClient(self.socket_path)
         try:
             return client.shared()
-        except (OSError, ValueError):  # their process has ended: then operations have said so
+        except (OSError, ValueError):  # the client process has exited, which the operations have already reported
             return ()
         finally:
             client.close()
@@ -360,11 +364,16 @@ class DescribedSystem(System):
 
 
 class BadDescription(UnknownName, BadInput):
-    """Commands report it as bad input, and campaigns at the line that names the system."""
+    """A system description is unreadable or invalid.
+
+    Commands report this error as bad input. The campaign loader reports it at the line that names the system.
+    """
 
 
 def described_system(name: str) -> type[DescribedSystem]:
-    """Return the system that the YAML file `name` describes. Raises `BadDescription` if the file can't be used."""
+    """Return a `System` subclass for the description file `name`. Raises `BadDescription` if the file is unreadable or
+    invalid.
+    """
     path = Path(name).resolve()
     try:
         return _read(path, path.stat().st_mtime_ns)
@@ -415,7 +424,7 @@ def _read(path: Path, changed: int) -> type[DescribedSystem]:
 
 
 def _refuse_other_files(document: Document) -> None:
-    """Refuse campaigns, compose files, and `{value}` without quotes."""
+    """Reject a campaign or compose file that was passed as a description, and unquoted placeholders such as `{value}`."""
     if not isinstance(document.data, dict):
         raise document.error("a description is a mapping with keys such as `run` and `client`; this file is not")
     name = document.path.name
@@ -445,15 +454,15 @@ def _problem_of_variable(name: str) -> str | None:
 
 
 def files_without_here(script: str, folder: Path) -> list[str]:
-    """Return the files of the description's folder that a script names as if it ran there: `wallet.js`."""
+    """Return the files in `directory` that a script refers to by a relative path, such as `wallet.js`, without `$HERE/`."""
     words = [word.removeprefix("./") for word in re.findall(r"[\w./-]+", script) if not word.startswith(("-", "/"))]
     return [word for word in words if "." in word and (folder / word).is_file()]
 
 
 def _program_without_here(description: Description, folder: Path) -> str | None:
-    """Return the program that `run` can't find, because it lies beside the description.
+    """Return the name of a program that `run` cannot find because it is next to the description and lacks `$HERE/`.
 
-    Only a script of a single command is judged: another one may have made the file, or changed the folder.
+    Only single-command scripts are checked. A longer script might create the file or change the directory first.
     """
     run = description.run
     if not isinstance(run, str) or description.prepare or re.search(r"[$]\{?HERE|dir\b|-C\b|[;&|\n]", run.strip()):

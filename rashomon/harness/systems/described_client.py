@@ -1,4 +1,4 @@
-"""The client of a described system: forwards operations over a Unix socket to the process that runs the user's class."""
+"""The client of an external system. It forwards operations over a Unix socket to the process that runs the user's class."""
 
 from __future__ import annotations
 
@@ -18,15 +18,17 @@ from rashomon.node.protocol import Outcome
 
 _GRACE_SECONDS = 0.2
 _PATIENCE = 1.5
-"""How many times its own limit a library may take, but at least the grace: its own error says more than the harness's."""
+"""The harness waits for a client library for this multiple of the timeout, and for at least `_GRACE_SECONDS` longer
+than the timeout. The library's own timeout error is more informative than an error from the harness.
+"""
 _SEARCH_SECONDS = 10.0
-"""For the search for what clients remember together."""
+"""The time limit for searching the client process for state that is shared between clients."""
 _MOST_CHARACTERS = 300
-"""Of an error."""
+"""Error messages are truncated to this length."""
 
 
 class DescribedClient(Client):
-    """Speaks to an object of the client's class, which lives in another process: see `programs/clients.py`."""
+    """A proxy for one instance of the user's client class, which runs in a separate process (`programs/clients.py`)."""
 
     def __init__(self, path: Path, key_prefix: str = "") -> None:
         self._socket = socket.socket(socket.AF_UNIX)
@@ -41,14 +43,17 @@ class DescribedClient(Client):
             raise ConnectionError(next(iter(answer.values())))
 
     def shared(self) -> list[str]:
-        """Return the names of what all objects of the class share and has remembered operations, instead of `open`."""
+        """Return the names of variables that all client instances share and that hold keys or values of operations.
+
+        Call this method instead of `open`.
+        """
         self._reach_process(_SEARCH_SECONDS)
         found: list[str] = self._ask({"shared": True}).get("ok", [])
         return found
 
     def _reach_process(self, patience_seconds: float) -> None:
         self._socket.settimeout(patience_seconds)
-        # A socket's path may have 107 characters: this one is short, whatever the folder.
+        # The path of a Unix socket is limited to 107 characters. Going through /proc keeps it short for any directory.
         folder = os.open(self._path.parent, os.O_RDONLY)
         try:
             self._socket.connect(f"/proc/self/fd/{folder}/{self._path.name}")
@@ -60,7 +65,7 @@ class DescribedClient(Client):
 
     def invoke(self, operation: Operation, request: RequestId) -> Outcome:
         if operation["f"] == TRANSACTION:
-            self._socket.settimeout(2 * self._patience_seconds)  # after an error it begins with a new connection
+            self._socket.settimeout(2 * self._patience_seconds)  # after an error, the client has to reconnect first
             steps = [[f, self._key_prefix + key, value] for f, key, value in operation["value"]]
             answer = self._ask({"f": TRANSACTION, "value": steps})
         else:
@@ -72,12 +77,17 @@ class DescribedClient(Client):
         return Outcome.fail(answer["fail"]) if "fail" in answer else Outcome.info(answer["info"])
 
     def role(self) -> str | None:
-        """Return what the class's `role` says, or None if it has none. Raises `OSError` if the replica doesn't answer."""
+        """Return the result of the client class's `role` method, or None if it has no such method.
+
+        Raises `OSError` if the replica does not respond.
+        """
         role = self._ask_for({"role": True})
         return None if role is None else str(role)
 
     def members(self) -> list[str]:
-        """Return the replicas that count now, as the class's `members` says. Raises `OSError` if the replica doesn't answer."""
+        """Return the current members, from the client class's `members` method. Raises `OSError` if the replica does
+        not respond.
+        """
         return [str(name) for name in self._ask_for({"members": True})]
 
     def change_members(self, f: Literal["join", "leave"], replica: str) -> None:

@@ -1,4 +1,4 @@
-"""The schema of the YAML file that describes a system. `described.py` has an example, and turns the file into a `System`."""
+"""The schema of a system description (a YAML file). `external.py` has an example, and turns a description into a `System`."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _NEEDED = {
     **dict.fromkeys(("write", "enqueue", "append", "remove", "contains"), ("value",)),
     "cas": ("old", "new"),
 }
-"""The arguments that the request of an operation must have, besides the key."""
+"""The placeholders that the HTTP request of each operation must contain, in addition to `{key}`."""
 _NEED_RESULT = ("read", "cas", "contains", "dequeue", "list", "look")
 _PLACEHOLDER = re.compile(r"(?<!\$)\{(\w+)\}")
 
@@ -37,10 +37,16 @@ Headers = Annotated[dict[str, str], AfterValidator(_check_headers)]
 
 
 class HttpOperation(BaseModel):
-    """One operation as an HTTP request. `{key}`, `{value}`, and for `cas` `{old}` and `{new}` stand for its arguments.
+    """Describes how to send one operation as an HTTP request.
 
+    The placeholders `{key}` and `{value}`, or `{key}`, `{old}` and `{new}` for `cas`, are replaced by the arguments of
+    the operation. The name of an option in braces, such as `{mode}`, is replaced by the option's value. Write
+    placeholders in quotes, because YAML reads an unquoted `{value}` as a mapping.
+
+    ```yaml
     write: {request: "PUT /kv/{key}", body: {value: "{value}"}}
     read: {request: "GET /kv/{key}", result: value, results: {404: null}}
+    ```
     """
 
     model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
@@ -57,7 +63,7 @@ class HttpOperation(BaseModel):
     @field_validator("results", mode="before")
     @classmethod
     def _has_statuses(cls, results: Any) -> Any:
-        """Take `"404"` for 404."""
+        """Convert status codes written as strings, such as `"404"`, to integers, and validate them."""
         if not isinstance(results, dict):
             return results
         statuses = {int(key) if str(key).isdecimal() else key: value for key, value in results.items()}
@@ -78,7 +84,11 @@ class HttpOperation(BaseModel):
 
 
 class HttpDescription(BaseModel):
-    """The operations of a system that speaks HTTP. A status from 300 on means that the outcome is unknown."""
+    """Describes the operations of a system with an HTTP API, so that no client class is needed.
+
+    The outcome of an operation is unknown if there is no response, or if the status is 300 or higher and is listed in
+    neither `results` nor `not_done`.
+    """
 
     model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
 
@@ -90,7 +100,9 @@ class HttpDescription(BaseModel):
     headers: Headers = Field(default={}, description="headers of every request")
 
     def check(self, options: Iterable[str]) -> None:
-        """Refuse operations that lack an argument or a result. `options` can be used in requests too."""
+        """Reject operations that lack a required placeholder or a result. `options` names the additional valid
+        placeholders.
+        """
         known = dict.fromkeys([*HTTP_ARGUMENTS, *options])
         if wrong := sorted(_placeholders_of(self.headers) - {*options}):
             sentence = f"{{{wrong[0]}}} is known to a single operation only: put the header there"
@@ -118,7 +130,26 @@ def _problem(sentence: str, operation: str) -> ValidationError:
 
 
 class Description(BaseModel):
-    """The keys of the YAML file."""
+    """A system description is a YAML file that says how to run the replicas of an external system and how clients talk
+    to them.
+
+    A description needs exactly one of `run`, `compose` and `addresses`, and exactly one of `client` and `http`.
+
+    The scripts `run` and `prepare` are executed with `sh -euc`, so a failing command ends the script. Their working
+    directory is the replica's own directory, which survives a kill. Scripts have these environment variables, in
+    addition to one variable per option:
+
+    - `$ME`: the name of this replica, such as `n1`. Replica names are also host names.
+    - `$REPLICAS` and `$COUNT`: the names of all replicas (`n1 n2 n3`) and their number.
+    - `$HERE`: the directory that contains the description.
+    - `$PYTHON`: the interpreter given by `python`.
+    - `$START`: 1 on the replica's first start, 2 after its first restart, and so on.
+    - `$MEMBERS` and `$STATE`: the initial members and `new`. For a replica that joins later, the members at that time
+      and `existing`.
+
+    The description and the options are copied into every run directory, so keep passwords and tokens in environment
+    variables.
+    """
 
     model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
 
@@ -154,7 +185,7 @@ class Description(BaseModel):
     @field_validator("run", mode="before")
     @classmethod
     def _has_scripts(cls, run: Any) -> Any:
-        # Pydantic would report a mistake once for each of the two types, and name the type in place of the key.
+        # Pydantic would report the error once for each type in the union, and would name the type instead of the key.
         example = "write the shell script that runs a replica, as in `run: exec my-server --name $ME`"
         if run is None:
             raise validation_error(f"`run` is empty: {example}")
@@ -216,7 +247,7 @@ def _placeholders_of(headers: Mapping[str, str]) -> set[str]:
 
 
 def _placeholders_in(body: Any) -> Iterator[str]:
-    """Yield the names of those strings in the body that are replaced by a value."""
+    """Yield the names of the placeholders in a request body. Only a string that consists of a single placeholder counts."""
     if isinstance(body, dict | list):
         for part in body.values() if isinstance(body, dict) else body:
             yield from _placeholders_in(part)

@@ -1,11 +1,11 @@
-"""How a cluster is asked that a replica joins or leaves: which replica is asked, and when. No I/O, no clock.
+"""The retry logic for a membership change: which replica gets the next request, and when. This module does no I/O.
 
-    Ask("n1", 0.0)      ->  Outcome.fail("not the leader", leader="n3")
-    Ask("n3", 0.0)      ->  Outcome.info("no answer within 2 s")
-    Ask("n1", 0.1)      ->  ...
+    SendChangeRequest("n1", 0.0)  ->  Outcome.fail("not the leader", leader="n3")
+    SendChangeRequest("n3", 0.0)  ->  Outcome.info("no answer within 2 s")
+    SendChangeRequest("n1", 0.1)  ->  ...
 
-Repeating a request is safe, since a replica also confirms a change that has happened already. It may do so only with the
-agreement of a majority, never from its own copy of the member list.
+Retrying is safe, because a replica also confirms a change that has already happened. The replica must base that
+confirmation on the agreement of a majority, never on its local copy of the member list.
 """
 
 from __future__ import annotations
@@ -18,12 +18,12 @@ from rashomon.node.machine import Operation
 from rashomon.node.protocol import Outcome
 
 ASK_SECONDS = 2.0
-"""How long one replica may take to answer."""
+"""The timeout of a single membership change request to one replica."""
 _BACKOFF_SECONDS = 0.1
 
 
 class SendChangeRequest(NamedTuple):
-    """Ask `replica` once, after a delay."""
+    """Instructs the caller to wait for `delay_seconds` and then send one membership change request to `replica`."""
 
     replica: str
     delay_seconds: float
@@ -34,7 +34,10 @@ def change_operation(f: Literal["join", "leave"], replica: str) -> Operation:
 
 
 def ask_until_confirmed(change: MemberChange, replicas: Sequence[str]) -> Generator[SendChangeRequest, Outcome, None]:
-    """Ask one replica after the other, those that they name as leader first, and complete the change when one confirms it."""
+    """Send a membership change to each replica in turn until a replica confirms it, and record the result in `change`.
+
+    If a response names the leader, the next request goes to that leader.
+    """
     index, delay_seconds = 0, 0.0
     while True:
         outcome = yield SendChangeRequest(replicas[index], delay_seconds)

@@ -1,6 +1,7 @@
-"""Keeps the passwords and tokens of the user's environment out of reports and run folders.
+"""Keeps passwords and tokens from the user's environment out of reports and run directories.
 
-Programs under test and their clients get the whole environment, and may print a password, or name it in an error.
+Programs under test and their clients inherit the whole environment, and may print a secret in a log or an error
+message.
 """
 
 from __future__ import annotations
@@ -15,18 +16,21 @@ from pathlib import Path
 _SECRET_NAME = re.compile(r"passw|passphrase|secret|token|credential|(key|_pwd)$", re.IGNORECASE)
 _PASSWORD_IN_URL = re.compile(r"://[^/\s:@]*:([^/\s@]+)@")
 _FEWEST_CHARACTERS = 6
-"""Shorter values are often ordinary words or numbers, which a log may contain anyway."""
+"""Shorter secrets are not redacted, because they are often ordinary words or numbers that a log contains anyway."""
 
 
 def redact(text: str) -> str:
-    """Replace each password and token of this process's environment by `***`."""
+    """Replace each password and token from this process's environment with `***`."""
     return _secrets().sub("***", text)
 
 
 def redact_as(processes: Iterable[int], text: str) -> str:
-    """Replace also those of other processes of this user. Where there is no /proc, only this one's are known."""
+    """Redact the secrets in the environments of this process and of the given processes.
+
+    Other processes' environments are read from /proc. Without /proc, only this process's secrets are redacted.
+    """
     for process in processes:
-        with suppress(OSError):  # it has ended, or is another user's
+        with suppress(OSError):  # the process has exited, or belongs to another user
             entries = Path(f"/proc/{process}/environ").read_bytes().decode("utf-8", "surrogateescape").split("\0")
             text = _secrets_in(dict(entry.split("=", 1) for entry in entries if "=" in entry)).sub("***", text)
     return redact(text)
@@ -50,4 +54,4 @@ def _secrets_in(environment: Mapping[str, str]) -> re.Pattern[str]:
     found = {value for name, value in environment.items() if _SECRET_NAME.search(name)}
     found.update(password for value in environment.values() for password in _PASSWORD_IN_URL.findall(value))
     long_enough = [re.escape(one) for one in found if len(one) >= _FEWEST_CHARACTERS]
-    return re.compile("|".join(sorted(long_enough, key=len, reverse=True)) or "(?!)")  # which matches nothing
+    return re.compile("|".join(sorted(long_enough, key=len, reverse=True)) or "(?!)")  # (?!) never matches

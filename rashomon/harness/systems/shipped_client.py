@@ -1,13 +1,14 @@
-"""The client of the shipped replicas: one HTTP request for each operation, never repeated.
+"""The client of the built-in replicas. It sends one HTTP request per operation, without retries.
 
-answer of the replica                                          the outcome that the answer states
-connection refused                                             fail: nothing was sent
-timeout, connection cut, answer that can't be understood       info: the operation may have been executed
-answer to another request                                      info: whatever it says
+    event                                               outcome
+    the replica responds                                the outcome stated in the response
+    connection refused                                  fail, because nothing was sent
+    timeout, broken connection, malformed response      info, because the operation may have been executed
+    response to a different request                     info, regardless of its content
 
-Each request has a number, which its answer repeats. If a server, or anything in between, ever sent one answer twice, every
-later request on the connection would otherwise get the answer to its predecessor. Client and sequence are not enough: they
-are the same when an operation is sent again.
+Each request has a unique ID, which the response repeats. Without it, a single duplicated response would make every
+later request on the connection receive the response to the previous request. The client name and sequence number cannot
+serve as this ID, because they stay the same when an operation is retried.
 """
 
 from __future__ import annotations
@@ -30,7 +31,9 @@ from rashomon.node.machine import Operation
 from rashomon.node.protocol import Outcome
 
 _request_numbers = itertools.count(1)
-"""For all clients of this process, so that an answer that reaches the wrong client is noticed too."""
+"""The source of request IDs. All clients in this process share it, so that a response sent to the wrong client is
+detected too.
+"""
 
 
 class HttpClient(Client):
@@ -38,14 +41,16 @@ class HttpClient(Client):
 
     def __init__(self, run: str, connect: Connect = socket.create_connection) -> None:
         self.run = run
-        """The name of the run: replicas refuse operations of other runs."""
+        """The name of the run. Replicas reject operations that belong to other runs."""
         self._timeout_seconds = 0.0
         self._session = requests.Session()
         self._session.trust_env = False
         self._session.mount("http://", OnceAdapter(connect))
 
     def open(self, address: str, timeout_seconds: float) -> None:
-        """Doesn't connect yet: `invoke` does, and distinguishes a refused connection from one that was cut."""
+        """Prepare the request without connecting. `invoke` connects, and distinguishes a refused connection from a
+        broken connection.
+        """
         self._timeout_seconds = timeout_seconds
         # Prepared once, which saves most of the work that `requests` does for each request.
         self._request = self._session.prepare_request(
@@ -53,7 +58,9 @@ class HttpClient(Client):
         )
 
     def invoke(self, operation: Operation, request: RequestId) -> Outcome:
-        """Takes `timeout_seconds` at most, and as long again if it has to connect."""
+        """Send the operation. This takes at most `timeout_seconds`, or twice that time if a connection has to be opened
+        first.
+        """
         message = self._request
         number = next(_request_numbers)
         message.body = _encode(
@@ -93,9 +100,9 @@ _decode = json.JSONDecoder(parse_constant=_refuse_constant).decode
 
 
 def _parse_answer(number: int, status: int, content: bytes) -> Outcome:
-    """Return the outcome that the answer to the request with this number states.
+    """Return the outcome stated in the response to the request `request_id`.
 
-    An `ok` counts only with status 200, a `fail` with any status.
+    An `ok` outcome is accepted only with HTTP status 200. A `fail` outcome is accepted with any status.
     """
     try:
         answer = _decode(content.decode())
@@ -116,14 +123,15 @@ def _parse_answer(number: int, status: int, content: bytes) -> Outcome:
 
 
 class NotConnected(requests.ConnectionError):
-    """No connection could be opened, so nothing was sent. Its cause says why."""
+    """The connection could not be opened, so nothing was sent. `__cause__` holds the underlying error."""
 
 
 class OnceAdapter(BaseAdapter):
-    """Lets `requests` send each request at most once, to one address, over connections that `connect` opens.
+    """A `requests` adapter that sends each request at most once, to a single address, over connections opened by
+    `connect`.
 
-    A connection is used again, unless the answer closes it. The timeout is a deadline for the whole answer. This takes half the
-    CPU time of the adapter that comes with `requests`.
+    A connection is reused unless the response closes it. The timeout is a deadline for the entire response. This
+    adapter needs half the CPU time of the default adapter.
     """
 
     def __init__(self, connect: Connect = socket.create_connection) -> None:
@@ -169,7 +177,9 @@ class OnceAdapter(BaseAdapter):
             self._idle.pop().close()
 
     def _connection(self, address: tuple[str, int], timeout_seconds: float) -> _DeadlineSocket:
-        """Return the idle connection, unless the replica has closed it, or has sent something that nobody asked for."""
+        """Return the idle connection, or a new connection if the replica has closed the idle connection or sent
+        unsolicited data on it.
+        """
         if self._idle:
             connection = self._idle.pop()
             poll = select.poll()
@@ -188,9 +198,9 @@ class OnceAdapter(BaseAdapter):
 
 
 class _DeadlineSocket(socket.socket):
-    """A socket whose timeout is a deadline for the whole answer, counted from `settimeout`.
+    """A socket whose timeout is a deadline for the entire response, counted from the call to `settimeout`.
 
-    Usually each single `recv` has the timeout: over a slow link an answer could take minutes, a few bytes at a time.
+    A normal timeout applies to each `recv` separately. On a slow link, a response could then trickle in for minutes.
     """
 
     _deadline: float | None = None

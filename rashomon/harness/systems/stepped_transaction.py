@@ -1,15 +1,15 @@
-"""A transaction of a described system whose steps are executed one at a time, when the harness says so.
+"""Runs a transaction on an external system one step at a time, under the control of the harness.
 
     writer = SteppedTransaction(system, "n1", {"isolation": "serializable"}, timeout_seconds=10)
-    writer.wait(0.3)            # True: the next step can be given
-    writer.give(["w", "x", 5])
-    writer.wait(0.3)            # True: it has been executed; False: not yet, as when another transaction holds a lock
+    writer.wait(0.3)            # True: the client is ready for a step
+    writer.send_step(["w", "x", 5])
+    writer.wait(0.3)            # True: the step was executed. False: it is blocked, for example by a lock
     writer.end("commit")
     writer.wait(0.3)
-    writer.outcome              # ok, with the steps and what was read; fail; info; None as long as the transaction is open
+    writer.outcome              # ok (with the steps and the values read), fail or info; None while in progress
 
-The client's class takes the steps from an iterator, in `programs/clients.py`. It asks for the next one when it has executed
-those before.
+The client class runs in `programs/clients.py` and takes the steps from an iterator. When it requests the next step, it
+has executed all earlier steps.
 """
 
 from __future__ import annotations
@@ -26,7 +26,10 @@ from rashomon.node.protocol import Outcome
 
 
 class SteppedTransaction(DescribedClient):
-    """Its methods raise `OSError` if the client can't connect, or if its process has ended."""
+    """A transaction whose steps the caller sends one at a time.
+
+    The methods raise `OSError` if the client cannot connect, or if the client process has exited.
+    """
 
     def __init__(
         self, system: DescribedSystem, address: str, options: Mapping[str, Any], timeout_seconds: float
@@ -47,17 +50,17 @@ class SteppedTransaction(DescribedClient):
         return self.outcome is None
 
     def give(self, step: Sequence[Any]) -> None:
-        """Let the class execute one more step. To be called when `wait` has returned True."""
+        """Make the client execute the next step of the transaction. Call this only after `wait` has returned True."""
         f, key, value = step
         self._send({"step": [f, key and self._key_prefix + key, value]})
 
     def end(self, how: Literal["commit", "rollback"]) -> None:
-        """Let the class commit, or raise an error where it takes the next step."""
+        """Commit or roll back the transaction. For a rollback, the client's step iterator raises an exception."""
         self._may_be_committed = how == "commit"
         self._send({"end": how})
 
     def wait(self, seconds: float) -> bool:
-        """Wait until the last step has been executed, or the transaction has ended. Return False if that takes longer."""
+        """Wait until the most recent step has been executed or the transaction has ended. Return False on a timeout."""
         if not self._is_working:
             return True
         if not select.select([self._socket], [], [], seconds)[0]:

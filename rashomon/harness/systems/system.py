@@ -1,17 +1,17 @@
-"""THE CONTRACT of a system: how one replica is started, whether it is ready, and whether it leads.
+"""The interface of a system under test: how to start a replica, whether it is ready, and whether it is the leader.
 
-A cluster (`rashomon.harness.clusters.cluster`) starts and kills replicas, and puts proxies between replicas and clients. It
-can run any program as a replica. The system tells it how::
+A cluster (`rashomon.harness.clusters.cluster`) starts and kills replicas, and puts proxies between replicas and
+clients. Any program can be a replica. A `System` tells the cluster how to run it::
 
     class Dictionary(System):
         def command(self, place):
             return [sys.executable, "dictionary.py", str(place.port)]
 
         def client(self):
-            return DictionaryClient()          # `rashomon.harness.systems.client`
+            return DictionaryClient()          # see `rashomon.harness.systems.client`
 
-These two methods are enough. Campaigns name the system as `package.module:Dictionary`, where they otherwise name a protocol.
-The other methods have defaults.
+Only these two methods are required. A campaign names the system as `package.module:Dictionary`, in place of a protocol
+name.
 """
 
 from __future__ import annotations
@@ -33,62 +33,75 @@ from rashomon.node.machine import Machine
 from rashomon.node.protocol import SERVER, SPARE, Outcome
 
 HARNESS = "harness"
-"""The harness itself, whose connections no fault hits. Clients are `client`, as in links."""
+"""The name of the harness as a network endpoint. Faults never affect its connections. The workload's clients are called
+`client`.
+"""
 PING_SECONDS = 1.0
-"""A replica that doesn't answer the harness within this time counts as not answering."""
+"""The timeout for health checks and status requests that the harness sends to a replica."""
 
 
 @dataclass(frozen=True)
 class Place:
-    """Where a cluster runs one replica, and where that replica finds the others."""
+    """The name, addresses and data directory that a cluster assigns to one replica, and the addresses of its peers."""
 
     replica: str
-    """Its name: `n1`, `n2`, ..."""
+    """The replica's name: `n1`, `n2`, and so on."""
     host: str
+    """The address on which the replica must listen."""
     port: int
-    """The replica listens at `host:port`. Clients and other replicas connect through proxies, the harness directly."""
+    """The port on which the replica must listen. Clients and other replicas connect to it through proxies, and the
+    harness connects directly.
+    """
     control_port: int
-    """A second port, without a proxy, that a replica may use for the harness alone."""
+    """An optional second port, without a proxy, on which the replica can serve requests from the harness."""
     folder: Path = Path()
-    """For the replica's data: empty when a run begins, and kept when the replica is killed."""
+    """The replica's data directory. It is empty when a run begins, and is preserved when the replica is killed."""
     peers: Mapping[str, str] = field(default_factory=dict)
-    """Each other replica, and the `host:port` at which this one reaches it: the proxy of the link between them."""
+    """Maps each other replica to the `host:port` that this replica must use to reach it. That address is the proxy for
+    the link between the two.
+    """
     token: str = ""
-    """A secret that the harness sends with its requests to `control_port`, so that the replica accepts no others."""
+    """A secret that the harness sends with its requests to `control_port`, so that the replica can reject requests from
+    anyone else.
+    """
     ends_with_stdin: bool = False
     """Whether the replica should exit when its standard input is closed, which happens when the harness dies."""
     connect: Connect = socket.create_connection
-    """How the harness connects to the replica directly, not over a link that faults can hit."""
+    """The function with which the harness opens a direct TCP connection to the replica, bypassing the links that faults
+    affect.
+    """
     start: int = 1
-    """How often the replica has been started since its cluster was founded, this time included."""
+    """The number of times that the replica has been started since the cluster was created, including this start."""
 
     @property
     def temporary(self) -> Path:
-        """A folder for the replica's own `/tmp`, if its programs have one."""
+        """The directory that serves as the replica's private `/tmp`, if the cluster provides a private `/tmp`."""
         return self.folder.with_name(f"{self.replica}.tmp")
 
 
 @dataclass(frozen=True)
 class Programs:
-    """What has to run as one replica."""
+    """The programs that make up one replica, and the settings with which they run."""
 
     commands: Mapping[str, Sequence[str]]
-    """By name. The replica is down as soon as one of them has ended."""
+    """The command line of each program, by name. The replica is down as soon as any of its programs exits."""
     environment: Mapping[str, str]
     folder: Path
-    """Where they run."""
+    """The working directory of the programs."""
     user: str = ""
-    """The user that they run as; empty for the present one."""
+    """The user account that runs the programs. Empty for the current user."""
     prepare: str = ""
-    """A shell script for the folder while it is empty."""
+    """A shell script that initializes the working directory while it is still empty."""
     temporary: Path | None = None
-    """The folder that they see as `/tmp`, if they have one of their own."""
+    """The directory that the programs see as `/tmp`, or None if they have no private `/tmp`."""
     record: Path | None = None
-    """The folder in which their writes and syncs are noted, if they are: see `rashomon.harness.clusters.power`."""
+    """The directory that stores the trace of the programs' writes and syncs, or None if they are not traced. See
+    `rashomon.harness.clusters.power`.
+    """
 
 
 class ProgramEnded(ClusterError):
-    """A program ended when it should have started. The message is the last line of its log, which may be empty."""
+    """A program exited during startup. The message is the last line of its log, and may be empty."""
 
     def __init__(self, reason: str, exit_code: int) -> None:
         super().__init__(reason)
@@ -96,22 +109,25 @@ class ProgramEnded(ClusterError):
 
 
 RunClients = Callable[[str, Sequence[str], Mapping[str, str]], Path]
-"""Runs a program where `client` or `harness` is: see
-`rashomon.harness.clusters.networks.network.ClusterNetwork.run_clients`."""
+"""A function that starts a program in the network of the clients or of the harness. See
+`rashomon.harness.clusters.networks.network.ClusterNetwork.run_clients`.
+"""
 
 
 class SystemOptions(BaseModel):
-    """The base class of a system's options. Every field has a default and a description."""
+    """The base class for the options of a `System`. It is a pydantic model, and every field should have a default and a
+    description.
+    """
 
     model_config = ConfigDict(extra="forbid", frozen=True)
 
 
 class ClientInterface(Protocol):
-    """What is known about the client of a system before it runs. Campaigns are checked against it."""
+    """The facts that are known about a system's client before it runs. Campaigns are validated against them."""
 
     @property
     def client_name(self) -> str:
-        """What messages call the client."""
+        """The name of the client in error messages."""
 
     @property
     def methods(self) -> frozenset[str] | None:
@@ -126,77 +142,115 @@ class ClientInterface(Protocol):
 
 
 class System(ABC):
-    """The program that all replicas run. Made for one run, with the options of the campaign."""
+    """Describes how to run the replicas of a system under test, and how to connect to them.
+
+    Subclass `System` and implement `command` and `client`. All other methods and attributes have defaults. A campaign
+    refers to the class as `module:Class` under `systems`. Rashomon creates one instance per run, and stores the
+    campaign's options in `self.options`.
+
+    ```python
+    class Dictionary(System):
+        def command(self, place):
+            return [sys.executable, "dictionary.py", str(place.port)]
+
+        def client(self):
+            return DictionaryClient()
+    ```
+
+    Replicas must reach each other through the addresses in `place.peers`, and store their data in `place.folder`.
+    """
 
     Options: type[BaseModel] = SystemOptions
+    """The pydantic model of the options that a campaign can set, usually a subclass of `SystemOptions`."""
     roles: tuple[str, ...] = ()
-    """The roles that its replicas may report, if they are known."""
+    """The roles that replicas may report in their status. Empty if the roles are unknown."""
     leader_role: str | None = None
-    """The `role` in the status of the replica that leads; None if the system has no leader."""
+    """The `role` that the leader reports in its status, or None if the system has no leader."""
     changes_members: bool = False
-    """Whether replicas can join and leave while it runs."""
+    """Whether the system supports membership changes, in which replicas join and leave a running cluster."""
     known_parts: tuple[str, ...] | None = (SERVER, SPARE)
-    """The parts that a campaign may give its replicas; None: any."""
+    """The parts, such as `server` and `spare`, that a campaign may assign to replicas with its `replicas` key. None
+    allows any name.
+    """
     clusters: ClassVar[tuple[str, ...]] = ("local",)
-    """The kinds of clusters that can run it."""
+    """The kinds of cluster that can run this system: `local`, `docker` or `simulated`."""
     recognizes_repetitions: bool = False
-    """Whether a replica executes an operation only once if it is sent again with the same `RequestId`. If not, clients never
-    send an operation again whose outcome is unknown."""
+    """Whether the system deduplicates operations that are retried with the same `RequestId`. If it does not, clients
+    never retry an operation with an unknown outcome.
+    """
     takes_odd_values: ClassVar[bool] = False
-    """Whether clients may write any JSON value that the state machine takes. If not, the shipped workloads write small whole
-    numbers and short names, unless the campaign sets their option `odd_values`."""
+    """Whether clients may write any JSON value that the state machine accepts. If not, the built-in workloads use only
+    small integers and short names, unless the campaign sets the workload option `odd_values`.
+    """
     replicas: ClassVar[int | None] = None
-    """The number of its replicas, if it can't have any other."""
+    """The number of replicas, if the system supports only one cluster size. None if the campaign chooses the size."""
     has_clocks: ClassVar[bool] = False
-    """Whether `set_clock` and `clock` work."""
+    """Whether the system implements `set_clock` and `clock`, which clock skew faults need."""
     records_syncs: ClassVar[bool] = False
-    """Whether each replica on this machine calls `rashomon.node.synced.record_syncs` for its folder when it starts, or can be
-    traced. The fault `kill` with `power: true` needs that."""
+    """Whether Rashomon can find out which writes a local replica has synced, which `kill` with `power: true` requires.
+
+    Each replica must either call `rashomon.node.synced.record_syncs` for its data directory at startup, or support
+    tracing of its system calls.
+    """
     is_attached: ClassVar[bool] = False
-    """Whether its replicas run already, started by somebody else. Then only their links with clients can be impaired."""
+    """Whether the replicas are already running and are not managed by Rashomon. Faults can then affect only the links
+    between clients and replicas.
+    """
     harmless_exit_codes: ClassVar[Mapping[int, str]] = {}
-    """Exit codes that are no crash, with the reason: `{6: "its disk failed"}`. A replica that ends with any other code but 0
-    has crashed, which is a violation."""
+    """Maps exit codes that do not indicate a crash to their meaning, such as `{6: "its disk failed"}`. Any other
+    non-zero exit code counts as a crash, which is a violation.
+    """
     begin_run_erases: ClassVar[bool] = False
-    """Whether `begin_run` makes replicas forget an earlier run. If not, the cluster restarts them with empty folders first."""
+    """Whether `begin_run` discards the state of an earlier run. If not, the cluster first restarts the replicas with
+    empty directories.
+    """
     accepts_seeded_bugs: ClassVar[bool] = True
     """Whether a campaign may list `bugs` for the system. Each bug still decides which protocols it applies to."""
     needs_state_machine: ClassVar[bool] = False
     """Whether the system can only run workloads that name a state machine."""
     redirects_to_leader: ClassVar[bool] = True
-    """Whether clients find the leader without help. If not, they stay with one replica by default, and in `leader` mode the
-    harness tells them who leads."""
+    """Whether clients can find the leader without help from the harness. If not, each client stays with one replica by
+    default, and in `leader` mode the harness tells the clients which replica is the leader.
+    """
     roles_come_from_client: ClassVar[bool] = False
     """Whether the role in a replica's status is the client's interpretation, which the harness checks for plausibility."""
     can_be_watched: ClassVar[bool] = True
-    """Whether the logs and files of its replicas are on this machine, where they can trigger faults."""
+    """Whether the replicas' logs and files are on this machine, so that log lines and file changes can trigger faults."""
     network_namespaces: ClassVar[Literal["unused", "optional", "required"]] = "unused"
     """Whether each replica of a local cluster gets its own network namespace. With `optional`, proxies are the fallback."""
     membership_requirements: ClassVar[str] = ""
     """What the user has to provide for `changes_members`, for error messages. Empty if the user cannot enable it."""
 
     most_stored_bytes: ClassVar[int | None] = None
-    """By one replica, if that is known to be little: then a cluster may keep its folder in memory."""
+    """An upper bound on the disk space that one replica uses, or None if unknown. With a small bound, the cluster may
+    keep the data directories in memory.
+    """
     quoted_lines: ClassVar[int] = 1
-    """How many lines of a replica's log say why it died."""
+    """The number of lines from the end of a replica's log that are quoted when the replica exits unexpectedly."""
     needs_others: ClassVar[bool] = False
-    """Whether a replica may answer only when others do. Then a restart waits for it a moment only."""
+    """Whether a replica may be unable to respond until other replicas are up. If so, a restart waits only briefly for
+    the replica to become ready.
+    """
     ready_seconds: float | None = None
-    """How long the system may take to start; by default that depends on the number of replicas."""
+    """The startup timeout in seconds. With None, the timeout depends on the number of replicas."""
     assemble_command: Sequence[str] = ()
-    """A command that makes one cluster of the replicas. It is repeated beside the first one until it succeeds."""
+    """A command that forms a cluster from the started replicas. It runs in the environment of the first replica, and is
+    retried until it succeeds.
+    """
 
     parts: Mapping[str, str] = {}
-    """The part of each replica, such as `spare`. To be set before a run begins; without any, all are servers."""
+    """Maps each replica to its part, such as `server` or `spare`. Set before a run begins. If the mapping is empty, all
+    replicas are servers.
+    """
     last_error: str = ""
-    """Why a replica was not ready when it was asked last, if the system can tell."""
+    """The reason why the most recent failed readiness check failed, for error messages. Empty if the reason is unknown."""
 
     def __init__(self, options: BaseModel | None = None) -> None:
         self.options = options or self.Options()
 
     @property
     def title_for_people(self) -> str:
-        """What sentences call the system: `raft`, or the name of the file that describes it."""
+        """The name of the system in messages, such as `raft` or the file name of its description."""
         return type(self).__name__
 
     @property
@@ -219,49 +273,55 @@ class System(ABC):
         return kind or "docker", replicas or 5
 
     def unsupported_reason(self, machine: type[Machine], functions: Iterable[str] = ()) -> str | None:
-        """Return None if the system supports these functions of the state machine, else one sentence: why not."""
+        """Return None if the system supports these functions of the state machine, or otherwise a sentence that
+        explains why not.
+        """
         return None
 
     def isolation_level(self, options: Mapping[str, Any]) -> str:
-        """Return what the literature calls the isolation level of the system with these options; empty if that isn't known."""
+        """Return the standard name of the isolation level that the system provides with these options, or an empty
+        string if unknown.
+        """
         return ""
 
     def isolation_level_reason(self, options: Mapping[str, Any]) -> str:
-        """Return why `isolation_level` is demanded of the system, as a clause that follows "because"."""
+        """Return the reason why the system is checked against `isolation_level`, as a clause that can follow "because"."""
         return "the system promises it"
 
     @abstractmethod
     def command(self, place: Place) -> Sequence[str]:
-        """Return the command that runs a replica, in the foreground, until it is killed."""
+        """Return the command line that runs one replica. The program must stay in the foreground until it is killed."""
 
     @abstractmethod
     def client(self) -> Client:
-        """Return a new client, not yet open."""
+        """Return a new `Client` that has not been opened yet."""
 
     def environment(self, place: Place) -> Mapping[str, str]:
-        """Return environment variables for the command, in addition to those of the harness."""
+        """Return environment variables to set for the replica's command, in addition to the harness's own environment."""
         return {}
 
     def programs_at(self, place: Place) -> Programs:
-        """Return all that has to run there: by default the command, in the present folder."""
+        """Return the programs that make up the replica at `place`. The default is `command`, run in the current directory."""
         return Programs({place.replica: self.command(place)}, self.environment(place), Path.cwd())
 
     def client_over(self, connect: Connect) -> Client:
-        """Return a new client whose connections are made by `connect`, if it lets others make them."""
+        """Return a new client that opens its connections with `connect`. The default ignores `connect` and calls `client`."""
         return self.client()
 
     def start_clients(self, run: RunClients, replicas: Sequence[str]) -> None:  # noqa: B027
-        """Start what clients need besides the replicas, which aren't up yet."""
+        """Start any helper processes that the clients need. This method is called before the replicas are up."""
 
     def ping(self, address: str, timeout_seconds: float) -> None:
-        """Send the replica at `address` (`host:port`) a request that changes nothing, and wait for its answer.
+        """Send a request without side effects to the replica at `address` (`host:port`), and wait for the response.
 
-        Raises `OSError` or `http.client.HTTPException` if no answer comes. By default the request is `GET /`.
+        Raises `OSError` or `http.client.HTTPException` if there is no response. The default request is `GET /`.
         """
         http_ping(address, "/", timeout_seconds)
 
     def is_ready(self, place: Place) -> bool:
-        """Ask the replica directly whether it can serve clients."""
+        """Return whether the replica can serve clients. The check connects to the replica directly, so network faults
+        do not affect it.
+        """
         try:
             self.ping(f"{place.host}:{place.port}", PING_SECONDS)
         except (OSError, http.client.HTTPException):
@@ -269,75 +329,96 @@ class System(ABC):
         return True
 
     def status(self, place: Place) -> dict[str, Any] | None:
-        """Ask the replica directly for its status, with its `role` if the system has roles. None if it doesn't answer."""
+        """Return the replica's status, or None if the replica does not respond. If the system has roles, the status
+        includes the key `role`.
+        """
         return {} if self.is_ready(place) else None
 
     def begin_run(self, places: Sequence[Place], run: str, seed: int, timeout_seconds: float) -> None:  # noqa: B027
-        """Make one cluster of the replicas, which are up and empty. Raises `ClusterError` if that fails.
+        """Form a cluster from the replicas, which are running and have no data. Raises `ClusterError` on failure.
 
-        By default nothing is done: replicas find each other by their command and environment.
+        The default does nothing, which suits replicas that find each other through their command line or environment.
         """
 
     def ping_peer(self, place: Place, peer: str, timeout_seconds: float) -> Ping | None:
-        """Let the replica itself ping another replica. None if it can't: the cluster pings over the same proxy instead."""
+        """Make the replica at `place` ping another replica, to measure the link between them.
+
+        Return None if the system cannot do that. The cluster then sends its own ping through the link's proxy.
+        """
         return None
 
     def erase(self, place: Place) -> WipeResult | None:
-        """Let a replica that is up erase what it has stored. None if it can't: the cluster then empties its folder."""
+        """Make a running replica erase its stored data.
+
+        Return None if the system cannot do that. The cluster then empties the replica's directory.
+        """
         return None
 
     def set_clock(self, place: Place, offset_seconds: float, rate: float) -> None:
+        """Set the offset (in seconds) and the rate of the replica's clock, to simulate clock skew. Requires `has_clocks`."""
         raise ClusterError(f"the clock of {place.replica} can't be set: {type(self).__name__} has no way to do it")
 
     def clock(self, place: Place) -> ClockReading | None:
-        """Read the replica's clock; None if that can't be done."""
+        """Read the replica's clock, or return None if that is not possible."""
         return None
 
     def change_members(
         self, place: Place, f: Literal["join", "leave"], other: Place, timeout_seconds: float
     ) -> Outcome:
-        """Ask the replica at `place` once that another one becomes a member, or is none any more.
+        """Send one request to the replica at `place` to add (`join`) or remove (`leave`) the replica `other`.
 
-        See `rashomon.node.protocol.Protocol.on_change`. Needs `changes_members`.
+        Requires `changes_members`. See `rashomon.node.protocol.Protocol.on_change` for the meaning of the outcome.
         """
         raise ClusterError(f"the members of {self.title_for_people} can't change")
 
     def starts_anew(self, replica: str, members: Sequence[str]) -> bool:
-        """The replica has joined, so that these are the members, or has left if there are none.
+        """Notify the system that `replica` has joined or left. `members` is the new member list, or is empty if the
+        replica has left.
 
-        Returns whether the cluster has to empty its folder and start it again before that has an effect.
+        Returns whether the cluster must empty the replica's directory and restart the replica for the change to take
+        effect.
         """
         return False
 
     def found_again(self) -> None:  # noqa: B027
-        """All replicas are started again with empty folders, and are one cluster anew."""
+        """Notify the system that all replicas are being restarted with empty directories to form a new cluster."""
 
     @property
     def has_own_client(self) -> bool:
-        """Whether its user has written the client, which may have mistakes."""
+        """Whether the user wrote the client. Such a client may have bugs, so Rashomon checks it too."""
         return True
 
     def shared_by_clients(self) -> Sequence[str]:
-        """Return the names of what all clients share and has remembered operations, when they have ended."""
+        """Return the names of variables that all clients share and that hold data of operations. Called after the
+        clients have finished.
+
+        Such shared state can hide lost writes.
+        """
         return ()
 
-    # What may help those whose replica doesn't run. Each is added to a sentence, and empty if there is nothing to say.
+    # Hints for a replica that fails to start. Each hint is appended to an error message, and may be empty.
 
     def hint_for_death(self, place: Place, exit_code: int | None, reason: str) -> str:
+        """Return advice to append to the error message for a replica that has exited, or an empty string."""
         return ""
 
     def hint_for_silence(self, replica: str, ports: Sequence[int]) -> str:
-        """`ports` are those at which the replica is seen to listen."""
+        """Return advice to append to the error message for a replica that does not respond, or an empty string.
+
+        `ports` lists the ports on which the replica is listening.
+        """
         return ""
 
     def facts_for_commands(self, places: Sequence[Place]) -> dict[str, Any]:
-        """Return what commands need to know of the system when its cluster is left running."""
+        """Return the facts about the system that later commands need when `rashomon up` leaves its cluster running."""
         return {}
 
 
 def http_ping(address: str, path: str, timeout_seconds: float) -> None:
-    """Send `GET path` over a new connection. Raises `OSError` or `HTTPException` if there is no answer, whatever its status."""
-    # The standard library's client, because its errors distinguish a refused connection from one that was cut.
+    """Send `GET path` over a new connection, and accept any status. Raises `OSError` or `HTTPException` if there is no
+    response.
+    """
+    # Uses the standard library's client, because its errors distinguish a refused connection from a broken connection.
     with closing(http.client.HTTPConnection(address, timeout=timeout_seconds)) as connection:
         connection.request("GET", path, headers={"Connection": "close"})
         connection.getresponse().read()

@@ -1,48 +1,52 @@
-"""Runs the client class of a system under test, in the namespace of the clients: so its library needs to know of no proxy.
+"""Runs the client class of an external system in the clients' network namespace, so its library needs no proxy
+settings.
 
-    a client of the harness --- Unix socket --- a thread with one object of the class --- a replica
+    a client in the harness --- Unix socket --- a thread with one instance of the class --- a replica
 
-The process is started as a script by the Python that has the class's libraries, and imports only the standard library. Its
-arguments are the name of the socket, in the present folder; `file.py:Class`; and the options of the system as a JSON object. A
-fourth one may say where host names lead, if they don't do so by themselves: `{"n1": ["127.0.0.1", 21001]}`.
+This script runs under the Python interpreter that has the class's libraries, and imports only the standard library. Its
+arguments are the name of the socket in the current directory, `file.py:Class`, and the system's options as a JSON
+object. An optional fourth argument overrides the resolution of host names: `{"n1": ["127.0.0.1", 21001]}`.
 
-Each line on a connection is a request, and gets one line as an answer:
+Each line on a connection is a request, and gets a one-line response:
 
     {"connect": ["n1", 2.0]}                          {"ok": null}, or {"fail": "ConnectionRefusedError: ..."}
-    {"f": "write", "key": "x", "value": 5}            {"ok": null}, {"fail": ...} if it certainly did nothing, or {"info": ...}
-    {"f": "transaction", "value": [["r", "x", null]]} {"ok": [["r", "x", 5]]}, and else as above
+    {"f": "write", "key": "x", "value": 5}            {"ok": null}, {"fail": ...} if it had no effect, or {"info": ...}
+    {"f": "transaction", "value": [["r", "x", null]]} {"ok": [["r", "x", 5]]}, or an error as above
     {"role": true}                                    {"ok": "leader"}, or {"ok": null} if the class has no `role`
     {"members": true}                                 {"ok": ["n1", "n2", "n3"]}
-    {"change": ["join", "n4"]}                        {"ok": null} when n4 is a member; so it is for `leave`
-    {"shared": true}                                  {"ok": ["`Store.newest`"]}: see `shared_state.py`
-    {"transaction": "by turns"}                       as a transaction, but each step is asked for: see `steps_by_turns`
+    {"change": ["join", "n4"]}                        {"ok": null} once n4 is a member; `leave` works the same way
+    {"shared": true}                                  {"ok": ["`Store.newest`"]}; see `shared_state.py`
+    {"transaction": "by turns"}                       a transaction that waits for each step; see `interactive_steps`
 
-What a method raises is an unknown outcome, or a failure if `not_done` lists it. A MISTAKE of the client is always an unknown
-outcome: an IndexError says nothing about the system, whatever the class thinks of it. So mistakes can't accuse a system of an
-operation that "failed" and was seen all the same. Whether they hide something is judged by the checker `client`.
+If a method raises an exception, the outcome of the operation is unknown, unless the class lists the exception in
+`not_done`. A bug in the client, such as an `IndexError`, says nothing about the system, so its outcome is unknown even
+if it is listed. Otherwise the system could be blamed for an operation that "failed" but took effect. The `client`
+checker decides whether such bugs may have hidden a violation.
 
-**Transactions.** `transaction(steps)` takes the steps one by one, commits after the last one, and returns them with what was
-read. If anything is raised it rolls back, also if taking the next step raises::
+**Transactions.** `transaction(steps)` iterates over the steps, commits after the last step, and returns the steps with
+the values read. It must roll back on any exception, including an exception from the iterator::
 
     def transaction(self, steps):
         with self.connection.transaction():     # BEGIN; then COMMIT, or ROLLBACK after an error
             return [[f, key, self.step(f, key, value)] for f, key, value in steps]
 
-So an error before all steps were taken means that nothing happened: no COMMIT was sent. After that only `not_done` says so.
-This is believed once it was tried: before the first transaction that writes, one is broken off, and must leave nothing behind.
+An error before the iterator is exhausted therefore means that no COMMIT was sent and the transaction had no effect. A
+later error has an unknown outcome unless it is in `not_done`. This rule applies only after the rollback has been
+tested: before the first writing transaction, a probe transaction is aborted, and it must leave no data behind.
 
-| error                                                                            | a mistake |
-|----------------------------------------------------------------------------------|-----------|
-| a timeout after less than a tenth of the time that `connect` was given           | yes       |
-| raised in an `except Exception:` of the client that has caught a mistake         | yes       |
-| raised by a `raise` in the client's own file, of any class                       | no        |
-| an answer that can't be read, or a library that is used wrongly (`_NEVER_MEANT`) | yes       |
-| of a class that somebody has defined, such as a library's `KeyNotFoundError`     | no        |
-| IndexError, KeyError, TypeError, ... (`_MISTAKES`)                               | yes       |
-| the same, but raised by a `raise` in a library, and listed in `not_done`         | no        |
-| anything else, such as a timeout                                                 | no        |
+**Client bugs.** The first matching row decides whether an exception is a bug in the client:
 
-`not_done = Exception` doesn't cover Python's own errors that come from the client's file, such as that of an `assert`.
+    exception                                                                             client bug
+    a timeout after less than a tenth of the timeout passed to `connect`                  yes
+    raised in an `except Exception:` block of the client that caught a client bug         yes
+    raised by a `raise` statement in the client's own file, of any class                  no
+    an unparsable response or misuse of a library (`_PARSE_AND_USAGE_ERRORS`)             yes
+    an exception class that is not built in, such as a library's `KeyNotFoundError`       no
+    a `_PROGRAMMING_ERRORS` class that a library raises explicitly, listed in `not_done`  no
+    any other IndexError, KeyError, TypeError, ... (`_PROGRAMMING_ERRORS`)                yes
+    anything else, such as a timeout                                                      no
+
+`not_done = Exception` does not cover built-in exceptions raised in the client's own file, such as a failed `assert`.
 """
 
 from __future__ import annotations
@@ -79,7 +83,7 @@ else:  # this Python may not have Rashomon installed
     )
 
 PROBE_KEY = "rashomon-probe"
-"""A key that no workload uses: reading it shows whether a replica answers."""
+"""A key that no workload uses. Health checks read it to see whether a replica responds."""
 
 _MISTAKES = (
     ArithmeticError,
@@ -96,14 +100,16 @@ _MISTAKES = (
 _TAKES_VALUE = frozenset(
     ("write", "append", "enqueue", "add", "remove", "contains", "acquire", "release", "send", "mark")
 )
-"""The functions that are called with their value also if that is null. Others, such as `read`, have none then."""
+"""The client methods that receive a value argument even if the value is null. For other methods, such as `read`, a null
+value is omitted.
+"""
 _TOO_EARLY = 0.1
-"""The share of `timeout` that a client waits at least, if it doesn't take seconds for milliseconds."""
+"""A client that times out before this fraction of its timeout has passed probably confuses seconds with milliseconds."""
 _NEVER_MEANT = (ImproperConnectionState, SyntaxError, UnicodeError, binascii.Error, json.JSONDecodeError, struct.error)
 
 
 def load_class(name: str) -> Any:
-    """Import `file.py:Class`. Modules beside the file can be imported too."""
+    """Import `file.py:Class`. The file's directory is added to `sys.path`, so the file can import modules next to it."""
     file, _, attribute = name.rpartition(":")
     path = Path(file)
     sys.path.insert(0, str(path.parent))
@@ -117,12 +123,12 @@ def load_class(name: str) -> Any:
 
 
 class Steps:
-    """The steps of a transaction, to be taken one by one."""
+    """An iterable over the steps of a transaction that records whether the client has consumed all of them."""
 
     def __init__(self, steps: list[list[Any]]) -> None:
         self._steps = steps
         self.all_taken = False
-        """From then on a COMMIT may have been sent."""
+        """Whether the client has consumed all steps. From then on, it may have sent a COMMIT."""
 
     def __iter__(self) -> Iterator[list[Any]]:
         for step in self._steps:
@@ -131,15 +137,15 @@ class Steps:
 
 
 class Rollback:
-    """Whether the class rolls back what it doesn't commit. All sessions share what one of them has found out."""
+    """Tests whether the client class rolls back aborted transactions. All sessions share the result."""
 
     def __init__(self) -> None:
         self.works: bool | None = None
-        """None: not known yet."""
+        """Whether an aborted transaction was rolled back, or None if that has not been tested yet."""
         self._lock = threading.Lock()
 
     def find_out(self, session: Session, f: str) -> None:
-        """Write a value in a transaction that is broken off, and look whether it is still there."""
+        """Write a value in a transaction, abort the transaction, and check that the value is not visible."""
         if self.works is not None or not self._lock.acquire(blocking=False):
             return
         value, was_written = random.randrange(1_000_000, 1_000_000_000), False
@@ -157,13 +163,13 @@ class Rollback:
                 found = session.read_in_transaction(PROBE_KEY)
                 self.works = found != value and not (isinstance(found, (list, tuple)) and value in found)
         except Exception:
-            pass  # such as a replica that can't be reached: the next transaction tries it again
+            pass  # for example, the replica is unreachable; the next transaction repeats the test
         finally:
             self._lock.release()
 
 
 class Session:
-    """One object of the class, for one connection of the harness."""
+    """Serves one connection from the harness with one instance of the client class."""
 
     def __init__(
         self, kind: Any, options: dict[str, Any], shared: Any = None, rollback: Rollback | None = None
@@ -173,10 +179,10 @@ class Session:
         self.client: Any = None
         self.loop: asyncio.AbstractEventLoop | None = None
         self.address: tuple[str, float] = ("", 0.0)
-        """What `connect` is called with: the host, and the timeout in seconds."""
+        """The arguments of the client's `connect` method: the host, and the timeout in seconds."""
 
     def answer(self, request: dict[str, Any]) -> str:
-        """Return the answer to a request, as JSON."""
+        """Execute a request and return the response as JSON."""
         began = time.monotonic()
         steps = Steps(request["value"]) if request.get("f") == "transaction" else None
         try:
@@ -204,7 +210,8 @@ class Session:
                     self.shared.record(request)
                 result = self.call(request["f"], *arguments(request))
             return json.dumps({"ok": result})
-        except BaseException as error:  # also `SystemExit` and `CancelledError`, after which this thread would just end
+        # Includes `SystemExit` and `CancelledError`, which would silently end this thread.
+        except BaseException as error:
             is_listed = _is_listed(error, self.client)
             seconds = time.monotonic() - began
             is_early = _is_timeout(error) and seconds < _TOO_EARLY * self.address[1]
@@ -220,7 +227,7 @@ class Session:
             return json.dumps({"fail" if is_listed and not is_mistake else "info": text})
 
     def _connect(self) -> None:
-        """Make an object of the class and connect it, unless there is one."""
+        """Create and connect an instance of the client class, unless this session already has an instance."""
         if self.client is not None:
             return
         self.client = self.kind()
@@ -232,7 +239,7 @@ class Session:
             raise
 
     def read_in_transaction(self, key: str) -> Any:
-        """Return what a key holds, by a new connection if the present one is of no use any more."""
+        """Read a key in a transaction. If the read fails, reconnect and try once more."""
         try:
             ((_, _, found),) = self.call("transaction", [["r", key, None]])
         except Exception:
@@ -260,7 +267,9 @@ class Session:
         return [[f, key, read if f == "r" else value] for (f, key, value), (_, _, read) in zip(asked, done)]  # noqa: B905 (for older Pythons)
 
     def _role(self) -> Any:
-        """Return the role, if the class can tell it. Raises if the replica doesn't answer."""
+        """Return the replica's role, or None if the client class has no `role` method. Raises if the replica does not
+        respond.
+        """
         if hasattr(self.client, "role"):
             return self.call("role")
         if hasattr(self.client, "read"):
@@ -291,13 +300,18 @@ class Session:
 
 
 def not_done(client: Any) -> tuple[Any, ...]:
-    """Return the errors after which an operation certainly did nothing. A class may list them, or name a single one."""
+    """Return the client's `not_done` attribute as a tuple. It names the exceptions which prove that an operation had no
+    effect.
+    """
     errors = getattr(client, "not_done", ())
     return (errors,) if isinstance(errors, type) else tuple(errors)
 
 
 def _is_listed(error: BaseException, client: Any) -> bool:
-    """Whether `not_done` says that the operation did nothing. A catch-all class does not vouch for the client's own code."""
+    """Return whether the client's `not_done` covers the error, which means that the operation had no effect.
+
+    Listing `Exception` or `BaseException` does not cover built-in exceptions that the client's own code raises.
+    """
     listed = not_done(client)
     file = _file_of(type(client))
     cause = _blindly_caught_cause(error, file) or error
@@ -309,7 +323,9 @@ def _is_listed(error: BaseException, client: Any) -> bool:
 
 
 def arguments(operation: dict[str, Any]) -> list[Any]:
-    """Return what the method of an operation is called with: `read(key)`, `write(key, value)`, `cas(key, old, new)`."""
+    """Return the arguments for the client method of an operation: `read(key)`, `write(key, value)` or
+    `cas(key, old, new)`.
+    """
     value: Any = operation.get("value")
     if operation["f"] == "cas":
         old, new = value
@@ -319,7 +335,9 @@ def arguments(operation: dict[str, Any]) -> list[Any]:
 
 
 def _is_timeout(error: BaseException | None) -> bool:
-    """Whether the error, or one that led to it, says that a time was over. The kernel's own limits have an `errno`."""
+    """Return whether the error, or any of its causes, is a timeout set by the client. Kernel timeouts have an `errno`
+    and do not count.
+    """
     while error is not None:
         if isinstance(error, (TimeoutError, asyncio.TimeoutError)) and getattr(error, "errno", None) is None:
             return True
@@ -328,14 +346,15 @@ def _is_timeout(error: BaseException | None) -> bool:
 
 
 def describe(error: BaseException, kind: Any, is_listed: bool = False, mistake: str = "") -> tuple[str, bool]:
-    """Return the error in words, and whether it is a mistake of the client's class `kind`, by the table above.
+    """Return a description of the error, and whether it is a bug in `client_class` (see the table in the module
+    docstring).
 
-    `mistake` says why it is one whatever its class. `rashomon.harness.history.operation_errors` defines the format.
-
-    The place is the last line that was reached in the client's own file, or in one beside it.
+    A non-empty `bug_reason` marks the error as a client bug regardless of its type, and replaces its message. The
+    description names the last executed line in the client's directory. `rashomon.harness.history.operation_errors`
+    defines its format.
     """
     if error.__cause__ is not None and str(error) == "coroutine raised StopIteration":
-        error = error.__cause__  # Python has replaced it
+        error = error.__cause__  # undo Python's conversion to RuntimeError
     steps, file = _steps(error), _file_of(kind)
     own = [step for step in steps if _is_own(step, file)]
     if not mistake and (caught := _blindly_caught_cause(error, file)):
@@ -360,7 +379,7 @@ def describe(error: BaseException, kind: Any, is_listed: bool = False, mistake: 
 
 
 def _steps(error: BaseException) -> list[TracebackType]:
-    """Return the steps of the error's traceback, from where it was caught to where it was raised."""
+    """Return the entries of the error's traceback, from the frame that caught it to the frame that raised it."""
     steps: list[TracebackType] = []
     step = error.__traceback__
     while step is not None:
@@ -374,14 +393,15 @@ def _file_of(kind: Any) -> Path:
 
 
 def _is_own(step: TracebackType, file: Path) -> bool:
-    """Whether this step of a traceback is in the client's file, or in one next to it."""
+    """Return whether a traceback entry belongs to a file in the same directory as the client's file."""
     return Path(step.tb_frame.f_code.co_filename).parent == file.parent
 
 
 def _blindly_caught_cause(error: BaseException, file: Path) -> BaseException | None:
-    """Return the error that led to this one, if the client caught it with a bare `except` or with `except Exception`.
+    """Return the cause of `error`, if the client caught that cause with a bare `except` or with `except Exception`.
 
-    `except KeyError: raise NotFound` is deliberate. `except Exception: raise NotDone` would turn any bug into a refusal.
+    `except KeyError: raise NotFound` is deliberate, but `except Exception: raise NotDone` would report any bug in the
+    client as an operation that had no effect.
     """
     cause = error.__cause__ or error.__context__
     step = cause.__traceback__ if cause is not None and cause is not error else None
@@ -416,25 +436,30 @@ def _try_statements(path: str) -> list[tuple[int, int, list[set[str]]]]:
 
 
 def _is_raise(step: TracebackType) -> bool:
-    """Whether this step of a traceback is a statement `raise` or `assert`."""
+    """Return whether a traceback entry is a `raise` or `assert` statement."""
     return dis.opname[step.tb_frame.f_code.co_code[step.tb_lasti]] == "RAISE_VARARGS"
 
 
 def _is_http(file: Path) -> bool:
-    """Whether the class is `http_operations.HttpOperations`: what its user has written is the description."""
+    """Return whether the client is the built-in `HttpOperations`. Its errors are attributed to the user's system
+    description.
+    """
     return file.parent == Path(__file__).parent
 
 
 def _place(own: list[TracebackType], file: Path) -> str:
     if _is_http(file):
         return "the description"
-    if not own:  # a method was called that takes other arguments, or its result is no JSON value
+    if not own:  # the method was called with the wrong arguments, or its result is not a JSON value
         return file.name
     return f"{Path(own[-1].tb_frame.f_code.co_filename).name}:{own[-1].tb_lineno}"
 
 
 def _unread(error: BaseException, own: list[TracebackType]) -> str:
-    """Return the answer that could not be used, if it is known: ` in {"balance": 5}` for `answer["balanse"]`."""
+    """Quote the response that the client failed to parse or index, if it can be found.
+
+    For example, a `KeyError` in `response["balanse"]` gives ` in {"balance": 5}`.
+    """
     if isinstance(error, json.JSONDecodeError):
         return f" in {error.doc!r}"
     if not own or sys.version_info < (3, 11):
@@ -447,9 +472,10 @@ def _unread(error: BaseException, own: list[TracebackType]) -> str:
 
 
 def steps_by_turns(stream: Any) -> Iterator[list[Any]]:
-    """Yield the steps of a transaction when the harness allows them. When one is asked for, those before have been executed.
+    """Yield the steps of a transaction as the harness sends them.
 
-    {"next": true}     {"step": ["w", "x", 5]}, {"end": "commit"}, or {"end": "rollback"}
+    Each `{"next": true}` message tells the harness that all earlier steps have been executed. The harness replies with
+    `{"step": ["w", "x", 5]}`, `{"end": "commit"}` or `{"end": "rollback"}`.
     """
     while True:
         stream.write(b'{"next": true}\n')
@@ -463,7 +489,7 @@ def steps_by_turns(stream: Any) -> Iterator[list[Any]]:
 
 
 def serve(connection: socket.socket, kind: Any, options: dict[str, Any], shared: Any, rollback: Rollback) -> None:
-    # The harness may wait no longer. Then closing the stream fails too, since that writes what is left.
+    # The harness may have disconnected. Closing the stream then fails too, because it flushes the remaining output.
     with suppress(OSError), connection, connection.makefile("rwb") as stream:
         session = Session(kind, options, shared, rollback)
         try:
@@ -478,7 +504,9 @@ def serve(connection: socket.socket, kind: Any, options: dict[str, Any], shared:
 
 
 def lead_names(places: dict[str, list[Any]]) -> None:
-    """Let these host names lead to other addresses, whatever the port, for everybody who asks Python."""
+    """Patch `socket.getaddrinfo` so that each given host name resolves to a fixed address, regardless of the requested
+    port.
+    """
     look_up = socket.getaddrinfo
 
     def getaddrinfo(host: Any, port: Any, *more: Any, **options: Any) -> Any:
@@ -505,7 +533,7 @@ def main() -> None:
         isinstance(None, not_done(kind))
     except TypeError:
         sys.exit(f"{name}: `not_done` lists classes of errors, as in (ConnectionRefusedError,), not {kind.not_done!r}")
-    # Not imported: the client's folder may have a module of the same name.
+    # A normal import could pick up a module of the same name from the client's directory.
     shared = runpy.run_path(str(Path(__file__).with_name("shared_state.py")))["SharedState"](kind)
     rollback = Rollback()
     with socket.socket(socket.AF_UNIX) as listener:
@@ -514,7 +542,7 @@ def main() -> None:
         listener.settimeout(None)
         while True:
             connection, _ = listener.accept()
-            connection.settimeout(None)  # whatever the class does by `socket.setdefaulttimeout`
+            connection.settimeout(None)  # the client class may have called `socket.setdefaulttimeout`
             served = connection, kind, json.loads(options), shared, rollback
             threading.Thread(target=serve, args=served, daemon=True).start()
 

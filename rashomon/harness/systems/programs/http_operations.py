@@ -1,7 +1,7 @@
-"""The client of a system whose operations are described as HTTP requests, so that it needs no class of its own.
+"""A generic client for systems whose description defines the operations as HTTP requests.
 
-`options` is what the description says under `http`, a `HttpDescription` of `rashomon.harness.systems.description`, with
-the options of the system as `options`. The process that runs this file imports only the standard library.
+`options` holds the `http` section of the description (`rashomon.harness.systems.description.HttpDescription`), with the
+system's options added under the key `options`. This file imports only the standard library.
 """
 
 import json
@@ -26,7 +26,9 @@ _WORD = re.compile(r"\$\{(\w+)\}|\$(\w+)|\{(\w+)\}")
 
 
 class NotDone(Exception):
-    """The operation certainly did nothing: the answer's status says so, or nothing was sent."""
+    """The operation certainly had no effect, either because the response status is in `not_done` or because nothing was
+    sent.
+    """
 
 
 class HttpOperations:
@@ -44,7 +46,10 @@ class HttpOperations:
         self.connection.close()
 
     def role(self) -> Any:
-        """Return the role, if the description says how to ask for it. Else any answer shows that the replica is up."""
+        """Return the replica's role if the description has a `role` operation.
+
+        Otherwise send `GET /` as a health check, accept any response, and return None.
+        """
         if "role" in self.options["operations"]:
             return self.request("role", {})
         self.connection.request("GET", "/", headers=self.headers({}, self.options["options"]))
@@ -89,9 +94,10 @@ class HttpOperations:
         return result
 
     def status_error(self, function: str, status: int, body: bytes) -> Exception:
-        """Return the exception for a response whose status has no result."""
+        """Return the exception to raise for a response whose status indicates an error."""
         is_not_done = status in self.options["not_done"]
-        # The harness replaces passwords in it, and then shortens it more: so none is cut in the middle.
+        # The harness redacts passwords before it truncates further. This generous limit avoids showing half of a
+        # password.
         quoted = "" if is_not_done else f": {body[:2000].decode('utf-8', 'replace')}"
         if function == "role":
             return RuntimeError(
@@ -101,7 +107,7 @@ class HttpOperations:
         return (NotDone if is_not_done else RuntimeError)(operation_errors.unexpected_status(status) + quoted)
 
     def headers(self, own: dict[str, str], values: dict[str, Any]) -> dict[str, bytes]:
-        """Return the headers of a request, with the values of environment variables, options and arguments."""
+        """Return the headers of a request, with environment variables, options and operation arguments substituted."""
 
         def replace(word: re.Match[str]) -> str:
             variable, name = word[1] or word[2], word[3]
@@ -113,7 +119,9 @@ class HttpOperations:
         return {name: _WORD.sub(replace, text).encode() for name, text in stated.items()}
 
     def connect_if_closed(self) -> None:
-        """Connect anew if the service has closed the idle connection, as it may at any time, or has sent something unasked."""
+        """Reconnect if the server has closed the idle connection, which it may do at any time, or has sent unsolicited
+        data.
+        """
         if self.connection.sock is not None:
             poll = select.poll()
             poll.register(self.connection.sock, select.POLLIN)
@@ -131,7 +139,9 @@ def _text(value: Any) -> str:
 
 
 def _fill(body: Any, values: dict[str, Any]) -> Any:
-    """Replace each string in the body that is `{key}`, `{value}`, ... or the name of an option by the value itself."""
+    """Return a copy of a request body in which each string that is exactly a placeholder, such as `{key}`, is replaced
+    by its value.
+    """
     if isinstance(body, dict):
         return {name: _fill(part, values) for name, part in body.items()}
     if isinstance(body, list):

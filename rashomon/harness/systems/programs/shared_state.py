@@ -1,14 +1,14 @@
-"""Finds what all clients of a process remember together: state that outlives the objects of their class.
+"""Detects state that is shared by all instances of a client class.
 
-A read that returns the newest value that anybody has seen hides that the system has lost it. So `clients.py` asks at the end of
-a run which keys and values of operations are still held by what the objects share:
+A client that caches the newest value seen by any instance would hide lost writes. At the end of a run, `clients.py`
+therefore searches shared state for the keys and values of operations. Examples, with the name that is reported:
 
     def __init__(self, newest={})       `newest`, a default of `Store.__init__`
     class Store: newest = {}            `Store.newest`
     NEWEST = {}                         `NEWEST` in client.py
 
-Only the client's own files are looked at, and what they hold: no object of a library, and nothing that was there before the
-first operation. Imports only the standard library, since the Python of the client runs it.
+The search covers only the client's own modules. It ignores objects of libraries, and data that existed before the first
+operation. This file runs under the client's Python interpreter, so it imports only the standard library.
 """
 
 from __future__ import annotations
@@ -23,14 +23,18 @@ from types import FunctionType, ModuleType
 from typing import Any
 
 _SMALLEST_VALUE = 100_000
-"""A smaller number may be a status or a count. Only the first client writes such small values."""
+"""Smaller integers are not tracked, because they could be status codes or counters. Only the first client writes such
+small values.
+"""
 _MOST_KEYS = 100
-"""Who remembers keys has some of the first ones, too."""
+"""Only the first keys of a run are tracked. A client that caches keys will have some of these keys too."""
 _MOST_OBJECTS = 100_000
 
 
 class SharedState:
-    """What the files of the class `kind` hold besides its objects. To be made before the first operation."""
+    """Searches the modules of a client class for shared variables that hold data of operations. Create it before the
+    first operation.
+    """
 
     def __init__(self, kind: Any) -> None:
         self._kind = kind
@@ -41,7 +45,7 @@ class SharedState:
         self._at_first = {atom for _, value in self._roots() for atom in self._atoms(value)}
 
     def record(self, operation: Mapping[str, Any]) -> None:
-        """Take the key and the values of an operation into account."""
+        """Remember the key and values of an operation, so that `find` can search for them."""
         if len(self._keys) < _MOST_KEYS:
             self._keys.add(operation["key"])
         value = operation.get("value")
@@ -50,7 +54,7 @@ class SharedState:
                 self._values.add(one)
 
     def find(self) -> list[str]:
-        """Return the names of what remembers operations."""
+        """Return the names of the shared variables that hold a key or value of a recorded operation."""
         keys = re.compile(rf"(?<![A-Za-z0-9])(?:{'|'.join(map(re.escape, self._keys.copy()))})(?![A-Za-z0-9])")
 
         def is_of_operation(atom: Any) -> bool:
@@ -66,7 +70,9 @@ class SharedState:
         return list(dict.fromkeys(names)) if self._keys else []
 
     def _roots(self) -> Iterator[tuple[str, Any]]:
-        """Yield what lives as long as the process, with its name."""
+        """Yield the name and value of each process-wide variable in the client's modules, such as globals and class
+        attributes.
+        """
         seen: set[int] = set()
         for module in list(sys.modules.values()):
             for name, value in list(vars(module).items()) if self._is_own(module) else ():
@@ -77,7 +83,7 @@ class SharedState:
                     yield f"`{name}` in {Path(str(module.__file__)).name}", value
 
     def _is_own(self, module: Any) -> bool:
-        """Whether the module is a file beside that of the class, or below."""
+        """Return whether the module's file is in or below the client's directory, and is not an installed package."""
         file = getattr(module, "__file__", None) if type(module) is ModuleType else None
         if self._folder is None or file is None:
             return False
@@ -85,7 +91,9 @@ class SharedState:
         return self._folder in path.parents and "-packages" not in str(path.relative_to(self._folder))
 
     def _atoms(self, value: Any) -> Iterator[Any]:
-        """Yield the texts and numbers in a value, without asking it: its own methods might do anything."""
+        """Yield the strings, bytes and integers that a value contains. The value's methods are not called, since they
+        could have side effects.
+        """
         waiting, seen = [value], set[int]()
         while waiting and len(seen) < _MOST_OBJECTS:
             one = waiting.pop()
@@ -97,12 +105,14 @@ class SharedState:
 
     def _is_looked_into(self, kind: type) -> bool:
         if issubclass(kind, (type, ModuleType, FunctionType, self._kind)):
-            return False  # an object of the class itself may remember what it has seen
+            return False  # an instance of the client class may keep its own state
         return issubclass(kind, (list, tuple, deque, Mapping, Set)) or self._is_own(sys.modules.get(kind.__module__))
 
 
 def _held_by(value: Any, name: str, seen: set[int]) -> Iterator[tuple[str, Any]]:
-    """Yield what a class or a function of the client's files holds, with its name."""
+    """Yield the name and value of each variable attached to a class or function: attributes, default arguments and
+    closure variables.
+    """
     if id(value) in seen:
         return
     seen.add(id(value))
