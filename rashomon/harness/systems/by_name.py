@@ -21,8 +21,8 @@ def make_system(
     Raises `rashomon.node.registry.UnknownName` for an unknown name, and pydantic's `ValidationError` for invalid
     options.
     """
-    kind = described_system(name) if is_described(name) else PROTOCOLS[name]
-    if isinstance(kind, type) and issubclass(kind, System):
-        system: System = kind(kind.Options.model_validate(options or {}))
+    system_class = described_system(name) if is_described(name) else PROTOCOLS[name]
+    if isinstance(system_class, type) and issubclass(system_class, System):
+        system: System = system_class(system_class.Options.model_validate(options or {}))
         return system
     return ShippedReplicas(name, options, machine, bugs)

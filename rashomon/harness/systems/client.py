@@ -44,7 +44,7 @@ from rashomon.harness.systems.programs.clients import describe
 from rashomon.node.machine import Operation
 from rashomon.node.protocol import Outcome
 
-_MOST_CHARACTERS = 300
+_MAX_ERROR_LENGTH = 300
 """Error messages are truncated to this length."""
 
 
@@ -137,5 +137,5 @@ def _close(client: Client) -> None:
 
 def _reason(error: Exception, client: Client) -> str:
     if type(client).__module__.startswith("rashomon."):  # a built-in client has no user file to point to
-        return str(OperationError(type(error).__name__, str(error) or "no reason given"))[:_MOST_CHARACTERS]
-    return describe(error, type(client))[0][:_MOST_CHARACTERS]
+        return str(OperationError(type(error).__name__, str(error) or "no reason given"))[:_MAX_ERROR_LENGTH]
+    return describe(error, type(client))[0][:_MAX_ERROR_LENGTH]

@@ -13,7 +13,7 @@ from typing import NamedTuple
 from rashomon.harness.errors import BadInput
 
 _ARGUMENTS = ("", "key", "key, value", "key, old, new")
-_ENOUGH = [
+_SUFFICIENT_METHOD_SETS = [
     {"read", "write"},
     {"read", "add"},
     {"read", "append"},
@@ -22,8 +22,8 @@ _ENOUGH = [
     {"transaction"},
 ]
 """A client class can run at least one workload if it has all the methods in any of these sets."""
-_CALLED = {"connect", "role", "cas", "remove", "contains"}.union(*_ENOUGH)
-_ANY = "__getattr__"
+_CALLED_METHODS = {"connect", "role", "cas", "remove", "contains"}.union(*_SUFFICIENT_METHOD_SETS)
+_DYNAMIC_METHODS = "__getattr__"
 """A member name that marks a class which may gain methods at run time, through `__getattr__`, `setattr`, a class
 decorator or a metaclass.
 """
@@ -55,9 +55,9 @@ class ClientClass(NamedTuple):
     @property
     def methods(self) -> frozenset[str] | None:
         """The names of the class's methods, or None if the class may have required methods that parsing cannot find."""
-        found = frozenset(self.members)
-        is_enough = _ANY not in found or any(functions <= found for functions in _ENOUGH)
-        return found if self.has_all and is_enough else None
+        names = frozenset(self.members)
+        is_enough = _DYNAMIC_METHODS not in names or any(functions <= names for functions in _SUFFICIENT_METHOD_SETS)
+        return names if self.has_all and is_enough else None
 
     def problem_of_call(self, name: str, count: int, arguments: str = "") -> str | None:
         """Return an error message if the method `name` cannot be called with `count` arguments.
@@ -84,19 +84,19 @@ def read_class(path: Path, name: str) -> ClientClass:
         raise BadInput(f"{path}:{getattr(error, 'lineno', None) or 1}: not valid Python: {error.args[0]}") from error
     unknown = ClientClass(path, {}, has_all=False)
     classes = {"object": ClientClass(path, {})}
-    for node in _run_by(module):
+    for node in _executed_nodes(module):
         if isinstance(node, ast.ClassDef):
             classes[node.name] = _read(node, classes, unknown)
         elif isinstance(node, ast.Attribute) and isinstance(node.ctx, ast.Store) and isinstance(node.value, ast.Name):
             classes.get(node.value.id, unknown).members[node.attr] = None  # Client.read = ...
         elif isinstance(node, ast.Call) and ast.unparse(node.func) == "setattr" and isinstance(node.args[0], ast.Name):
-            classes.get(node.args[0].id, unknown).members[_ANY] = None
+            classes.get(node.args[0].id, unknown).members[_DYNAMIC_METHODS] = None
         else:
-            for bound in _names(node):
+            for bound in _bound_names(node):
                 classes.setdefault(bound, unknown)
     if name not in classes and "*" not in classes:
-        own = [node.name for node in module.body if isinstance(node, ast.ClassDef)]
-        raise BadInput(f"{path} has no class {name}: it has {', '.join(own) or 'none'}")
+        class_names = [node.name for node in module.body if isinstance(node, ast.ClassDef)]
+        raise BadInput(f"{path} has no class {name}: it has {', '.join(class_names) or 'none'}")
     return classes.get(name, unknown)
 
 
@@ -107,27 +107,27 @@ def _read(node: ast.ClassDef, classes: dict[str, ClientClass], unknown: ClientCl
     for base in bases:
         for name, method in base.members.items():
             members[name] = method if has_all and members.get(name, method) is method else None
-    own: dict[str, Method | None] = {_ANY: None} if node.decorator_list or node.keywords else {}
-    for part in _run_by(node):
+    own_members: dict[str, Method | None] = {_DYNAMIC_METHODS: None} if node.decorator_list or node.keywords else {}
+    for part in _executed_nodes(node):
         if isinstance(part, ast.FunctionDef | ast.AsyncFunctionDef):
-            is_certain = part.name not in own and not part.decorator_list and not node.decorator_list
-            own[part.name] = Method(part.lineno, part.args) if is_certain else None
+            is_certain = part.name not in own_members and not part.decorator_list and not node.decorator_list
+            own_members[part.name] = Method(part.lineno, part.args) if is_certain else None
         else:
-            own |= dict.fromkeys(_CALLED.intersection(_names(part)))
-    return ClientClass(unknown.path, members | own, has_all)
+            own_members |= dict.fromkeys(_CALLED_METHODS.intersection(_bound_names(part)))
+    return ClientClass(unknown.path, members | own_members, has_all)
 
 
-def _run_by(definition: ast.AST) -> Iterator[ast.AST]:
+def _executed_nodes(definition: ast.AST) -> Iterator[ast.AST]:
     """Yield the syntax nodes that run when a module is imported or a class is defined. The bodies of nested functions
     and classes are skipped.
     """
     for node in ast.iter_child_nodes(definition):
         yield node
         if not isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda | ast.ClassDef):
-            yield from _run_by(node)
+            yield from _executed_nodes(node)
 
 
-def _names(node: ast.AST) -> list[str]:
+def _bound_names(node: ast.AST) -> list[str]:
     """Return the names that an assignment, an import or a function binds."""
     if isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store):
         return [node.id]

@@ -15,7 +15,7 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 COLOUR = re.compile(r"\x1b\[[\d;]*m")
-_OWN_SIGNALS = {
+_CRASH_SIGNALS = {
     signal.SIGABRT,
     signal.SIGBUS,
     signal.SIGFPE,
@@ -45,13 +45,13 @@ _ERROR = re.compile(
 )
 """Matches a log line that reports an error. Indented lines are excluded, because they belong to stack traces."""
 
-_TROUBLE = re.compile(
+_POSSIBLE_ERROR = re.compile(
     r"\b(error|exception|panic|fatal|abort(ed|ing)?|fail(ed|ure)?|cannot|can't|could ?n[o']t|unable|denied|refused|invalid|"
     r"illegal|unknown|unrecogni[sz]ed|unexpected|no such|not found|missing|already in use)\b",
     re.IGNORECASE,
 )
 """Matches words that suggest an error. This pattern is the fallback if no log line matches `_ERROR`."""
-_MINOR = re.compile(r"\b(debug|info|note|notice|warn(ing)?)\b", re.IGNORECASE)
+_LOW_SEVERITY = re.compile(r"\b(debug|info|note|notice|warn(ing)?)\b", re.IGNORECASE)
 _LEVEL_CHARACTERS = 80
 """The log level is expected within this many characters of the start of a line."""
 
@@ -84,7 +84,7 @@ def describe_death(replica: str, exit_code: int | None, log: str, harmless: Mapp
     if exit_code is None:
         return Death(replica, f"it never started{last_words}", "it never started")
     number = _signal_number(exit_code)
-    if number is not None and number not in _OWN_SIGNALS:
+    if number is not None and number not in _CRASH_SIGNALS:
         outside = f"{number.name} came from outside, or the machine ran out of memory"
         return Death(replica, f"ended by {number.name}", outside)
     doubt: str | None
@@ -129,9 +129,9 @@ def first_error_of(log: str) -> str:
     above before submitting a bug report".
     """
     lines = [line for line in COLOUR.sub("", log).splitlines() if line.strip()]
-    for pattern in (_ERROR, _TROUBLE):
+    for pattern in (_ERROR, _POSSIBLE_ERROR):
         for line, following in zip(lines, [*lines[1:], ""], strict=False):
-            if pattern.search(line) and not _MINOR.search(line[:_LEVEL_CHARACTERS]):
+            if pattern.search(line) and not _LOW_SEVERITY.search(line[:_LEVEL_CHARACTERS]):
                 whole = f"{line.strip()} {following.strip()}" if line.rstrip().endswith(":") else line.strip()
                 return f"{whole.strip():.300}"
     return ""

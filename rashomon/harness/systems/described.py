@@ -68,11 +68,11 @@ from rashomon.node.registry import UnknownName
 
 _PROGRAMS = Path(__file__).with_name("programs")
 SHIPPED_SYSTEMS = Path(rashomon.__file__).parent / "systems"
-_SLOWER_IF_TRACED = 4
+_TRACING_SLOWDOWN = 4
 
 _IDLE = "while sleep 60; do :; done"
 """The shell script that a replica runs while it is not a member of the cluster."""
-_CANNOT_START = 127
+_EXIT_NOT_FOUND = 127
 """The exit code with which a shell, or `programs/inside.py`, reports that a program does not exist."""
 
 _VARIABLE = re.compile(r"\$(?:(\w+)|\{(\w+)\})")
@@ -120,7 +120,7 @@ class DescribedSystem(System):
     def enable_sync_tracing(self) -> bool:
         """Trace the replicas' writes and syncs so that a power loss can be simulated. Call this before the replicas start."""
         self._is_traced = True
-        self.ready_seconds = self.description.ready_seconds * _SLOWER_IF_TRACED
+        self.ready_seconds = self.description.ready_seconds * _TRACING_SLOWDOWN
         return True
 
     def detached_cluster(self, kind: str | None, replicas: int | None) -> tuple[str, int]:
@@ -167,7 +167,9 @@ class DescribedSystem(System):
     def problem_of_environment(self) -> str | None:
         """An error message if an HTTP header refers to an environment variable that is unset or unusable, otherwise None."""
         http = self.description.http
-        for headers in [] if http is None else [http.headers, *(one.headers for one in http.operations.values())]:
+        for headers in (
+            [] if http is None else [http.headers, *(operation.headers for operation in http.operations.values())]
+        ):
             for header, text in headers.items():
                 for name in map("".join, _VARIABLE.findall(text)):
                     if problem := _problem_of_variable(name):
@@ -193,15 +195,15 @@ class DescribedSystem(System):
         return ["sh", "-euc", next(iter(self.programs.values()))]
 
     def environment(self, place: Place) -> Mapping[str, str]:
-        everyone = sorted([place.replica, *place.peers], key=lambda name: int(name[1:]))
+        replicas = sorted([place.replica, *place.peers], key=lambda name: int(name[1:]))
         return {
             "START": str(place.start),
             **self.option_variables,  # an option may also be called `START`
             "ME": place.replica,
-            "REPLICAS": " ".join(everyone),
-            "COUNT": str(len(everyone)),
+            "REPLICAS": " ".join(replicas),
+            "COUNT": str(len(replicas)),
             "MEMBERS": " ".join(
-                self._members_of(place.replica) or [one for one in everyone if not self._is_spare(one)]
+                self._members_of(place.replica) or [name for name in replicas if not self._is_spare(name)]
             ),
             "STATE": "existing" if place.replica in self._members_at_start else "new",
             "HERE": str(self.path.parent),
@@ -275,7 +277,7 @@ class DescribedSystem(System):
             try:
                 return run(member, command, {"REPLICAS": " ".join(replicas)})
             except ProgramEnded as error:
-                hint = self.how_to_install if error.exit_code == _CANNOT_START else ""
+                hint = self.how_to_install if error.exit_code == _EXIT_NOT_FOUND else ""
                 reason = str(error) or "the client's class can't be started"
                 raise ClusterError(reason + hint) from error
 
@@ -295,7 +297,7 @@ class DescribedSystem(System):
             for name in files_without_here(script, self.path.parent):
                 if Path(name).name in reason and not (place.folder / name).exists():
                     return f"; did you mean $HERE/{name}?"
-        return self.how_to_install if exit_code == _CANNOT_START else ""
+        return self.how_to_install if exit_code == _EXIT_NOT_FOUND else ""
 
     def hint_for_silence(self, replica: str, ports: Sequence[int]) -> str:
         if "ConnectionRefusedError" not in self.last_error:
@@ -353,9 +355,9 @@ class DescribedSystem(System):
         try:
             client.open(place.replica, PING_SECONDS)
             role = client.role()
-            leads = role is not None and role == self.leader_role
+            is_leader = role is not None and role == self.leader_role
             members = {"members": client.members()} if self.changes_members else {}
-            return {"role": role, "leader": place.replica if leads else None, **members}
+            return {"role": role, "leader": place.replica if is_leader else None, **members}
         except (OSError, ValueError) as error:
             self.last_error = str(error)
             return None
@@ -384,9 +386,9 @@ def described_system(name: str) -> type[DescribedSystem]:
 
 
 @lru_cache(maxsize=64)
-def _read(path: Path, changed: int) -> type[DescribedSystem]:
+def _read(path: Path, modified_ns: int) -> type[DescribedSystem]:
     document = read_document(path, number_keys=("results",))
-    _refuse_other_files(document)
+    _reject_common_errors(document)
     try:
         description = Description.model_validate(document.data)
     except ValidationError as error:
@@ -423,7 +425,7 @@ def _read(path: Path, changed: int) -> type[DescribedSystem]:
     return type(path.stem, (DescribedSystem,), {**members, "leader_role": description.leader_role})
 
 
-def _refuse_other_files(document: Document) -> None:
+def _reject_common_errors(document: Document) -> None:
     """Reject a campaign or compose file that was passed as a description, and unquoted placeholders such as `{value}`."""
     if not isinstance(document.data, dict):
         raise document.error("a description is a mapping with keys such as `run` and `client`; this file is not")
@@ -453,13 +455,13 @@ def _problem_of_variable(name: str) -> str | None:
     return None
 
 
-def files_without_here(script: str, folder: Path) -> list[str]:
+def files_without_here(script: str, directory: Path) -> list[str]:
     """Return the files in `directory` that a script refers to by a relative path, such as `wallet.js`, without `$HERE/`."""
     words = [word.removeprefix("./") for word in re.findall(r"[\w./-]+", script) if not word.startswith(("-", "/"))]
-    return [word for word in words if "." in word and (folder / word).is_file()]
+    return [word for word in words if "." in word and (directory / word).is_file()]
 
 
-def _program_without_here(description: Description, folder: Path) -> str | None:
+def _program_without_here(description: Description, directory: Path) -> str | None:
     """Return the name of a program that `run` cannot find because it is next to the description and lacks `$HERE/`.
 
     Only single-command scripts are checked. A longer script might create the file or change the directory first.
@@ -467,7 +469,7 @@ def _program_without_here(description: Description, folder: Path) -> str | None:
     run = description.run
     if not isinstance(run, str) or description.prepare or re.search(r"[$]\{?HERE|dir\b|-C\b|[;&|\n]", run.strip()):
         return None
-    return next((name for name in files_without_here(run, folder) if name.endswith(_PROGRAM_SUFFIXES)), None)
+    return next((name for name in files_without_here(run, directory) if name.endswith(_PROGRAM_SUFFIXES)), None)
 
 
 def _as_text(value: Any) -> str:

@@ -17,13 +17,13 @@ from rashomon.node.machine import Operation
 from rashomon.node.protocol import Outcome
 
 _GRACE_SECONDS = 0.2
-_PATIENCE = 1.5
+_TIMEOUT_FACTOR = 1.5
 """The harness waits for a client library for this multiple of the timeout, and for at least `_GRACE_SECONDS` longer
 than the timeout. The library's own timeout error is more informative than an error from the harness.
 """
 _SEARCH_SECONDS = 10.0
 """The time limit for searching the client process for state that is shared between clients."""
-_MOST_CHARACTERS = 300
+_MAX_ERROR_LENGTH = 300
 """Error messages are truncated to this length."""
 
 
@@ -36,11 +36,11 @@ class DescribedClient(Client):
         self._key_prefix = key_prefix
 
     def open(self, address: str, timeout_seconds: float) -> None:
-        self._patience_seconds = max(timeout_seconds + _GRACE_SECONDS, timeout_seconds * _PATIENCE)
+        self._patience_seconds = max(timeout_seconds + _GRACE_SECONDS, timeout_seconds * _TIMEOUT_FACTOR)
         self._reach_process(self._patience_seconds)
-        answer = self._ask({"connect": [address, timeout_seconds]})
-        if "ok" not in answer:
-            raise ConnectionError(next(iter(answer.values())))
+        response = self._ask({"connect": [address, timeout_seconds]})
+        if "ok" not in response:
+            raise ConnectionError(next(iter(response.values())))
 
     def shared(self) -> list[str]:
         """Return the names of variables that all client instances share and that hold keys or values of operations.
@@ -48,33 +48,33 @@ class DescribedClient(Client):
         Call this method instead of `open`.
         """
         self._reach_process(_SEARCH_SECONDS)
-        found: list[str] = self._ask({"shared": True}).get("ok", [])
-        return found
+        names: list[str] = self._ask({"shared": True}).get("ok", [])
+        return names
 
-    def _reach_process(self, patience_seconds: float) -> None:
-        self._socket.settimeout(patience_seconds)
+    def _reach_process(self, timeout_seconds: float) -> None:
+        self._socket.settimeout(timeout_seconds)
         # The path of a Unix socket is limited to 107 characters. Going through /proc keeps it short for any directory.
-        folder = os.open(self._path.parent, os.O_RDONLY)
+        directory = os.open(self._path.parent, os.O_RDONLY)
         try:
-            self._socket.connect(f"/proc/self/fd/{folder}/{self._path.name}")
+            self._socket.connect(f"/proc/self/fd/{directory}/{self._path.name}")
         except ConnectionRefusedError as error:
             raise ConnectionError(ENDED) from error
         finally:
-            os.close(folder)
+            os.close(directory)
         self._stream = self._socket.makefile("rwb")
 
     def invoke(self, operation: Operation, request: RequestId) -> Outcome:
         if operation["f"] == TRANSACTION:
             self._socket.settimeout(2 * self._patience_seconds)  # after an error, the client has to reconnect first
             steps = [[f, self._key_prefix + key, value] for f, key, value in operation["value"]]
-            answer = self._ask({"f": TRANSACTION, "value": steps})
+            response = self._ask({"f": TRANSACTION, "value": steps})
         else:
-            answer = self._ask({**operation, "key": self._key_prefix + operation["key"]})
-        if "ok" in answer and operation["f"] == TRANSACTION:
-            return Outcome.ok([[f, key.removeprefix(self._key_prefix), value] for f, key, value in answer["ok"]])
-        if "ok" in answer:
-            return Outcome.ok(answer["ok"])
-        return Outcome.fail(answer["fail"]) if "fail" in answer else Outcome.info(answer["info"])
+            response = self._ask({**operation, "key": self._key_prefix + operation["key"]})
+        if "ok" in response and operation["f"] == TRANSACTION:
+            return Outcome.ok([[f, key.removeprefix(self._key_prefix), value] for f, key, value in response["ok"]])
+        if "ok" in response:
+            return Outcome.ok(response["ok"])
+        return Outcome.fail(response["fail"]) if "fail" in response else Outcome.info(response["info"])
 
     def role(self) -> str | None:
         """Return the result of the client class's `role` method, or None if it has no such method.
@@ -95,10 +95,10 @@ class DescribedClient(Client):
         self._ask_for({"change": [f, replica]})
 
     def _ask_for(self, request: Mapping[str, Any]) -> Any:
-        answer = self._ask(request)
-        if "ok" not in answer:
-            raise ConnectionError(next(iter(answer.values())))
-        return answer["ok"]
+        response = self._ask(request)
+        if "ok" not in response:
+            raise ConnectionError(next(iter(response.values())))
+        return response["ok"]
 
     def close(self) -> None:
         self._socket.close()
@@ -112,4 +112,6 @@ class DescribedClient(Client):
             raise TimeoutError(OVERRUN) from error
         if not line:
             raise ConnectionError(ENDED)
-        return {key: said if key == "ok" else redact(said)[:_MOST_CHARACTERS] for key, said in json.loads(line).items()}
+        return {
+            key: value if key == "ok" else redact(value)[:_MAX_ERROR_LENGTH] for key, value in json.loads(line).items()
+        }

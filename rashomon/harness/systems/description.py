@@ -15,7 +15,7 @@ from rashomon.node.registry import unknown_name
 
 _ADDRESS = re.compile(r"([\w.-]+|\[[\w.:%]+\])(:\d{1,5})?")
 HTTP_ARGUMENTS = ("key", "value", "old", "new")
-_NEEDED = {
+_REQUIRED_ARGUMENTS = {
     **dict.fromkeys(("write", "enqueue", "append", "remove", "contains"), ("value",)),
     "cas": ("old", "new"),
 }
@@ -114,7 +114,7 @@ class HttpDescription(BaseModel):
             if name != "role" and "key" not in used:
                 sentence = f"{name!r} has no {{key}}: clients use several keys, which the system would take for one"
                 raise _problem(sentence, name)
-            if lacking := [f"{{{one}}}" for one in _NEEDED.get(name, ()) if one not in used]:
+            if lacking := [f"{{{one}}}" for one in _REQUIRED_ARGUMENTS.get(name, ()) if one not in used]:
                 is_inside = lacking[0] in json.dumps(operation.body)
                 hint = (
                     "a text in `body` is replaced only as a whole" if is_inside else "put it into `request` or `body`"
@@ -251,5 +251,5 @@ def _placeholders_in(body: Any) -> Iterator[str]:
     if isinstance(body, dict | list):
         for part in body.values() if isinstance(body, dict) else body:
             yield from _placeholders_in(part)
-    elif isinstance(body, str) and (found := _PLACEHOLDER.fullmatch(body)):
-        yield found[1]
+    elif isinstance(body, str) and (match := _PLACEHOLDER.fullmatch(body)):
+        yield match[1]

@@ -15,7 +15,7 @@ from pathlib import Path
 
 _SECRET_NAME = re.compile(r"passw|passphrase|secret|token|credential|(key|_pwd)$", re.IGNORECASE)
 _PASSWORD_IN_URL = re.compile(r"://[^/\s:@]*:([^/\s@]+)@")
-_FEWEST_CHARACTERS = 6
+_MIN_SECRET_LENGTH = 6
 """Shorter secrets are not redacted, because they are often ordinary words or numbers that a log contains anyway."""
 
 
@@ -51,7 +51,7 @@ def _secrets() -> re.Pattern[str]:
 
 
 def _secrets_in(environment: Mapping[str, str]) -> re.Pattern[str]:
-    found = {value for name, value in environment.items() if _SECRET_NAME.search(name)}
-    found.update(password for value in environment.values() for password in _PASSWORD_IN_URL.findall(value))
-    long_enough = [re.escape(one) for one in found if len(one) >= _FEWEST_CHARACTERS]
+    secrets = {value for name, value in environment.items() if _SECRET_NAME.search(name)}
+    secrets.update(password for value in environment.values() for password in _PASSWORD_IN_URL.findall(value))
+    long_enough = [re.escape(secret) for secret in secrets if len(secret) >= _MIN_SECRET_LENGTH]
     return re.compile("|".join(sorted(long_enough, key=len, reverse=True)) or "(?!)")  # (?!) never matches

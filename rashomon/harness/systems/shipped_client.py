@@ -83,7 +83,7 @@ class HttpClient(Client):
             return Outcome.fail(REFUSED) if refused else Outcome.info(connect_failure(str(error)))
         except requests.RequestException as error:
             return Outcome.info(str(error))
-        return _parse_answer(number, response.status_code, response.content)
+        return _parse_response(number, response.status_code, response.content)
 
     def close(self) -> None:
         self._session.close()
@@ -92,29 +92,29 @@ class HttpClient(Client):
 _encode = json.JSONEncoder(separators=(",", ":")).encode
 
 
-def _refuse_constant(text: str) -> Never:
+def _reject_constant(text: str) -> Never:
     raise ValueError(f"{text} is not JSON")
 
 
-_decode = json.JSONDecoder(parse_constant=_refuse_constant).decode
+_decode = json.JSONDecoder(parse_constant=_reject_constant).decode
 
 
-def _parse_answer(number: int, status: int, content: bytes) -> Outcome:
+def _parse_response(request_id: int, status: int, content: bytes) -> Outcome:
     """Return the outcome stated in the response to the request `request_id`.
 
     An `ok` outcome is accepted only with HTTP status 200. A `fail` outcome is accepted with any status.
     """
     try:
-        answer = _decode(content.decode())
+        response = _decode(content.decode())
     except ValueError:
-        answer = None
-    if isinstance(answer, dict) and "type" in answer:
-        if answer.get("id") != number:
+        response = None
+    if isinstance(response, dict) and "type" in response:
+        if response.get("id") != request_id:
             return Outcome.info("an answer to another request")
-        kind, error, leader = answer.get("type"), answer.get("error"), answer.get("leader")
+        kind, error, leader = response.get("type"), response.get("error"), response.get("leader")
         leader = leader if isinstance(leader, str) else None
         if kind == "ok" and status == 200:
-            return Outcome.ok(answer.get("result"))
+            return Outcome.ok(response.get("result"))
         if kind == "fail":
             return Outcome.fail(str(error), leader)
         if kind == "info":
@@ -153,9 +153,9 @@ class OnceAdapter(BaseAdapter):
         try:
             connection.settimeout(timeout)
             connection.sendall(message)
-            with HTTPResponse(connection, method=request.method) as answer:
-                answer.begin()
-                content = answer.read()
+            with HTTPResponse(connection, method=request.method) as http_response:
+                http_response.begin()
+                content = http_response.read()
         except (OSError, HTTPException) as error:
             connection.close()
             if isinstance(error, TimeoutError):
@@ -163,12 +163,12 @@ class OnceAdapter(BaseAdapter):
             if isinstance(error, ConnectionError | IncompleteRead):
                 raise requests.ConnectionError("connection closed before the answer") from error
             raise requests.ConnectionError(f"{type(error).__name__}: {error!s:.100}") from error
-        if answer.will_close:
+        if http_response.will_close:
             connection.close()
         else:
             self._idle.append(connection)
         response = requests.Response()
-        response.status_code, response.url, response.request = answer.status, request.url, request
+        response.status_code, response.url, response.request = http_response.status, request.url, request
         response._content = content
         return response
 

@@ -40,10 +40,10 @@ class SteppedTransaction(DescribedClient):
         self._is_working = False
         self._may_be_committed = False
         self._reach_process(2 * timeout_seconds)
-        answer = self._ask({"connect": [address, timeout_seconds], "options": {**options}})
-        if "ok" not in answer:
+        response = self._ask({"connect": [address, timeout_seconds], "options": {**options}})
+        if "ok" not in response:
             self.close()
-            raise ConnectionError(next(iter(answer.values())))
+            raise ConnectionError(next(iter(response.values())))
         self._send({"transaction": "by turns"})
 
     def is_open(self) -> bool:
@@ -69,12 +69,12 @@ class SteppedTransaction(DescribedClient):
         if not line:
             raise ConnectionError(ENDED)
         self._is_working = False
-        answer = json.loads(line)
-        if "ok" in answer:
-            self.outcome = Outcome.ok(answer["ok"])
-        elif "next" not in answer:
-            is_certain = "fail" in answer or not self._may_be_committed
-            self.outcome = (Outcome.fail if is_certain else Outcome.info)(next(iter(answer.values())))
+        response = json.loads(line)
+        if "ok" in response:
+            self.outcome = Outcome.ok(response["ok"])
+        elif "next" not in response:
+            is_certain = "fail" in response or not self._may_be_committed
+            self.outcome = (Outcome.fail if is_certain else Outcome.info)(next(iter(response.values())))
         return True
 
     def _send(self, message: Mapping[str, Any]) -> None:

@@ -85,7 +85,7 @@ else:  # this Python may not have Rashomon installed
 PROBE_KEY = "rashomon-probe"
 """A key that no workload uses. Health checks read it to see whether a replica responds."""
 
-_MISTAKES = (
+_PROGRAMMING_ERRORS = (
     ArithmeticError,
     AttributeError,
     ImportError,
@@ -103,9 +103,16 @@ _TAKES_VALUE = frozenset(
 """The client methods that receive a value argument even if the value is null. For other methods, such as `read`, a null
 value is omitted.
 """
-_TOO_EARLY = 0.1
+_MIN_TIMEOUT_FRACTION = 0.1
 """A client that times out before this fraction of its timeout has passed probably confuses seconds with milliseconds."""
-_NEVER_MEANT = (ImproperConnectionState, SyntaxError, UnicodeError, binascii.Error, json.JSONDecodeError, struct.error)
+_PARSE_AND_USAGE_ERRORS = (
+    ImproperConnectionState,
+    SyntaxError,
+    UnicodeError,
+    binascii.Error,
+    json.JSONDecodeError,
+    struct.error,
+)
 
 
 def load_class(name: str) -> Any:
@@ -160,8 +167,8 @@ class Rollback:
             with suppress(Exception):
                 session.call("transaction", steps())
             if was_written:
-                found = session.read_in_transaction(PROBE_KEY)
-                self.works = found != value and not (isinstance(found, (list, tuple)) and value in found)
+                stored = session.read_in_transaction(PROBE_KEY)
+                self.works = stored != value and not (isinstance(stored, (list, tuple)) and value in stored)
         except Exception:
             pass  # for example, the replica is unreachable; the next transaction repeats the test
         finally:
@@ -172,9 +179,9 @@ class Session:
     """Serves one connection from the harness with one instance of the client class."""
 
     def __init__(
-        self, kind: Any, options: dict[str, Any], shared: Any = None, rollback: Rollback | None = None
+        self, client_class: Any, options: dict[str, Any], shared: Any = None, rollback: Rollback | None = None
     ) -> None:
-        self.kind, self.options, self.shared = kind, options, shared
+        self.kind, self.options, self.shared = client_class, options, shared
         self.rollback = rollback or Rollback()
         self.client: Any = None
         self.loop: asyncio.AbstractEventLoop | None = None
@@ -214,9 +221,9 @@ class Session:
         except BaseException as error:
             is_listed = _is_listed(error, self.client)
             seconds = time.monotonic() - began
-            is_early = _is_timeout(error) and seconds < _TOO_EARLY * self.address[1]
+            is_early = _is_timeout(error) and seconds < _MIN_TIMEOUT_FRACTION * self.address[1]
             early = operation_errors.early_timeout(seconds, self.address[1]) if is_early else ""
-            text, is_mistake = describe(error, self.kind, is_listed, early)
+            text, is_client_bug = describe(error, self.kind, is_listed, early)
             if "connect" in request:
                 return json.dumps({"fail": text})
             if steps is not None and self.client is None:
@@ -224,7 +231,7 @@ class Session:
             if steps is not None and not is_listed:
                 self._close_client()  # the connection may be broken
                 is_listed = self.rollback.works is True and not steps.all_taken
-            return json.dumps({"fail" if is_listed and not is_mistake else "info": text})
+            return json.dumps({"fail" if is_listed and not is_client_bug else "info": text})
 
     def _connect(self) -> None:
         """Create and connect an instance of the client class, unless this session already has an instance."""
@@ -241,19 +248,19 @@ class Session:
     def read_in_transaction(self, key: str) -> Any:
         """Read a key in a transaction. If the read fails, reconnect and try once more."""
         try:
-            ((_, _, found),) = self.call("transaction", [["r", key, None]])
+            ((_, _, value),) = self.call("transaction", [["r", key, None]])
         except Exception:
             self._close_client()
             self._connect()
-            ((_, _, found),) = self.call("transaction", [["r", key, None]])
-        return found
+            ((_, _, value),) = self.call("transaction", [["r", key, None]])
+        return value
 
-    def _transact(self, steps: Steps, asked: list[list[Any]]) -> list[list[Any]]:
+    def _transact(self, steps: Steps, requested: list[list[Any]]) -> list[list[Any]]:
         """Execute a transaction, and return its steps with the results of the reads."""
         if self.shared is not None:
-            for _, key, value in asked:
+            for _, key, value in requested:
                 self.shared.record({"key": key, "value": value})
-        if written := next((f for f, _, _ in asked if f != "r"), None):
+        if written := next((f for f, _, _ in requested if f != "r"), None):
             self._connect()
             self.rollback.find_out(self, written)
         if self.rollback.works is False:
@@ -262,9 +269,9 @@ class Session:
         done = self.call("transaction", steps)
         if not steps.all_taken:
             raise ValueError("`transaction` has returned before it had taken all of its steps")
-        if not isinstance(done, (list, tuple)) or [list(one[:2]) for one in done] != [one[:2] for one in asked]:
+        if not isinstance(done, (list, tuple)) or [list(one[:2]) for one in done] != [one[:2] for one in requested]:
             raise TypeError(f"`transaction` returns the list of its steps with what was read, not {done!r:.200}")
-        return [[f, key, read if f == "r" else value] for (f, key, value), (_, _, read) in zip(asked, done)]  # noqa: B905 (for older Pythons)
+        return [[f, key, read if f == "r" else value] for (f, key, value), (_, _, read) in zip(requested, done)]  # noqa: B905 (for older Pythons)
 
     def _role(self) -> Any:
         """Return the replica's role, or None if the client class has no `role` method. Raises if the replica does not
@@ -316,8 +323,8 @@ def _is_listed(error: BaseException, client: Any) -> bool:
     file = _file_of(type(client))
     cause = _blindly_caught_cause(error, file) or error
     steps = _steps(cause)
-    is_python_own = type(cause).__module__ == "builtins" and not isinstance(cause, OSError)
-    if is_python_own and steps and _is_own(steps[-1], file):
+    is_builtin = type(cause).__module__ == "builtins" and not isinstance(cause, OSError)
+    if is_builtin and steps and _is_own(steps[-1], file):
         return isinstance(cause, tuple(kind for kind in listed if kind not in (Exception, BaseException)))
     return isinstance(error, listed)
 
@@ -345,7 +352,7 @@ def _is_timeout(error: BaseException | None) -> bool:
     return False
 
 
-def describe(error: BaseException, kind: Any, is_listed: bool = False, mistake: str = "") -> tuple[str, bool]:
+def describe(error: BaseException, kind: Any, is_listed: bool = False, bug_reason: str = "") -> tuple[str, bool]:
     """Return a description of the error, and whether it is a bug in `client_class` (see the table in the module
     docstring).
 
@@ -356,26 +363,26 @@ def describe(error: BaseException, kind: Any, is_listed: bool = False, mistake: 
     if error.__cause__ is not None and str(error) == "coroutine raised StopIteration":
         error = error.__cause__  # undo Python's conversion to RuntimeError
     steps, file = _steps(error), _file_of(kind)
-    own = [step for step in steps if _is_own(step, file)]
-    if not mistake and (caught := _blindly_caught_cause(error, file)):
-        text, is_mistake = describe(caught, kind, is_listed)
-        if is_mistake:
+    client_frames = [step for step in steps if _is_own(step, file)]
+    if not bug_reason and (caught := _blindly_caught_cause(error, file)):
+        text, is_client_bug = describe(caught, kind, is_listed)
+        if is_client_bug:
             return text, True
     was_raised = bool(steps) and _is_raise(steps[-1])
-    if mistake:
-        is_mistake = True
-    elif was_raised and steps[-1] in own:
-        is_mistake = False
-    elif isinstance(error, _NEVER_MEANT):
-        is_mistake = True
+    if bug_reason:
+        is_client_bug = True
+    elif was_raised and steps[-1] in client_frames:
+        is_client_bug = False
+    elif isinstance(error, _PARSE_AND_USAGE_ERRORS):
+        is_client_bug = True
     else:
-        is_python_own = type(error).__module__ == "builtins" and isinstance(error, _MISTAKES)
-        is_mistake = is_python_own and not (was_raised and is_listed and own)
-    message = (mistake or str(error)) + (_unread(error, own) if is_mistake else "")
-    has_place = is_mistake or (own and not isinstance(error, OSError) and not _is_http(file))
-    place = _place(own, file) if has_place else ""
-    described = operation_errors.OperationError(type(error).__name__, message, place, is_mistake)
-    return str(described).strip(": ")[:3000], is_mistake
+        is_programming_error = type(error).__module__ == "builtins" and isinstance(error, _PROGRAMMING_ERRORS)
+        is_client_bug = is_programming_error and not (was_raised and is_listed and client_frames)
+    message = (bug_reason or str(error)) + (_quote_response(error, client_frames) if is_client_bug else "")
+    has_location = is_client_bug or (client_frames and not isinstance(error, OSError) and not _is_http(file))
+    location = _place(client_frames, file) if has_location else ""
+    described = operation_errors.OperationError(type(error).__name__, message, location, is_client_bug)
+    return str(described).strip(": ")[:3000], is_client_bug
 
 
 def _steps(error: BaseException) -> list[TracebackType]:
@@ -388,8 +395,8 @@ def _steps(error: BaseException) -> list[TracebackType]:
     return steps
 
 
-def _file_of(kind: Any) -> Path:
-    return Path(getattr(sys.modules.get(kind.__module__), "__file__", None) or "?")
+def _file_of(client_class: Any) -> Path:
+    return Path(getattr(sys.modules.get(client_class.__module__), "__file__", None) or "?")
 
 
 def _is_own(step: TracebackType, file: Path) -> bool:
@@ -447,28 +454,28 @@ def _is_http(file: Path) -> bool:
     return file.parent == Path(__file__).parent
 
 
-def _place(own: list[TracebackType], file: Path) -> str:
+def _place(client_frames: list[TracebackType], file: Path) -> str:
     if _is_http(file):
         return "the description"
-    if not own:  # the method was called with the wrong arguments, or its result is not a JSON value
+    if not client_frames:  # the method was called with the wrong arguments, or its result is not a JSON value
         return file.name
-    return f"{Path(own[-1].tb_frame.f_code.co_filename).name}:{own[-1].tb_lineno}"
+    return f"{Path(client_frames[-1].tb_frame.f_code.co_filename).name}:{client_frames[-1].tb_lineno}"
 
 
-def _unread(error: BaseException, own: list[TracebackType]) -> str:
+def _quote_response(error: BaseException, client_frames: list[TracebackType]) -> str:
     """Quote the response that the client failed to parse or index, if it can be found.
 
     For example, a `KeyError` in `response["balanse"]` gives ` in {"balance": 5}`.
     """
     if isinstance(error, json.JSONDecodeError):
         return f" in {error.doc!r}"
-    if not own or sys.version_info < (3, 11):
+    if not client_frames or sys.version_info < (3, 11):
         return ""
-    frame = own[-1].tb_frame
-    line, _, column, _ = list(frame.f_code.co_positions())[own[-1].tb_lasti // 2]
+    frame = client_frames[-1].tb_frame
+    line, _, column, _ = list(frame.f_code.co_positions())[client_frames[-1].tb_lasti // 2]
     text = linecache.getline(frame.f_code.co_filename, line or 0).encode()[column or 0 :].decode("utf-8", "replace")
-    found = re.match(r"(\w+)\[", text)
-    return f" in {frame.f_locals[found[1]]!r}" if found and found[1] in frame.f_locals else ""
+    match = re.match(r"(\w+)\[", text)
+    return f" in {frame.f_locals[match[1]]!r}" if match and match[1] in frame.f_locals else ""
 
 
 def steps_by_turns(stream: Any) -> Iterator[list[Any]]:
@@ -503,24 +510,24 @@ def serve(connection: socket.socket, kind: Any, options: dict[str, Any], shared:
             session.close()
 
 
-def lead_names(places: dict[str, list[Any]]) -> None:
+def lead_names(address_by_host: dict[str, list[Any]]) -> None:
     """Patch `socket.getaddrinfo` so that each given host name resolves to a fixed address, regardless of the requested
     port.
     """
     look_up = socket.getaddrinfo
 
     def getaddrinfo(host: Any, port: Any, *more: Any, **options: Any) -> Any:
-        return look_up(*places.get(host, (host, port)), *more, **options)
+        return look_up(*address_by_host.get(host, (host, port)), *more, **options)
 
     socket.getaddrinfo = getaddrinfo
 
 
 def main() -> None:
-    path, name, options, *places = sys.argv[1:]
-    if places:
-        lead_names(json.loads(places[0]))
+    path, name, options, *host_overrides = sys.argv[1:]
+    if host_overrides:
+        lead_names(json.loads(host_overrides[0]))
     try:
-        kind = load_class(name)
+        client_class = load_class(name)
     except ModuleNotFoundError as error:
         print(
             f"{name}: {error}, in {sys.executable}: install it there, or name another Python by `python:`",
@@ -530,11 +537,13 @@ def main() -> None:
     except (Exception, SystemExit) as error:
         sys.exit(f"{name} cannot be imported: {type(error).__name__}: {error}")
     try:
-        isinstance(None, not_done(kind))
+        isinstance(None, not_done(client_class))
     except TypeError:
-        sys.exit(f"{name}: `not_done` lists classes of errors, as in (ConnectionRefusedError,), not {kind.not_done!r}")
+        sys.exit(
+            f"{name}: `not_done` lists classes of errors, as in (ConnectionRefusedError,), not {client_class.not_done!r}"
+        )
     # A normal import could pick up a module of the same name from the client's directory.
-    shared = runpy.run_path(str(Path(__file__).with_name("shared_state.py")))["SharedState"](kind)
+    shared = runpy.run_path(str(Path(__file__).with_name("shared_state.py")))["SharedState"](client_class)
     rollback = Rollback()
     with socket.socket(socket.AF_UNIX) as listener:
         listener.bind(path)
@@ -543,7 +552,7 @@ def main() -> None:
         while True:
             connection, _ = listener.accept()
             connection.settimeout(None)  # the client class may have called `socket.setdefaulttimeout`
-            served = connection, kind, json.loads(options), shared, rollback
+            served = connection, client_class, json.loads(options), shared, rollback
             threading.Thread(target=serve, args=served, daemon=True).start()
 
 

@@ -22,13 +22,13 @@ from pathlib import Path
 from types import FunctionType, ModuleType
 from typing import Any
 
-_SMALLEST_VALUE = 100_000
+_MIN_TRACKED_VALUE = 100_000
 """Smaller integers are not tracked, because they could be status codes or counters. Only the first client writes such
 small values.
 """
-_MOST_KEYS = 100
+_MAX_TRACKED_KEYS = 100
 """Only the first keys of a run are tracked. A client that caches keys will have some of these keys too."""
-_MOST_OBJECTS = 100_000
+_MAX_OBJECTS = 100_000
 
 
 class SharedState:
@@ -36,9 +36,9 @@ class SharedState:
     first operation.
     """
 
-    def __init__(self, kind: Any) -> None:
-        self._kind = kind
-        file = getattr(sys.modules.get(kind.__module__), "__file__", None)
+    def __init__(self, client_class: Any) -> None:
+        self._kind = client_class
+        file = getattr(sys.modules.get(client_class.__module__), "__file__", None)
         self._folder = Path(file).resolve().parent if file else None
         self._keys: set[str] = set()
         self._values: set[int] = set()
@@ -46,12 +46,12 @@ class SharedState:
 
     def record(self, operation: Mapping[str, Any]) -> None:
         """Remember the key and values of an operation, so that `find` can search for them."""
-        if len(self._keys) < _MOST_KEYS:
+        if len(self._keys) < _MAX_TRACKED_KEYS:
             self._keys.add(operation["key"])
         value = operation.get("value")
-        for one in value if isinstance(value, list) else (value,):
-            if isinstance(one, int) and one >= _SMALLEST_VALUE:
-                self._values.add(one)
+        for element in value if isinstance(value, list) else (value,):
+            if isinstance(element, int) and element >= _MIN_TRACKED_VALUE:
+                self._values.add(element)
 
     def find(self) -> list[str]:
         """Return the names of the shared variables that hold a key or value of a recorded operation."""
@@ -95,13 +95,13 @@ class SharedState:
         could have side effects.
         """
         waiting, seen = [value], set[int]()
-        while waiting and len(seen) < _MOST_OBJECTS:
-            one = waiting.pop()
-            if isinstance(one, (str, bytes, int)):
-                yield one
-            elif id(one) not in seen and self._is_looked_into(type(one)):
-                seen.add(id(one))
-                waiting += gc.get_referents(one)
+        while waiting and len(seen) < _MAX_OBJECTS:
+            current = waiting.pop()
+            if isinstance(current, (str, bytes, int)):
+                yield current
+            elif id(current) not in seen and self._is_looked_into(type(current)):
+                seen.add(id(current))
+                waiting += gc.get_referents(current)
 
     def _is_looked_into(self, kind: type) -> bool:
         if issubclass(kind, (type, ModuleType, FunctionType, self._kind)):
