@@ -1,6 +1,7 @@
-"""The shipped replicas (`rashomon.node`) as a system: every protocol with every state machine, over the control port.
+"""The `System` for the built-in replicas (`rashomon.node`), which can run any protocol with any state machine.
 
-The control port and its requests are described in docs/http.md. The harness reaches it directly, never through a proxy.
+The harness manages each replica through its control port, which it reaches directly and never through a proxy.
+docs/http.md describes the requests.
 """
 
 from __future__ import annotations
@@ -32,12 +33,12 @@ from rashomon.node.registry import UnknownName
 from rashomon.node.runtime import EXIT_BAD_INPUT, EXIT_CORRUPT, EXIT_JOURNAL_FAILED
 
 PROJECT = Path(rashomon.__file__).resolve().parents[1]
-"""The folder that has the package `rashomon`."""
+"""The directory that contains the `rashomon` package."""
 _CALL_SECONDS = 10.0
 
 
 class ShippedReplicas(System):
-    """Replicas that run one of the shipped protocols, or a `Protocol` of the user's own."""
+    """Replicas that run a built-in protocol or a user-defined `Protocol`."""
 
     clusters: ClassVar[tuple[str, ...]] = ("local", "docker", "simulated")
     takes_odd_values: ClassVar[bool] = True
@@ -58,7 +59,10 @@ class ShippedReplicas(System):
     def __init__(
         self, protocol: str, options: Mapping[str, Any] | None = None, machine: str = "kv", bugs: Sequence[str] = ()
     ) -> None:
-        """`bugs` are seeded bugs (`rashomon.node.bugs`) of every replica. Raises `UnknownName`."""
+        """Configure the replicas. `bugs` names the seeded bugs (`rashomon.node.bugs`) to enable on every replica.
+
+        Raises `UnknownName` if `protocol` does not name a protocol.
+        """
         self.protocol: type[Protocol] = PROTOCOLS[protocol]
         if not (isinstance(self.protocol, type) and issubclass(self.protocol, Protocol)):
             raise UnknownName(f"{protocol!r} is neither a Protocol nor a System")
@@ -75,9 +79,9 @@ class ShippedReplicas(System):
             "machine": machine,
         }
         self.writes_acts = False
-        """Whether each replica writes what it does to a file, see `rashomon.node.acts`. To be set before a run begins."""
+        """Whether each replica writes an action log for the invariant checker. Set this before a run begins."""
         self._begun: dict[str, dict[str, Any]] = {}
-        """What each replica of the present run was provisioned with."""
+        """The provisioning request that each replica received for the current run."""
         self._run: str | None = None
 
     @property
@@ -127,7 +131,9 @@ class ShippedReplicas(System):
         http_ping(address, "/ping", timeout_seconds)
 
     def is_ready(self, place: Place) -> bool:
-        """A replica that was restarted is ready when it has read from its disk to which run it belongs."""
+        """Return whether the replica is ready. During a run, a restarted replica is ready once it has loaded the run's
+        name from disk.
+        """
         if self._run is not None:
             return (self.status(place) or {}).get("run") == self._run
         try:
@@ -136,7 +142,7 @@ class ShippedReplicas(System):
             return False
 
     def status(self, place: Place) -> dict[str, Any] | None:
-        """See `rashomon.node.protocol.Status`."""
+        """Return the replica's status (see `rashomon.node.protocol.Status`), or None if the replica does not respond."""
         try:
             answer = _send(place, "GET", "/status", PING_SECONDS)
             value = answer.json() if answer.ok else None
@@ -145,7 +151,7 @@ class ShippedReplicas(System):
         return value if isinstance(value, dict) else None
 
     def begin_run(self, places: Sequence[Place], run: str, seed: int, timeout_seconds: float) -> None:
-        """Erase each replica, and start protocol and state machine on it."""
+        """Erase each replica's data, and start the protocol and the state machine on it."""
         self._run = None
         everyone = [place.replica for place in places]
         for place in places:
@@ -163,9 +169,10 @@ class ShippedReplicas(System):
         self._run = run
 
     def erase(self, place: Place) -> WipeResult:
-        """Let the replica erase its data, as for a new run. It goes on in the present run.
+        """Make the replica erase its data and then continue in the current run.
 
-        If members can change it is a newcomer: it has forgotten what it promised, so it must join before it counts.
+        If the protocol supports membership changes, the replica restarts as a non-member. It has forgotten its
+        promises, so it must join again before it counts toward a majority.
         """
         before = self._journal_bytes(place)
         if self.changes_members:
@@ -218,7 +225,9 @@ class ShippedReplicas(System):
         return size if isinstance(size, int) else None
 
     def _post(self, place: Place, path: str, body: Mapping[str, Any], timeout_seconds: float) -> requests.Response:
-        """Send a request to the control port. Raises `ClusterError`, with the replica's reason if it refuses."""
+        """Send a request to the replica's control port. Raises `ClusterError` if there is no response or the replica
+        rejects the request.
+        """
         try:
             answer = _send(place, "POST", f"/control/{path}", timeout_seconds, body)
         except requests.RequestException as error:
@@ -231,7 +240,7 @@ class ShippedReplicas(System):
 
 
 def python_path() -> str:
-    """Return a PYTHONPATH with which replicas can import all that the harness can, such as a user's own protocol."""
+    """Return a PYTHONPATH that lets replicas import the same modules as the harness, including a user-defined protocol."""
     return os.pathsep.join(dict.fromkeys(path or str(Path.cwd()) for path in (*sys.path, str(PROJECT))))
 
 
@@ -245,7 +254,7 @@ def plain_reason(error: BaseException) -> str:
 def _send(
     place: Place, method: str, path: str, timeout_seconds: float, body: Mapping[str, Any] | None = None
 ) -> requests.Response:
-    """Send a request to the control port. Raises `requests.RequestException` if there is no answer."""
+    """Send a request to the replica's control port. Raises `requests.RequestException` if there is no response."""
     with requests.Session() as session:
         session.trust_env = False
         session.mount("http://", OnceAdapter(place.connect))
