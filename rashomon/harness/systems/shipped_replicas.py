@@ -144,8 +144,8 @@ class ShippedReplicas(System):
     def status(self, place: Place) -> dict[str, Any] | None:
         """Return the replica's status (see `rashomon.node.protocol.Status`), or None if the replica does not respond."""
         try:
-            answer = _send(place, "GET", "/status", PING_SECONDS)
-            value = answer.json() if answer.ok else None
+            response = _send(place, "GET", "/status", PING_SECONDS)
+            value = response.json() if response.ok else None
         except (requests.RequestException, ValueError):
             return None
         return value if isinstance(value, dict) else None
@@ -153,7 +153,7 @@ class ShippedReplicas(System):
     def begin_run(self, places: Sequence[Place], run: str, seed: int, timeout_seconds: float) -> None:
         """Erase each replica's data, and start the protocol and the state machine on it."""
         self._run = None
-        everyone = [place.replica for place in places]
+        replicas = [place.replica for place in places]
         for place in places:
             peers = {peer: f"http://{address}" for peer, address in place.peers.items()}
             self._begun[place.replica] = {
@@ -161,7 +161,7 @@ class ShippedReplicas(System):
                 "acts": self.writes_acts,
                 "run": run,
                 "seed": seed,
-                "replicas": everyone,
+                "replicas": replicas,
                 "peers": peers,
                 **({"parts": dict(self.parts)} if self.parts else {}),
             }
@@ -191,8 +191,8 @@ class ShippedReplicas(System):
         began = time.monotonic()
         body = {"peer": peer, "timeout_seconds": timeout_seconds}
         try:
-            answer = self._post(place, "ping", body, timeout_seconds + PING_SECONDS)
-            value = answer.json()
+            response = self._post(place, "ping", body, timeout_seconds + PING_SECONDS)
+            value = response.json()
             return Ping(link, value["outcome"], float(value["seconds"]), str(value.get("detail", "")))
         except (ClusterError, ValueError, KeyError, TypeError) as error:
             return Ping(link, "unprobed", time.monotonic() - began, f"{place.replica} could not be asked: {error}")
@@ -201,19 +201,23 @@ class ShippedReplicas(System):
         self._post(place, "clock", {"offset_seconds": offset_seconds, "rate": rate}, _CALL_SECONDS)
 
     def clock(self, place: Place) -> ClockReading | None:
-        asked = time.monotonic()
+        sent_at = time.monotonic()
         status = self.status(place) or {}
-        answered = time.monotonic()
-        shown = status.get("host", {}).get("clock_seconds")
-        return None if shown is None else ClockReading((asked + answered) / 2, float(shown), answered - asked)
+        received_at = time.monotonic()
+        clock_seconds = status.get("host", {}).get("clock_seconds")
+        return (
+            None
+            if clock_seconds is None
+            else ClockReading((sent_at + received_at) / 2, float(clock_seconds), received_at - sent_at)
+        )
 
     def change_members(
         self, place: Place, f: Literal["join", "leave"], other: Place, timeout_seconds: float
     ) -> Outcome:
         body = {"f": f, "replica": other.replica, "timeout_seconds": timeout_seconds}
         try:
-            answer = self._post(place, "members", body, timeout_seconds + PING_SECONDS).json()
-            return Outcome(answer["type"], answer.get("result"), answer.get("error"), answer.get("leader"))
+            response = self._post(place, "members", body, timeout_seconds + PING_SECONDS).json()
+            return Outcome(response["type"], response.get("result"), response.get("error"), response.get("leader"))
         except (ClusterError, ValueError, KeyError, TypeError) as error:
             return Outcome.info(str(error))
 
@@ -229,14 +233,16 @@ class ShippedReplicas(System):
         rejects the request.
         """
         try:
-            answer = _send(place, "POST", f"/control/{path}", timeout_seconds, body)
+            response = _send(place, "POST", f"/control/{path}", timeout_seconds, body)
         except requests.RequestException as error:
             raise ClusterError(
                 f"{place.replica} did not answer /control/{path}: {plain_reason(error)}", replica=place.replica
             ) from error
-        if not answer.ok:
-            raise ClusterError(f"{place.replica} refused /control/{path}: {_refusal(answer)}", replica=place.replica)
-        return answer
+        if not response.ok:
+            raise ClusterError(
+                f"{place.replica} refused /control/{path}: {_rejection_reason(response)}", replica=place.replica
+            )
+        return response
 
 
 def python_path() -> str:
@@ -262,9 +268,9 @@ def _send(
         return session.request(method, url, headers={TOKEN_HEADER: place.token}, json=body, timeout=timeout_seconds)
 
 
-def _refusal(answer: requests.Response) -> str:
+def _rejection_reason(response: requests.Response) -> str:
     with contextlib.suppress(ValueError, AttributeError):
-        error = answer.json().get("error")
+        error = response.json().get("error")
         if error:
             return str(error)
-    return f"status {answer.status_code}"
+    return f"status {response.status_code}"
