@@ -17,9 +17,9 @@ from rashomon.harness.workloads.workload import FinalOperation, Workload
 
 
 class Clients:
-    """All clients of a run: `start`, then `stop`, then perhaps `read_finally`.
+    """Runs all clients of a run. Call `start`, then `stop`, and then optionally the methods that send final reads.
 
-    What a single client does is in `rashomon.harness.workloads.client_process`.
+    `rashomon.harness.workloads.client_process` implements the behavior of a single client.
     """
 
     def __init__(
@@ -37,16 +37,17 @@ class Clients:
         members: Callable[[], Sequence[str]] | None = None,
         has_standbys: bool = False,
     ) -> None:
-        """The clients send the operations of `scenario`, or those of the workload if it is None.
+        """Create the clients. They send the operations of `scenario`, or the workload's operations if there is no
+        scenario.
 
-        With `leaders` they send each to a replica that leads now (`rashomon.harness.workloads.client_process.LeaderSelector`).
-        With `members`, only to those that are members now. For `has_standbys` see `ReplicaActivity`.
+        If `leaders` is given, clients send operations to a current leader (see `LeaderSelector`). If `members` is
+        given, they use only current cluster members. `has_standbys` is passed to `ReplicaActivity`.
         """
         self.outcomes = OutcomeCounts()
         self._spec = spec
         self.runtime = runtime
         self._tasks = runtime.tasks()
-        # Operations of a scenario have replicas of their own.
+        # A scenario names the replica of each operation itself.
         used = tuple(replicas) if spec.replica is None or scenario is not None else (spec.replica,)
         self._context = ClientContext(
             workload,
@@ -74,32 +75,33 @@ class Clients:
             self._tasks.start(client.name, client.run())
 
     def end_soon(self) -> None:
-        """Send no further operations. Returns at once; operations that are open get their outcome."""
+        """Tell the clients to send no further operations, and return immediately. Pending operations still complete."""
         self._tasks.stop()
 
     def stop(self) -> list[str]:
-        """Send no further operations, and wait for those that are open; returns the clients that didn't end in time.
+        """Stop the clients and wait for their pending operations. Returns the names of the clients that did not finish
+        in time.
 
-        Late clients can't spoil the history: once it is closed, it takes no more events.
+        A late client cannot corrupt the history, because a closed history accepts no more events.
         """
         self._tasks.stop()
         return self._tasks.join(self._spec.timeout_seconds * 2 + 2.0)
 
     @property
     def present_replicas(self) -> Sequence[str]:
-        """The replicas that are sent operations now."""
+        """The replicas that clients may currently send operations to."""
         return self._context.present_replicas
 
     def used_keys(self) -> list[str]:
-        """Return every key that a client operated on, the latest last."""
+        """Return every key that the clients have used, ordered from least to most recently used."""
         return used_keys(self._clients)
 
     def read_finally(self, timeout_seconds: float) -> int:
-        """Let new clients send the workload's final operations once; returns how many did not succeed in time."""
+        """Send the workload's final operations once, from new clients. Returns the number that did not succeed in time."""
         return self.send_final_operations(None, timeout_seconds).unanswered
 
     def send_final_operations(self, operations: Sequence[FinalOperation] | None, timeout_seconds: float) -> FinalReads:
-        """Let new clients send one round of final operations, and return that round when it is over."""
+        """Send one round of final operations from new clients, wait until the round is over, and return it."""
         reads = FinalReads(self._context, self._clients, timeout_seconds, operations)
         self._run_to_the_end(reads.readers, timeout_seconds)
         return reads
@@ -107,7 +109,9 @@ class Clients:
     def wait_for_replicas(
         self, operations: Sequence[FinalOperation], responsive: Collection[str], timeout_seconds: float
     ) -> list[FinalOperation]:
-        """Send each operation to its own replica until that responds; returns the operations that succeeded."""
+        """Send each operation to its intended replica, retrying until that replica responds. Returns the operations
+        that succeeded.
+        """
         reader = ReplicaReader(self._context, self._clients, operations, responsive, timeout_seconds)
         self._run_to_the_end([reader], timeout_seconds)
         return reader.succeeded

@@ -1,10 +1,11 @@
-"""The final reads of a run, which show what the cluster has kept. They take at most about `recovery_seconds`:
+"""Runs the final reads, which show which data the cluster has kept. All steps together take at most about
+`recovery_seconds`.
 
-1. New clients send the workload's final operations to the replicas in turn.
-2. A replica that did not respond is waited for, and is then sent its operations. Replicas that left the cluster, that are down,
-   or that never served an operation are not waited for.
-3. While an acknowledged write is missing, its key is read again on every replica. A lagging replica may still catch up, and a
-   server that is starting may not have loaded its data yet.
+  1. New clients send the workload's final operations to the replicas in turn.
+  2. Operations whose replica did not respond are retried on that replica until it responds. This step skips replicas that
+     have left the cluster, are down, or never served an operation.
+  3. While an acknowledged write is missing, its key is read again on every replica. A lagging replica may still catch up,
+     and a starting server may not have loaded its data yet.
 
 `rashomon.harness.checkers.final_reads` describes the events that step 3 records.
 """
@@ -42,7 +43,7 @@ class PatientFinalReads:
         tick: Tick,
         show_phase: Callable[[str], None],
     ) -> None:
-        """`tick` returns False when the run has to end early."""
+        """Prepare the final reads. `tick` is called while waiting, and returns False if the run has to end early."""
         self._spec = spec
         self._workload = workload
         self._cluster = cluster
@@ -73,7 +74,9 @@ class PatientFinalReads:
         return len(unanswered)
 
     def _retry_until_one_succeeds(self, operations: Sequence[FinalOperation]) -> int:
-        """Send all final operations again, after none has succeeded. Returns how many did not succeed in the end."""
+        """Repeat all final operations until at least one of them succeeds. Returns the number that failed in the last
+        round.
+        """
         while self._pause(_RETRY_PAUSE_SECONDS) and self._seconds_left:
             unanswered = self._clients.send_final_operations(operations, self._seconds_left).unanswered
             if unanswered < len(operations):
@@ -90,7 +93,7 @@ class PatientFinalReads:
         return len(operations)
 
     def _pause(self, seconds: float) -> bool:
-        """Let time pass, but not beyond the deadline. Returns False if the run has to end early."""
+        """Wait for `seconds`, but not beyond the deadline. Returns False if the run has to end early."""
         self._runtime.wait(min(seconds, self._seconds_left), None, lambda _: self._tick(self._seconds_left))
         return self._tick(self._seconds_left)
 
@@ -99,7 +102,9 @@ class PatientFinalReads:
         return max(0.0, self._deadline - self._runtime.now())
 
     def _note_keys_left_out(self, keys: Sequence[str], operations: Sequence[FinalOperation]) -> None:
-        """Say so if some keys of transactions are not read: no other check shows that their writes were kept."""
+        """Add a note to the history if the final reads skip keys of a transactional workload, since lost writes there
+        would go unnoticed.
+        """
         if not self._workload.has_transactions():
             return
         read = {key for final in operations for key in keys_of(final.operation)}
@@ -137,7 +142,7 @@ class PatientFinalReads:
                 return
             began = len(events)
             events += reads.events
-            # Of other keys, which a transaction may have read too, the writes are no longer among the events.
+            # A transaction may also read other keys, but the writes to these keys were filtered out of `events`.
             keys = {key for key in self._keys_with_missing_writes(events, began) if key in keys}
             pause_seconds, previous_state = min(2 * pause_seconds, _MAX_PAUSE_SECONDS), state
         self._record(FOUND_AGAIN, "no acknowledged write is missing any more")
@@ -146,7 +151,7 @@ class PatientFinalReads:
         try:
             return self._workload.keys_with_missing_writes(events, since)
         except (BadHistory, TypeError, ValueError):
-            return ()  # such as for a result of the wrong type, which the checkers report
+            return ()  # for example, a result has the wrong type; the checkers will report that
 
     def _on_every_replica(self, operations: Sequence[Operation], keys: Collection[str]) -> list[FinalOperation]:
         reads = {
@@ -158,10 +163,12 @@ class PatientFinalReads:
         return [FinalOperation(operation, replica) for operation in reads.values() for replica in replicas]
 
     def _settled_state(self) -> Hashable | None:
-        """Return the state that all replicas report, if it is the same and they have applied their whole logs; else None.
+        """Return the state digest of the replicas if they all agree and have committed their whole logs. Otherwise
+        return None.
 
-        A write cannot appear once that state stays the same, which saves the rest of the wait. The replicas' own word is not
-        enough where the wait decides the verdict: for transactions that are allowed to read stale data.
+        If this digest stays the same, a missing write can no longer appear, and waiting can stop. For transactions that
+        may read stale data, the length of the wait decides the verdict. The replicas' own reports are not trusted for
+        that, so the result is always None.
         """
         is_strict = self._spec.checks.options.get("isolation", {}).get("level") == "strict-serializable"
         if self._workload.has_transactions() and not is_strict:

@@ -1,25 +1,23 @@
-"""Monitors the replicas during a run: which ones have died, their statuses, and when they wrote the lines of their logs.
+"""Monitors the replicas during a run: unexpected exits, statuses, and the times at which log lines were written.
 
-`LinkPings` measures how quick the machine is while clients wait for the cluster to answer again.
+`LinkPings` checks that the machine itself is responsive while clients wait for the cluster to recover.
 
-`statuses.jsonl` has one sample a line::
+`statuses.jsonl` has one sample per line::
 
     {"time": 1500000000, "replica": "n2", "state": "up", "role": "leader", "leader": "n2", "term": "3.2",
      "commit_index": 17, "log_index": 18}
 
-If members can change, `member` says whether the replica is one, as the leader reports it.
+`time` uses the history's clock. `state` is `up`, `down`, `paused`, or null if it could not be measured. The remaining
+fields are null if the replica does not respond. If the membership can change, `member` says whether the leader lists
+the replica as a member. If a replica reports when its role last changed, an extra sample with `"changed": true` records
+that time.
 
-A replica that tells since when it has its role gets one more sample, with `"changed": true`, for the time of the change.
-
-`time` is on the clock of the history. `state` is `up`, `down`, `paused`, or null if it couldn't be measured; the other fields
-are null for a replica that doesn't answer.
-
-`log-times.jsonl` says how many bytes the log of a replica had at a time, whenever it had become longer::
+`log-times.jsonl` records the size of a replica's log whenever the log has grown::
 
     {"time": 1500000000, "replica": "n2", "bytes": 4711}
 
-So replicas write into their logs directly, and no line is lost or delayed for its time. The lines of containers have times of
-their own, from which these samples are made after the run.
+Sampling the size lets replicas write directly to their log files, so timestamping never loses or delays a line.
+Container logs have their own timestamps, which are converted to these samples after the run.
 """
 
 from __future__ import annotations
@@ -56,22 +54,24 @@ Sample = dict[str, Any]
 
 
 class RunCluster(Cluster, Protocol):
-    """The cluster of a run, real or simulated: everything that faults may use, and what else a run needs to know."""
+    """The interface that a run needs from a real or simulated cluster. It extends the interface that faults use."""
 
     @property
     def recognizes_repetitions(self) -> bool:
-        """Whether a replica executes an operation only once if it is sent again with the same id."""
+        """Whether the system deduplicates operations that are retried with the same request ID."""
 
     @property
     def roles(self) -> tuple[str, ...]:
-        """The roles that replicas may report, if they are known."""
+        """The roles that replicas may report. Empty if the roles are unknown."""
 
     @property
     def known_members(self) -> tuple[str, ...]:
-        """What `members` returned last: asking all replicas before each operation would take too long."""
+        """The cached result of the last call to `members`. Querying all replicas before each operation would be too slow."""
 
     def deaths(self) -> list[Death]:
-        """Return the replicas that died on their own (not by `kill`) since the last call."""
+        """Return the replicas that have exited unexpectedly since the last call. Replicas stopped by `kill` are not
+        included.
+        """
 
 
 class LoggingCluster(Protocol):
@@ -79,10 +79,10 @@ class LoggingCluster(Protocol):
 
 
 class Leaders:
-    """The replicas that lead, as they said when they were last asked. `monitor_replicas` keeps it up to date."""
+    """Tracks which replicas reported the leader role when they were last polled. `monitor_replicas` keeps it up to date."""
 
     def __init__(self, cluster: Cluster) -> None:
-        """Ask all replicas at once, so that no client begins before its leader is known."""
+        """Poll all replicas immediately, so that the leader is known before any client starts."""
         self._role = cluster.leader_role
         self._roles = dict(zip(cluster.replicas, in_parallel(partial(role_of, cluster), cluster.replicas), strict=True))
 
@@ -90,7 +90,10 @@ class Leaders:
         return [replica for replica, role in self._roles.items() if role == self._role is not None]
 
     def may_be_missed(self) -> str | None:
-        """Return a replica that may lead though it didn't tell its role. If no replica told it, all of them hang."""
+        """If no leader is known, return a replica that did not report its role and so might be the leader.
+
+        Returns None if no replica reported a role, because the whole cluster is then unresponsive.
+        """
         unknown = [replica for replica, role in self._roles.items() if role is None]
         return unknown[0] if unknown and not self() and len(unknown) < len(self._roles) else None
 
@@ -99,10 +102,11 @@ class Leaders:
 
 
 def leaders_at_once(samples: Iterable[Sample]) -> list[str]:
-    """Return the replicas that said at once that they lead, if several did so in more than half of the samples.
+    """Return the largest set of replicas that claimed to be leader at the same time.
 
-    Samples count while two replicas or more tell their roles. A leader that tells a term is none here: with terms, everybody
-    knows which of several leaders is the present one.
+    The result is empty unless there were several leaders in more than half of the samples. A sample counts only if at
+    least two replicas have reported a role. Leaders that report a term are ignored, because the term shows which leader
+    is current.
     """
     leads: dict[str, bool] = {}
     together: Counter[tuple[str, ...]] = Counter()
@@ -124,11 +128,10 @@ def monitor_replicas(
     every_seconds: float = SAMPLE_SECONDS,
     leaders: Leaders | None = None,
 ) -> Task[None]:
-    """Record in the history which replicas have died, and give samples of all statuses to `write`, unless it is None.
+    """Poll the replicas at the start, every `every_seconds`, and once more when the task is stopped.
 
-    `leaders` gets the samples too, also when they can't be written any more.
-
-    Does so at once, then every `every_seconds`, and once more when it is stopped.
+    Unexpected exits are recorded in the history. Status samples are passed to `write` and to `leaders`, unless these
+    are None. `leaders` is still updated after `write` has failed.
     """
     stopping = False
     sampled_at: int | None = None
@@ -155,7 +158,7 @@ def monitor_replicas(
                 if write is not None:
                     write(samples)
                 sampled_at = began
-            except OSError as error:  # the report will lack the roles, but the run goes on
+            except OSError as error:  # the report will lack the roles, but the run continues
                 if write is not None:
                     _log.warning("no more samples of the replicas: %s", error)
                 write = None
@@ -165,9 +168,10 @@ def monitor_replicas(
 
 
 def time_logs(cluster: LoggingCluster, history: History, write: Callable[[Sequence[Sample]], object]) -> Task[None]:
-    """Give the sizes of all logs that have become longer to `write`: now, every `LOG_SECONDS`, and when it is stopped.
+    """Pass the sizes of all logs that have grown to `write`: at the start, every `LOG_SECONDS`, and when the task is
+    stopped.
 
-    Ends at once if the cluster doesn't know them.
+    The task ends immediately if the cluster does not report log sizes.
     """
     known: dict[str, int] = {}
     stopping = False
@@ -179,7 +183,7 @@ def time_logs(cluster: LoggingCluster, history: History, write: Callable[[Sequen
             known.update(longer)
             try:
                 write([{"time": now, "replica": replica, "bytes": size} for replica, size in longer.items()])
-            except OSError as error:  # the report will lack the times, but the run goes on
+            except OSError as error:  # the report will lack the times, but the run continues
                 _log.warning("the times of log lines are not recorded any more: %s", error)
                 return
         if stopping:
@@ -188,7 +192,7 @@ def time_logs(cluster: LoggingCluster, history: History, write: Callable[[Sequen
 
 
 def log_samples(times: LogTimes, history: History) -> Iterator[Sample]:
-    """Yield what `time_logs` would have written, from the times that `Cluster.save_logs` returned."""
+    """Convert the log timestamps that `Cluster.save_logs` returns into samples like those of `sample_log_sizes`."""
     began = time.time_ns() - history.now()
     for replica, lines in times.items():
         yield {
@@ -200,29 +204,30 @@ def log_samples(times: LogTimes, history: History) -> Iterator[Sample]:
 
 
 class LinkPings:
-    """Pings the clients' links, to distinguish a system that hangs from a machine that is too slow for its clients.
+    """Pings the clients' links, to distinguish an unresponsive system from an overloaded machine.
 
-    The harness answers these pings itself, so no replica has a part in them. Each counts from the moment at which it was due:
-    so it also shows how late the threads of the harness wake up.
+    The harness responds to these pings itself, without involving a replica. Each ping is timed from when it was due to
+    start, so the measurement includes the scheduling delay of the harness's threads.
 
-    A system that hangs because it uses up the whole machine makes the pings slow too. That proves nothing either: a system that
-    works may just be too much for this machine.
+    A system that hangs while using all the machine's resources also slows the pings. The result is then inconclusive,
+    because a correct system might also be too heavy for this machine.
     """
 
     def __init__(self, cluster: RunCluster, now: Callable[[], float], patience_seconds: float) -> None:
-        """`now` is the clock of `Wait`, and `patience_seconds` how long a client waits for an answer."""
-        # Over proxies, replicas answer the pings: clusters with proxies have another way.
+        """Prepare the pings. `now` returns the time on the clock that `Wait` uses."""
+        # In a cluster with proxies, `ping` needs the replica to respond. Such clusters provide `ping_without_replica`
+        # instead.
         self._ping: Callable[[Link, float], Ping] = getattr(cluster, "ping_without_replica", cluster.ping)
         self._links = [Link(CLIENT, replica) for replica in cluster.replicas]
         self._now = now
         self._patience_seconds = patience_seconds
         self._due = now()
-        """When the present or next ping was to begin."""
+        """The time at which the current or next ping is due to start."""
         self._slowest_seconds = 0.0
         self._failed: Ping | None = None
 
     def run(self) -> Task[None]:
-        """Ping one link after the other, until it is stopped."""
+        """Ping the links in turn until the task is stopped."""
         for link in cycle(self._links):
             ping = self._ping(link, self._patience_seconds)
             self._slowest_seconds = max(self.slowest_seconds, ping.seconds)
@@ -235,11 +240,11 @@ class LinkPings:
 
     @property
     def slowest_seconds(self) -> float:
-        """How long the slowest ping took, or takes already."""
+        """The duration of the slowest ping so far, including a ping that is still in progress."""
         return max(self._slowest_seconds, self._now() - self._due)
 
     def doubt(self) -> str | None:
-        """Return why clients may have got no answer although the system works, or None."""
+        """Return a reason why clients might have received no responses even from a healthy system, or None."""
         if (seconds := self.slowest_seconds) >= self._patience_seconds:
             return (
                 f"a ping that only the harness itself had to answer took {seconds:.1f} s, and clients wait "
@@ -251,7 +256,7 @@ class LinkPings:
 
 
 def role_of(cluster: Cluster, replica: str) -> str | None:
-    """Return what the replica says that it is, or None if it doesn't answer."""
+    """Return the role that the replica reports, or None if it is not up or does not respond."""
     with suppress(ClusterError):
         if cluster.state(replica) == "up":
             return (cluster.status(replica) or {}).get("role")
@@ -264,7 +269,9 @@ def append_samples(path: Path, samples: Iterable[Sample]) -> None:
 
 
 def _samples(cluster: Cluster, history: History, before: int | None, replica: str) -> Iterable[Sample]:
-    """Return a sample of the replica, and one for the time at which its role has changed since `before`."""
+    """Return a status sample of the replica. If its role has changed since the time `before`, add a sample for the time
+    of the change.
+    """
     now, state, status = history.now(), None, None
     with suppress(ClusterError):
         state = cluster.state(replica)

@@ -1,20 +1,20 @@
-"""The nemesis: injects faults on a schedule, measures whether they took effect, and heals them.
+"""The nemesis injects faults on a schedule, measures whether they took effect, and heals them.
 
     nemesis = Nemesis(spec.nemesis, context, cluster, history, planned_injections(spec), runtime.tasks())
     problems = nemesis.check()            # before anything starts
     nemesis.start()                       # when the clients start
-    nemesis.active()                      # what is broken now, for people
+    nemesis.active()                      # descriptions of the active faults
     problems = nemesis.stop_and_heal(30)  # at any time
 
-Each injection has a task of its own, so that a measurement of a second delays no other fault:
+Each injection runs in its own task, so that a slow measurement does not delay other faults:
 
     invoke inject    ok inject            invoke heal    ok heal           the events in the history
          |---------------|--------------------|--------------|
-        inject, measure        until its time     heal, measure
+        inject, measure      wait for its end     heal, measure
 
-An injection lasts at least as long as its measurement. Where other faults keep an effect from being measured, the measurement
-is repeated while the injection lasts. So the event with the evidence may come late; its field `applied` is the time at which
-the fault took effect.
+An injection lasts at least as long as its measurement. If other faults prevent the measurement, it is repeated while
+the injection is active. The event with the evidence may therefore be recorded late. Its `applied` field gives the time
+at which the fault took effect.
 """
 
 from __future__ import annotations
@@ -38,24 +38,24 @@ from rashomon.harness.spec import FaultStream, NemesisSpec
 from rashomon.harness.workloads.client_process import Sleep, Task, Wait
 
 MAX_ACTIVE_FAULTS = 32
-MAX_ACTIVE_IN_SCENARIO = 250  # a shrunk scenario has one injection for each replica that was hit
+MAX_ACTIVE_IN_SCENARIO = 250  # a shrunk scenario has a separate injection for each affected replica
 
 REPEAT_SECONDS = 0.3
-"""The delay before a measurement is repeated."""
+"""The delay before an inconclusive measurement of a fault's effect is repeated."""
 MAX_HEALING_PROOF_SECONDS = 3.0
-"""How long the measurement of a healing is repeated."""
+"""The time limit for repeating an inconclusive measurement of whether a fault was healed."""
 
 
 @dataclass(frozen=True)
 class Cause:
-    """The event of a real replica that has triggered an injection: see `rashomon.harness.runs.triggers`."""
+    """The event on a real replica that triggered a fault injection. See `rashomon.harness.runs.triggers`."""
 
     event: str
-    """`n1 replaced data/dump`"""
+    """A description of the trigger event, such as `n1 replaced data/dump`."""
     before_ns: int
-    """The last time at which it had not happened yet."""
+    """The latest time at which the trigger event was known not to have happened yet."""
     cluster: Cluster
-    """Where the fault is to look for its targets."""
+    """The view of the cluster from which the triggered fault chooses its targets."""
 
 
 class Nemesis:
@@ -71,9 +71,11 @@ class Nemesis:
         tasks: Tasks,
         order: StepOrder | None = None,
     ) -> None:
-        """With `order`, injections wait for their turn instead of their time."""
+        """Prepare the nemesis. If `order` is given, injections follow that order of events instead of their scheduled
+        times.
+        """
         self.plan = list(planned)
-        """All injections by time, then those of `inject_now`."""
+        """The scheduled injections in time order, followed by the injections that were added during the run."""
         self._spec = spec
         self._context = context
         self._history = history
@@ -90,7 +92,7 @@ class Nemesis:
         self._running = 0
 
     def check(self) -> list[str]:
-        """Return a sentence for each reason why these faults are impossible in this run. Changes nothing."""
+        """Return an error message for each reason why the configured faults cannot run. This method has no side effects."""
         problems: list[str | None] = []
         for stream in self._spec.streams:
             problems.append(self._schedule_problem(stream))
@@ -118,9 +120,11 @@ class Nemesis:
         return None
 
     def start(self, triggered: Sequence[Callable[[Nemesis], Task[None]]] = ()) -> None:
-        """Start the schedule: its times count from now. Raises `UnknownName` if `check` would have found a problem.
+        """Start the fault schedule, whose times count from now. Raises `UnknownName` for a fault that `check` would
+        have rejected.
 
-        `triggered` makes the tasks that wait for events of real replicas, and call `inject_after`.
+        Each function in `triggered` creates a task that waits for trigger events on real replicas and calls
+        `inject_after`.
         """
         faults = [(planned, make_fault(planned.fault, planned.options)) for planned in self.plan]
         self._tasks.start("nemesis", self._follow_schedule(faults, self._now()))
@@ -128,7 +132,9 @@ class Nemesis:
             self._tasks.start(f"triggered fault {number}", task(self))
 
     def inject_after(self, planned: PlannedInjection, cause: Cause) -> Task[None]:
-        """Inject a fault at once, in the caller's task, and heal it in time. It gets the next number."""
+        """Return a task that injects a triggered fault immediately and heals it at its planned end. The injection gets
+        the next free number.
+        """
         with self._lock:
             planned = replace(planned, number=len(self.plan) + 1)
             self.plan.append(planned)
@@ -147,15 +153,18 @@ class Nemesis:
             return [self._descriptions[number] for number in sorted(self._descriptions)]
 
     def stop(self, timeout_seconds: float) -> list[str]:
-        """Inject nothing more and heal all active faults; returns a sentence if that takes longer than the timeout."""
+        """Stop injecting faults and heal all active faults. Returns a list with an error message if healing exceeds the
+        timeout.
+        """
         self._tasks.stop()
         late = self._tasks.join(timeout_seconds)
         return [f"not healed within {timeout_seconds:g} s, and cleared by force: {', '.join(late)}"] if late else []
 
     def clear(self) -> list[str]:
-        """Clear every link and start every replica, also if an injection is not healed. Returns a sentence for each failure.
+        """Restore every link and start every replica, even if an injection has not been healed. Returns a message for
+        each failure.
 
-        Later injections have no effect. May be called again after a failure.
+        Later injections have no effect. This method may be called again after a failure.
         """
         if self._cleared:
             return []
@@ -164,14 +173,14 @@ class Nemesis:
         return problems
 
     def stop_and_heal(self, timeout_seconds: float) -> list[str]:
-        """`stop`, then `clear`. May be called at any time, also again after it was interrupted."""
+        """Call `stop` and then `clear`. This is safe at any time, including after an interrupted call."""
         return [*self.stop(timeout_seconds), *self.clear()]
 
     def _now(self) -> float:
         return self._history.now() / 1e9
 
     def _follow_schedule(self, faults: Sequence[tuple[PlannedInjection, Fault]], began: float) -> Task[None]:
-        """Start a task for each injection when its time has come, counted from `began`."""
+        """Start a task for each injection at its scheduled time, counted from `began`."""
         for planned, fault in faults:
             if (yield from self._wait_for("inject", planned, began + planned.at_seconds)):
                 return
@@ -207,20 +216,22 @@ class Nemesis:
                 self._running -= 1
 
     def _wait_for(self, what: str, planned: PlannedInjection, moment: float) -> Task[bool]:
-        """Wait until the injection may begin or end; returns whether to stop instead."""
+        """Wait until the injection is due to be injected or healed. Returns True if the nemesis was stopped instead."""
         if self._order is not None:
             return (yield from self._order.wait_for(what, planned.number))
         return bool((yield Wait(max(0.0, moment - self._now()))))
 
     def _record_step(self, what: str, planned: PlannedInjection) -> None:
-        """Tell the order of a scenario, if there is one, that the injection has begun or ended."""
+        """Record that the injection has begun or ended, if the run follows a scenario's order of events."""
         if self._order is not None:
             self._order.record(what, planned.number)
 
     def _inject(
         self, planned: PlannedInjection, fault: Fault, until: float, cause: Cause | None
     ) -> Task[Injection | None]:
-        """Returns None if injecting failed, perhaps half way."""
+        """Inject a fault, measure its effect, and record both. Returns None if the injection failed, possibly after a
+        partial effect.
+        """
         trigger: dict[str, Any] = {} if cause is None else {"trigger": cause.event}
         context = self._faults if cause is None else replace(self._faults, cluster=cause.cluster)
         self._record("invoke", "inject", planned, **trigger)
@@ -289,7 +300,8 @@ class Nemesis:
         if problem:
             evidence = Evidence(None, f"not healed as a whole: {problem}")
         elif injection is not None:
-            # `Sleep`, not `Wait`: when the run ends all faults are healed, so that repeating the measurement helps.
+            # Use `Sleep` so that a stop does not end the retries. A stop heals all other faults, so a retry is then
+            # likely to succeed.
             deadline = self._now() + MAX_HEALING_PROOF_SECONDS
             evidence = yield from self._measure(
                 lambda: fault.verify_healed(self._faults, injection), Sleep(REPEAT_SECONDS), deadline
@@ -297,7 +309,9 @@ class Nemesis:
         self._record(_type(evidence), "heal", planned, evidence=vars(evidence), applied=applied, **more)
 
     def _go_on(self, steps: Iterator[float], delay: type[Wait] | type[Sleep]) -> Task[str]:
-        """Take the steps of a fault that takes time. Returns what went wrong, as a sentence, or an empty string."""
+        """Run the steps of a fault that takes time to inject or heal. Returns an error message, or an empty string on
+        success.
+        """
         try:
             for seconds in steps:
                 if (yield delay(seconds)):
@@ -307,7 +321,9 @@ class Nemesis:
         return ""
 
     def _measure(self, measure: Callable[[], Evidence], delay: Wait | Sleep, deadline: float) -> Task[Evidence]:
-        """Measure, and repeat while other faults make the measurement impossible, until the deadline or the stop."""
+        """Measure a fault's effect. While other faults make the result inconclusive, retry until the deadline or until
+        stopped.
+        """
         while True:
             try:
                 evidence = measure()
@@ -326,7 +342,9 @@ class Nemesis:
 
 
 def _hit_since(before: PacketsHit, now: PacketsHit, links: Sequence[Link]) -> PacketsHit:
-    """Return how many packets of these links were hit in between, without zeros."""
+    """Return how many packets on the given links were affected between two readings of the counters. Zero counts are
+    omitted.
+    """
     found: PacketsHit = {}
     for link in map(str, links):
         old = before.get(link, {})
@@ -341,5 +359,5 @@ def _type(evidence: Evidence) -> str:
 
 
 def _sentence(error: Exception) -> str:
-    """Return the error in words. Errors of clusters are sentences already; other errors are bugs, and get their type."""
+    """Return a message for an exception. Anything other than a cluster or network error is a bug, so its type is included."""
     return str(error) if isinstance(error, NetworkError | ClusterError) else f"{type(error).__name__}: {error}"

@@ -1,18 +1,19 @@
-"""Keeps the order of events when a scenario that was simulated is repeated on real replicas.
+"""Preserves the order of events when a simulated scenario is replayed on real replicas.
 
-On real replicas a restart or an election takes longer or shorter than in the simulation, so the same times may give another
-order. But bugs mostly depend on the order. So it is saved with the scenario
-(`rashomon.harness.runs.ordering_from_simulation`):
+Restarts and elections take a different time on real replicas, so the same schedule could produce a different order of
+events. Most bugs depend on that order, so it is saved with the scenario (see
+`rashomon.harness.runs.ordering_from_simulation`):
 
     lead n1 | invoke 1 | complete 1 | inject 1 | lead n2 | invoke 2 | ...
 
-Each event waits until all events before it have happened, and then as long as it did in the simulation.
+Each event waits for all earlier events, and then for the same delay as in the simulation.
 
-If another replica is elected than in the simulation, the two swap names. So if the scenario says that `n2` leads and `n3` is
-elected, `n2` in the scenario means the replica n3 from then on, and `n3` the replica n2.
+If the real cluster elects a different leader than the simulation did, the two replicas swap names. For example, suppose
+that the scenario expects `n2` to lead but n3 is elected. From then on, `n2` in the scenario refers to the real n3, and
+`n3` to the real n2.
 
-While a cluster starts, its first leader may be replaced at once, for example by a preferred replica that started late. So the
-first leader is looked up again right before the first event, and before the first fault.
+The first leader of a new cluster may be replaced quickly, for example by a preferred replica that started late. The
+first leader is therefore checked again just before the first event and before the first fault.
 """
 
 from __future__ import annotations
@@ -30,14 +31,14 @@ from rashomon.harness.spec import RunSpec, ScenarioStep
 from rashomon.harness.workloads.client_process import Task, Wait
 
 MAX_ELECTION_SECONDS = 10.0
-"""How long an event waits for a leader. After that the scenario goes on without a leader."""
+"""The maximum time that a scenario waits for a leader to be elected. After that, it continues without a leader."""
 _POLL_SECONDS = 0.005
 _LEADER_POLL_SECONDS = 0.05
 _LONG_AGO = -1e9
 
 
 class StepOrder:
-    """Which events have happened, and which may happen next. Thread-safe."""
+    """Tracks which events of a scenario have happened, and makes each event wait for its predecessors. Thread-safe."""
 
     def __init__(
         self,
@@ -46,7 +47,9 @@ class StepOrder:
         now: Callable[[], float],
         leaders: Callable[[], Sequence[str]],
     ) -> None:
-        """`leaders` returns the replicas that say that they lead. It may take long."""
+        """Prepare the order. `leaders` is a function, possibly slow, that returns the replicas that currently claim to
+        be leader.
+        """
         self._steps = list(steps)
         self._places: dict[tuple[str, int], int] = {
             (step.event, step.number): place for place, step in enumerate(self._steps)
@@ -57,23 +60,25 @@ class StepOrder:
         self._began = now()
         self._happened_at: list[float | None] = [None] * len(self._steps)
         self._replicas = {replica: replica for replica in replicas}
-        """For each name in the scenario, the replica that it means."""
+        """Maps each replica name in the scenario to the real replica that it currently refers to."""
         self._polling = threading.Lock()
-        """Held by the thread that asks for the leaders."""
+        """Held by the thread that is polling the replicas for their roles."""
         self._polled_at = self._waiting_since = _LONG_AGO
         self._known_leaders: frozenset[str] = frozenset()
-        """The leaders at the last `lead` event."""
+        """The replicas that were leaders at the latest `lead` event."""
         self._first_leader_checks = _places_to_check_first_leader(self._steps)
 
     def wait_for(self, what: str, number: int) -> Task[bool]:
-        """Wait until the event may happen; returns whether to stop instead."""
+        """Wait until it is the event's turn. Returns True if the task was stopped instead."""
         while (left := self.seconds_left(what, number)) > 0:
             if (yield Wait(left)):
                 return True
         return bool((yield Wait(0.0)))
 
     def seconds_left(self, what: str, number: int) -> float:
-        """Return the least time until the event may happen. An event that the simulation didn't have comes last."""
+        """Return the minimum time until it is the event's turn. An event that did not occur in the simulation waits for
+        all other events.
+        """
         place = self._places.get((what, number), len(self._steps))
         self._poll_leaders()
         with self._lock:
@@ -87,7 +92,7 @@ class StepOrder:
         return left
 
     def record(self, what: str, number: int) -> None:
-        """The event has happened, or never will. Only the first call for an event counts."""
+        """Record that an event has happened or will never happen. Only the first call for each event has an effect."""
         place = self._places.get((what, number))
         with self._lock:
             if place is not None and self._happened_at[place] is None:
@@ -99,28 +104,28 @@ class StepOrder:
             return None not in self._happened_at
 
     def replica_of(self, name: str) -> str:
-        """Return the replica that this name in the scenario means."""
+        """Return the real replica that a replica name in the scenario currently refers to."""
         with self._lock:
             return self._replicas.get(name, name)
 
     def with_target(self, options: Mapping[str, Any]) -> dict[str, Any]:
-        """Return the options of a fault, with the replica as its target that the name in the scenario means."""
+        """Return a copy of a fault's options in which `target` is translated from the scenario's name to the real replica."""
         target = options.get("target")
         return {**options, "target": self.replica_of(target)} if isinstance(target, str) else dict(options)
 
     def _last_time_before(self, place: int) -> float:
-        """Return when the last event before this place happened."""
+        """Return the time of the latest event among the steps before `index`."""
         return max((moment for moment in self._happened_at[:place] if moment is not None), default=self._began)
 
     def _gap_before(self, place: int) -> float:
-        """Return how much time passed in the simulation between the event before this place and the event at it."""
+        """Return the simulated time between the step at `index` and the previous step."""
         if place == len(self._steps):
             return 0.0
         earlier = self._steps[place - 1].at_seconds if place else 0.0
         return self._steps[place].at_seconds - earlier
 
     def _poll_leaders(self) -> None:
-        """If the next event is an election, ask the replicas whether it has happened."""
+        """If the next event is an election, poll the replicas to see whether it has happened."""
         with self._lock:
             now = self._now()
             place = next((place for place, moment in enumerate(self._happened_at) if moment is None), None)
@@ -141,7 +146,7 @@ class StepOrder:
             self._polling.release()
 
     def _check_first_leader(self, place: int) -> None:
-        """Swap names if the first leader has been replaced. Concurrent events wait for the answer."""
+        """Swap replica names if the first leader has been replaced. Concurrent events wait until this check is done."""
         with self._polling:
             if place in self._first_leader_checks:
                 leaders = frozenset(self._leaders())
@@ -151,7 +156,9 @@ class StepOrder:
                 self._first_leader_checks.remove(place)
 
     def _match_leader(self, name: str, leaders: frozenset[str]) -> bool:
-        """Return whether the replica of this name leads, after swapping names if another replica was elected instead."""
+        """Return whether the scenario's replica `name` is a leader. If a different replica was newly elected, swap the
+        two names first.
+        """
         replica = self._replicas.get(name, name)
         if replica in leaders:
             return True
@@ -164,7 +171,9 @@ class StepOrder:
 
 
 def _places_to_check_first_leader(steps: Sequence[ScenarioStep]) -> set[int]:
-    """Return the places of the first event and the first fault, as far as they happen under the initial leader."""
+    """Return the indexes of the first event and the first fault after the initial election, if they precede the next
+    election.
+    """
     if not steps or steps[0].event != "lead":
         return set()
     under_first_leader = list(takewhile(lambda place: steps[place].event != "lead", range(1, len(steps))))
@@ -173,7 +182,7 @@ def _places_to_check_first_leader(steps: Sequence[ScenarioStep]) -> set[int]:
 
 
 def step_order(spec: RunSpec, cluster: Cluster) -> StepOrder | None:
-    """Return the order of a scenario that was simulated before; None for every other run."""
+    """Return a `StepOrder` if the run replays a scenario with a recorded order of events, or None for any other run."""
     if spec.scenario is None or not spec.scenario.order:
         return None
     return StepOrder(spec.scenario.order, cluster.replicas, time.monotonic, partial(_leaders, cluster))

@@ -1,12 +1,13 @@
-"""The phases of a run, on real and on simulated replicas:
+"""The phases of a run, which are the same for real and simulated replicas:
 
-    working        clients send operations, the nemesis injects and heals faults
-    healing        every fault is healed; the clients go on
-    recovering     until an operation succeeds that was sent after the healing
-    final reads    the clients have stopped, and new ones read what the cluster has kept (`final_reads`)
+    working        clients send operations while the nemesis injects and heals faults
+    healing        all faults are healed while the clients keep working
+    recovering     the run waits for an operation to succeed that was sent after the healing
+    final reads    the clients stop, and new clients read the data that the cluster has kept (`final_reads.py`)
 
-After a standstill the final reads are only tried briefly. A run that is interrupted, or has seen enough, ends after the
-healing. So does the run of a scenario, which names all of its reads itself, unless it was shrunk from a run that lost a write.
+If the cluster does not recover, the final reads are tried only briefly. A run that is interrupted or stopped early ends
+after the healing phase. So does a scenario, because it lists all its reads itself, unless it was shrunk from a run that
+lost a write.
 """
 
 from __future__ import annotations
@@ -39,22 +40,33 @@ _log = logging.getLogger(__name__)
 
 HEALING_SECONDS = 30.0
 _POWER_SECONDS = 90.0
-"""In addition, for a described system that loses power: all that its replicas have written is read first."""
+"""Extra time for healing when an external system loses power, because the trace of its replicas' writes has to be
+replayed first.
+"""
 
 
 class ProgressDisplay(Protocol):
-    """Shows how a run is getting on. Called from the run's own thread; its exceptions are logged and ignored."""
+    """Displays the progress of a run. Its methods are called from the run's main thread, and their exceptions are
+    logged and ignored.
+    """
 
     def phase(self, name: str) -> None:
-        """A phase begins: `setting up`, `working`, `healing`, `recovering`, `final reads`, `repeating final reads`,
-        `stopping`, `checking` or `reporting`."""
+        """Show that a phase begins.
+
+        `name` is `setting up`, `working`, `healing`, `recovering`, `final reads`, `repeating final reads`, `stopping`,
+        `checking` or `reporting`.
+        """
 
     def tick(self, outcomes: Mapping[str, int], faults: Sequence[str], seconds_left: float) -> None:
-        """Called several times a second while clients work: operations by outcome, active faults, time left."""
+        """Show the operation counts by outcome, the active faults and the remaining time. Called several times a second
+        while clients work.
+        """
 
 
 class Phases:
-    """Runs the phases of one run, on a cluster that is up: its clients, its nemesis, and the monitoring of its replicas."""
+    """Runs the phases of one run on a running cluster, and manages the clients, the nemesis and the monitoring of
+    replicas.
+    """
 
     def __init__(
         self,
@@ -71,16 +83,18 @@ class Phases:
         leaders: Leaders | None = None,
         is_traced: bool = False,
     ) -> None:
-        """Starts nothing. `after_healing` is called while the clients still work. The run ends early when `is_enough`.
-        `leaders` are for clients that must follow them, and are kept up to date by `monitoring`. `is_traced` allows more time
-        for healing, because a power loss replays the replicas' system calls.
+        """Prepare the run without starting anything. Raises `BadInput` if the configured faults cannot run.
 
-        Raises `BadInput` for impossible faults.
+        - `after_healing` is called after the faults are healed, while the clients are still working.
+        - `is_enough` ends the run early by returning True.
+        - `leaders` tells clients where the leader is, if they cannot find it themselves. `monitoring` keeps it up to
+          date.
+        - `is_traced` allows more time for healing, because a power loss has to replay the replicas' system calls.
         """
         self.seconds: dict[str, float | None] = {"work": None, "recovery": None}
-        """How long these phases took."""
+        """The durations of the working and recovery phases in seconds. A value is None if that phase has not completed."""
         self.stalled_since: int | None = None
-        """When the last operation succeeded, if none did in time after the healing."""
+        """If the cluster did not recover in time after healing, the time of the last successful operation. Otherwise None."""
         self._spec = spec
         self._workload = workload
         self._history = history
@@ -95,9 +109,9 @@ class Phases:
         self._healing_seconds = HEALING_SECONDS + _POWER_SECONDS * is_traced
         self._cluster = cluster
         self._unhealed: list[str] = []
-        """What could not be healed, as sentences."""
+        """An error message for each fault that could not be healed."""
         self._stall: tuple[int, LinkPings] | None = None
-        """When everything was healed, and the pings since then, if no operation succeeded in time after that."""
+        """If the cluster did not recover in time after healing, the time of the healing and the pings sent since then."""
         self.clients = Clients(
             workload,
             spec.clients,
@@ -128,7 +142,9 @@ class Phases:
             raise BadInput("; ".join(problems))
 
     def run(self, triggered: Sequence[Callable[[Nemesis], Task[None]]] = ()) -> None:
-        """Run all phases. Raises `RunFailed` if the history could not be written. For `triggered` see `Nemesis.start`."""
+        """Run all phases. `triggered` is passed to `Nemesis.start`. Raises `RunFailed` if the history could not be
+        written.
+        """
         self._monitoring_tasks.start("statuses", self._monitoring)
         self.clients.start()
         self.nemesis.start(triggered)
@@ -152,14 +168,16 @@ class Phases:
             raise RuntimeError("a thread of the run crashed") from self._runtime.error
 
     def clean_up(self) -> None:
-        """Heal everything and end all tasks, also if `run` raised an exception. Does nothing after a complete run."""
-        with ExitStack() as steps:  # called from the last to the first, each even if another fails
+        """Heal all faults and stop all tasks, even if `run` raised an exception. After a complete run, this has no effect."""
+        with ExitStack() as steps:  # callbacks run in reverse order, and a failure does not skip the others
             steps.callback(self._stop_monitoring)
             steps.callback(self.clients.stop)
             steps.callback(self.nemesis.stop_and_heal, HEALING_SECONDS)
 
     def wait_for_recovery(self, since: int, seconds: float) -> int | None:
-        """Wait until an operation succeeds that was sent after `since`; returns when it did, or None if none did in time."""
+        """Wait up to `seconds` for the success of an operation that was sent after `since`. Returns the time of that
+        success, or None.
+        """
         outcomes = self.clients.outcomes
         outcomes.watch_for_recovery(since)
         self._runtime.wait(seconds, lambda: outcomes.recovered_at is not None, self._tick)
@@ -178,7 +196,8 @@ class Phases:
         show_phase(self._progress, "healing")
         problems = self.nemesis.stop(self._healing_seconds)
         self._after_healing()
-        # What was late is healed by this, too: a replica that runs and answers nobody has no excuse.
+        # This also clears the faults that did not heal in time, so they cannot excuse a running replica that does not
+        # respond.
         self._unhealed = self.nemesis.clear()
         for problem in [*problems, *self._unhealed]:
             self._history.note(f"not healed: {problem}")
@@ -187,7 +206,8 @@ class Phases:
     def _await_recovery(self) -> bool:
         show_phase(self._progress, "recovering")
         healed_at, limit_seconds = self._history.now(), self._spec.recovery_seconds
-        judged_already = self._spec.cluster_kind.has_virtual_time  # by a test of its own, `after_healing`
+        # The simulator checks liveness itself, in `after_healing`.
+        judged_already = self._spec.cluster_kind.has_virtual_time
         patience_seconds = self._spec.clients.timeout_seconds
         pings, tasks = LinkPings(self._cluster, self._runtime.now, patience_seconds), self._runtime.tasks()
         if not judged_already:
@@ -203,7 +223,7 @@ class Phases:
                 text = f"an operation succeeded {seconds:.3f} s after everything was healed"
                 self._history.append(observation(PROGRESS, text, self._cluster.replicas))
         elif self._must_end():
-            pass  # nobody knows whether it would have recovered
+            pass  # the run ended early, so it is unknown whether the cluster would have recovered
         elif judged_already:
             self._history.note(f"no recovery: {self._stall_sentence}")
         else:
@@ -212,7 +232,9 @@ class Phases:
         return recovered_at is not None
 
     def _record_stall(self, healed_at: int, pings: LinkPings) -> None:
-        """Record that no operation succeeded in time after the healing. To be called when the clients have stopped."""
+        """Record in the history that no operation succeeded in time after healing. Call this after the clients have
+        stopped.
+        """
         doubt = self._doubt_about_stall(healed_at + round(self._spec.recovery_seconds * 1e9 / 2), pings)
         parts = [self._stall_sentence, self.clients.outcomes.commonest_error()]
         if doubt is None:
@@ -221,7 +243,10 @@ class Phases:
         self._history.append(observation(STALLED, "; ".join(filter(None, parts)), self._cluster.replicas, doubt))
 
     def _try_final_reads(self) -> str | None:
-        """Say whether new clients can read after a standstill. Checkers judge what they get. None if nothing was tried."""
+        """Try the final reads on a stalled cluster, and return a summary of the result, or None if no read was tried.
+
+        The reads are recorded in the history, so the checkers verify their results too.
+        """
         if self._must_end():
             return None
         show_phase(self._progress, "final reads")
@@ -239,7 +264,7 @@ class Phases:
         return f"no operation succeeded within {self._spec.recovery_seconds:g} s after everything was healed"
 
     def _doubt_about_stall(self, half_time: int, pings: LinkPings) -> str | None:
-        """Return why the system may not be to blame for a standstill, or None."""
+        """Return a reason why a stall may not be the fault of the system under test, or None if there is no such reason."""
         clients, replicas = self._spec.clients, self._cluster.replicas
         if self._unhealed:
             return f"not everything was healed: {self._unhealed[0]}"
@@ -287,7 +312,8 @@ class Phases:
         activity = self.clients.activity
         if activity.was_asked_after_healing(replica):
             return not activity.has_worked_after_healing(replica)
-        # Clients that follow the leader send nothing to the others, so only the harness notices that one does not respond.
+        # Clients that follow the leader send nothing to followers, so only the harness can notice an unresponsive
+        # follower.
         return self._leaders is not None and role_of(self._cluster, replica) is None
 
     def _stop_monitoring(self) -> None:
@@ -295,7 +321,9 @@ class Phases:
         self._monitoring_tasks.join(10.0)
 
     def _must_end(self) -> bool:
-        """Return whether the run has to end early: it was interrupted, it can't go on, or enough is known."""
+        """Return whether the run has to end early, because it was interrupted, an error occurred, or `is_enough`
+        returned True.
+        """
         return bool(self._runtime.interrupted or self._history.error or self._runtime.error or self._is_enough())
 
     def _tick(self, seconds_left: float) -> bool:
@@ -310,7 +338,9 @@ class Phases:
 
 
 def show_phase(progress: ProgressDisplay | None, phase: str) -> None:
-    """Tell `progress` that a phase begins. Its exceptions are logged: a closed terminal must not end the run."""
+    """Notify `progress` that a phase begins. Its exceptions are only logged, because a closed terminal must not end the
+    run.
+    """
     if progress is None:
         return
     _log.info("%s", phase)

@@ -1,14 +1,15 @@
-"""Runs the tasks of a run: in threads with real replicas, on an event loop in virtual time with simulated ones.
+"""Executes the tasks of a run: in threads for real replicas, or on an event loop in virtual time for simulated
+replicas.
 
-Clients, the nemesis and the monitoring of replicas are tasks: generators that yield requests, and are resumed with the result
-(`rashomon.harness.workloads.client_process.Task`):
+The clients, the nemesis and the replica monitor are tasks. A task is a generator that yields requests and is resumed
+with their results (see `rashomon.harness.workloads.client_process.Task`):
 
-    Send(replica, client, number, operation)    resumed with its `Outcome`
-    Wait(seconds)                               resumed with whether to stop; `Tasks.stop` ends the wait early
+    Send(replica, client, number, operation)    resumed with the `Outcome`
+    Wait(seconds)                               resumed with True if the task should stop; `Tasks.stop` ends the wait early
     Sleep(seconds)                              resumed with False, never early
 
-So the phases of a run (`rashomon.harness.engine.phases`) are written once. `ThreadRuntime` is for real replicas; that of
-simulated ones is in `rashomon.harness.simulator.runtime`.
+This design lets real and simulated runs share the code in `rashomon.harness.engine.phases`. `ThreadRuntime` serves real
+replicas, and `rashomon.harness.simulator.runtime` serves simulated replicas.
 """
 
 from __future__ import annotations
@@ -29,18 +30,22 @@ _log = logging.getLogger(__name__)
 _TICK_SECONDS = 0.1
 
 Tick = Callable[[float], bool]
-"""Called several times a second during a wait, with the seconds that are left. Returns whether to go on waiting."""
+"""A callback that is called several times a second during a wait. It receives the remaining seconds, and returns
+whether to keep waiting.
+"""
 
 
 class Tasks(ABC):
-    """A group of tasks that run side by side and are stopped together."""
+    """A group of tasks that run concurrently and are stopped together."""
 
     @abstractmethod
     def start(self, name: str, task: Task[None]) -> None: ...
 
     @abstractmethod
     def stop(self) -> None:
-        """End every `Wait`, also those to come. Returns at once: an operation that was sent still gets its outcome."""
+        """Interrupt all current and future `Wait` requests of the tasks, and return immediately. Pending operations
+        still complete.
+        """
 
     @abstractmethod
     def running(self) -> list[str]:
@@ -48,40 +53,42 @@ class Tasks(ABC):
 
     @abstractmethod
     def join(self, timeout_seconds: float) -> list[str]:
-        """Let time pass until all have ended; returns the names of those that are still running."""
+        """Wait until all tasks have ended or the timeout expires. Returns the names of the tasks that are still running."""
 
 
 class History(Protocol):
-    """The history of a run: a `rashomon.harness.history.events.HistoryWriter`, or in memory."""
+    """The interface of a run's history. It is implemented by `rashomon.harness.history.events.HistoryWriter` and by
+    in-memory histories.
+    """
 
     error: str | None
-    """Why no more events can be recorded."""
+    """The error that prevents further events from being recorded, or None."""
 
     def append(self, event: Event) -> Event: ...
 
     def note(self, text: str) -> Event: ...
 
     def now(self) -> int:
-        """Nanoseconds since the run began."""
+        """Return the time in nanoseconds since the run began."""
 
     def recorded(self) -> Sequence[Event]:
         """Return the events so far."""
 
 
 class TaskRuntime(ABC):
-    """The clock of one run, and its tasks."""
+    """Provides the clock of one run and executes its tasks."""
 
     error: BaseException | None = None
-    """The exception that ended a task: a bug of the harness."""
+    """The exception that crashed a task, or None. Such an exception is a bug in the harness."""
 
     @property
     @abstractmethod
     def interrupted(self) -> bool:
-        """Whether the user has ended the run."""
+        """Whether the user has interrupted the run."""
 
     @abstractmethod
     def now(self) -> float:
-        """Seconds, on a clock that never goes back."""
+        """Return the time in seconds on a monotonic clock."""
 
     @abstractmethod
     def tasks(self) -> Tasks:
@@ -89,14 +96,16 @@ class TaskRuntime(ABC):
 
     @abstractmethod
     def wait(self, seconds: float, until: Callable[[], bool] | None, tick: Tick) -> bool:
-        """Let time pass until the condition holds, if there is one. Returns whether it holds."""
+        """Wait for `seconds`, or until `until` returns True or `tick` returns False. Returns whether the condition
+        `until` holds.
+        """
 
 
 class ThreadRuntime(TaskRuntime):
-    """True time, and a thread for each task."""
+    """The runtime for real replicas. It uses real time and runs each task in its own thread."""
 
     def __init__(self, interrupt: threading.Event, connect: Callable[[], Connections]) -> None:
-        """`connect` makes the connections of a task that sends operations."""
+        """Create the runtime. `connect` creates the replica connections for a task that sends operations."""
         self.interrupt = interrupt
         self.connect = connect
 
@@ -122,7 +131,7 @@ class _Threads(Tasks):
         self._runtime = runtime
         self._stopped = threading.Event()
         self._lock = threading.Lock()
-        """Guards the list of threads: a task may start others."""
+        """Guards the list of threads, because a task may start other tasks."""
         self._threads: list[threading.Thread] = []
         if runtime.interrupted:
             self.stop()
@@ -160,7 +169,9 @@ class _Threads(Tasks):
 
 
 def drive(task: Task[Returned], connect: Callable[[], Connections], stopped: threading.Event) -> Returned:
-    """Run a task to its end in this thread, and return its result. Setting `stopped` ends its waits."""
+    """Run a task to completion in the current thread, and return its result. Setting `stopped` interrupts its `Wait`
+    requests.
+    """
     connections: Connections | None = None
     answer: object = None
     try:

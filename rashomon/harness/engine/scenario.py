@@ -1,7 +1,9 @@
-"""Scenarios: runs whose operations and faults are written down one by one (`rashomon.harness.spec.ScenarioSpec`), not drawn.
+"""Runs scenarios, which list every operation and fault explicitly instead of generating them
+(`rashomon.harness.spec.ScenarioSpec`).
 
-Shrinking a simulated run leaves a scenario. It can be repeated on real replicas, with the same operations and faults at the
-same times or in the same order (`rashomon.harness.engine.ordering`), but single messages can't be lost or delayed there.
+Shrinking a simulated run produces a scenario. A scenario can be replayed on real replicas, with the same operations and
+faults at the same times or in the same order (see `rashomon.harness.engine.ordering`). Individual messages cannot be
+dropped or delayed on real replicas.
 """
 
 from __future__ import annotations
@@ -19,11 +21,11 @@ from rashomon.node.machine import Operation
 from rashomon.node.protocol import Outcome
 
 NumberedOperations = Sequence[tuple[int, ScenarioOperation]]
-"""Operations with their numbers in the scenario."""
+"""Operations of a scenario, each paired with its 1-based number in time order."""
 
 
 def planned_injections(spec: RunSpec) -> list[PlannedInjection]:
-    """Return all injections of the run by time: those of its scenario, or those that follow from its seed."""
+    """Return the run's fault injections in time order. They come from its scenario, or are generated from its seed."""
     if spec.scenario is None:
         return plan_injections(spec.nemesis.streams, spec.duration_seconds, spec.seed)
     faults = sorted(spec.scenario.faults, key=lambda fault: fault.at_seconds)
@@ -45,10 +47,12 @@ def scenario_clients(
 
 
 class ScenarioClient(ClientProcess):
-    """Sends its operations at their times, or in the order of the simulation, under the processes that the scenario names.
+    """Sends one client's operations from a scenario, at their scheduled times or in the order recorded by the
+    simulation.
 
-    After an operation with an unknown outcome, the other operations of the same process are left out. When the next process of
-    the client is due, an operation is not sent again: in the run that was written down the client had given it up by then.
+    Each operation uses the process number that the scenario gives it. After an unknown outcome, the remaining
+    operations of that process are skipped. Retries of an operation stop when the client's next process is due to start,
+    because the client had given up by then in the original run.
     """
 
     def __init__(
@@ -85,14 +89,17 @@ class ScenarioClient(ClientProcess):
                 retired.add(scripted.process)
 
     def _end_seconds(self, place: int) -> float:
-        """Return when the next process of the client is due after this operation; infinity if there is none."""
+        """Return the time at which to stop retrying the operation at `index`.
+
+        That is the time of the client's next operation if it belongs to a new process, and infinity otherwise.
+        """
         if self._order is not None or place + 1 == len(self._operations):
             return math.inf
         following = self._operations[place + 1][1]
         return math.inf if following.process == self._operations[place][1].process else following.at_seconds
 
     def _stop_at(self, moment: float, task: Task[Outcome | None]) -> Task[Outcome | None]:
-        """Run the task; a wait that would last beyond the moment ends then, and stops it."""
+        """Run a task, but cut short any wait that would last beyond `deadline`, and then tell the task to stop."""
         answer: Any = None
         while True:
             try:
@@ -107,10 +114,11 @@ class ScenarioClient(ClientProcess):
                 answer = yield request
 
     def _wait_for(self, number: int, moment: float) -> Task[bool]:
-        """Wait until the operation may be sent; returns whether to stop instead."""
+        """Wait until the operation is due. Returns True if the client was stopped instead."""
         if self._order is not None:
             return (yield from self._order.wait_for("invoke", number))
-        # `delay_seconds` draws a random number. Called as by a `WorkloadClient`, so that both draw the same numbers.
+        # `delay_seconds` consumes a random number. Call it exactly as `WorkloadClient` does, so that both use the same
+        # sequence.
         wait_seconds = max(0.0, moment - self.context.now(), self.selector.delay_seconds())
         return bool((yield Wait(wait_seconds)))
 

@@ -1,4 +1,4 @@
-"""The workloads, one file each. Its docstring says what the clients do, and which bugs that can find."""
+"""The built-in workloads. The docstring of each workload class says what the clients do and which bugs that can find."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ WORKLOADS = Registry(
     },
     groups=("rashomon.workloads",),
 )
-"""By name. Any other workload is named as `package.module:Class`."""
+"""The built-in workloads by name. A campaign names any other workload as `package.module:Class`."""
 
 
 def make_workload(spec: RunSpec) -> Workload:

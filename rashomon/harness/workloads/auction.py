@@ -1,9 +1,4 @@
-"""The workload `auction`: people register, open auctions, bid, close them, and look.
-
-Every process is a person, and its key is an auction house. Whether an operation is refused depends on all before it: a bid
-needs a registered person, and must be the highest. So replicas that execute operations in different orders soon refuse
-different ones. In a few houses all bids are above 2**53. Keys are chosen as `rashomon.harness.workloads.keyed` says.
-"""
+"""The `auction` workload. `rashomon.harness.workloads.keyed` describes how keys are chosen."""
 
 from __future__ import annotations
 
@@ -28,6 +23,13 @@ class AuctionOptions(KeyedOptions):
 
 
 class Auction(KeyedWorkload):
+    """Clients register as users of an auction house, open auctions, bid, close auctions, and look at the current state.
+
+    Each key is an auction house. Whether an operation is accepted depends on all earlier operations. For example, a bid
+    must come from a registered user and must be the highest bid so far. Replicas that execute operations in different
+    orders therefore soon accept different operations. In a few auction houses, all bids are above 2^53.
+    """
+
     name = "auction"
     summary = "People register, open auctions, bid and close: what one may do depends on the order of all."
     key_prefix = "h"
@@ -41,7 +43,7 @@ class Auction(KeyedWorkload):
             "processes_per_key": (3, 3, 10),
             "operations_per_key": (5, 40, 300),
             "auctions": (1, 4, 20),
-            "highest_bid": (3, 1000),  # of few bids many are equal, or one more
+            "highest_bid": (3, 1000),  # with few possible amounts, many bids are equal or differ by one
         }
     )
     options: AuctionOptions

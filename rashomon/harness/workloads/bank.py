@@ -1,13 +1,7 @@
-"""The workload `bank`: transfers between accounts. What all accounts hold together never changes.
+"""The `bank` workload. Its transactions look like this:
 
-    [["append", "a2_0", -30000171], ["append", "a5_0", 30000171]]       a transfer
-    [["r", "a0_0", null], ["r", "a1_0", null], ...]                     a look at all accounts
-
-An account is the list of its movements, and its balance their sum. Every amount is moved only once: so a client that sees
-another total than 0 has seen a part of a transfer, and its amount says which one. The checker `bank` looks for that, and needs
-no other packages; the checker `isolation` judges the same transactions.
-
-When the accounts have got `writes_per_key` movements, all clients go on with new ones.
+[["append", "a2_0", -30000171], ["append", "a5_0", 30000171]]       a transfer
+[["r", "a0_0", null], ["r", "a1_0", null], ...]                     a read of all accounts
 """
 
 from __future__ import annotations
@@ -33,6 +27,16 @@ class BankOptions(TransactionOptions):
 
 
 class Bank(TransactionWorkload):
+    """Transactions transfer money between accounts or read all accounts. The balances must always add up to zero.
+
+    An account is a list of credits and debits, and its balance is their sum. Every transfer has a unique amount. A
+    client that reads a non-zero total has therefore seen only half of a transfer, and the amount identifies that
+    transfer. The `bank` checker looks for such reads, and the `isolation` checker analyzes the same transactions for
+    other anomalies.
+
+    When each account has received about `writes_per_key` entries, all clients switch to new accounts.
+    """
+
     name = "bank"
     summary = "Transfers between accounts, which hold the same total whenever somebody looks at all of them."
     key_prefix = "a"
@@ -45,16 +49,16 @@ class Bank(TransactionWorkload):
     def steps(self, rng: Random, is_read_only: bool) -> list[tuple[str, int]]:
         if is_read_only:
             return [("r", account) for account in range(self.options.keys)]
-        # In one order: else two transfers may wait for each other, which some databases notice after a second.
+        # Write the accounts in sorted order to avoid deadlocks, which some databases detect only after a second.
         return [("append", account) for account in sorted(rng.sample(range(self.options.keys), 2))]
 
     def value(self, unique: int, before: Sequence[Step]) -> Any:
         if before:
             return -before[0][2]
-        return unique if unique % 20 < 10 else -unique  # both directions
+        return unique if unique % 20 < 10 else -unique  # transfer in both directions
 
     def epoch(self, slot: int, number: int) -> int:
-        return super().epoch(0, number)  # all accounts are left at the same time
+        return super().epoch(0, number)  # all accounts are replaced at the same time
 
     def read_together(self, keys: Sequence[str]) -> Iterable[Sequence[str]]:
         banks = dict.fromkeys(key.partition("_")[2] for key in keys)

@@ -1,11 +1,4 @@
-"""The workload `causal`: reads and writes of several shared keys, so that causes pass from one key to another.
-
-A group of processes shares `keys_at_once` keys (see `rashomon.harness.workloads.keyed`), and each operation takes one of
-them at random. So what a process writes to one key often follows from what it read in another one: there a missing cause
-shows. Most operations are reads, since only a process that has read a value knows of it.
-
-It can find all that `register` finds, broken causality, and replicas that disagree for ever.
-"""
+"""The `causal` workload. `rashomon.harness.workloads.keyed` describes how clients are grouped and keys are chosen."""
 
 from __future__ import annotations
 
@@ -30,6 +23,16 @@ class CausalWorkloadOptions(KeyedOptions):
 
 
 class Causal(KeyedWorkload):
+    """Clients read and write several shared keys, which creates causal dependencies between keys.
+
+    A group of clients shares `keys_at_once` keys, and each operation picks one of these keys at random. A write to one
+    key therefore often depends on an earlier read of another key. A client that sees the write but not its dependency
+    reveals a violation of causal consistency. Most operations are reads, because reads create these dependencies.
+
+    By default, the history is checked for causal consistency and for replicas that never converge. With the
+    `linearizable` checker, this workload also finds lost writes and stale reads, like `register`.
+    """
+
     name = "causal"
     summary = "Reads and writes of values written once, each of one of several shared keys."
     key_prefix = "x"

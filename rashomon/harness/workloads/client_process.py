@@ -1,22 +1,25 @@
-"""What a client does: which operation it sends next, to which replica, how often, and what the outcome is. No I/O, no clock.
+"""The logic of a client: it picks an operation and a replica, retries, and records the outcome. This module does no
+I/O.
 
-A client is a generator. It yields requests, and is resumed with their results, so that threads can run it against real
-replicas and an event loop against simulated ones (`rashomon.harness.engine.runtime`):
+A client is a generator that yields requests and is resumed with their results. Threads can therefore run it against
+real replicas, and an event loop against simulated replicas (see `rashomon.harness.engine.runtime`):
 
     Send("n1", "p5", 8, write)    ->  Outcome.info("no answer within 2 s")
     Wait(0.041)                   ->  False (not stopped)
     Send("n2", "p5", 8, write)    ->  Outcome.ok(None)
 
-The outcome of an operation follows from the outcomes of its attempts (for these see `harness/systems/client.py`):
+`rashomon.harness.systems.client` defines the outcome of a single attempt. The outcome of the operation combines all
+attempts:
 
-    any attempt ok                           ok
-    every attempt certainly had no effect    fail    (connection refused, or the replica said so)
-    anything else                            info    (a lost attempt may still take effect)
+    any attempt succeeded                    ok
+    every attempt certainly had no effect    fail    (the connection was refused, or the replica rejected it)
+    anything else                            info    (an attempt without a response may still take effect)
 
-All attempts carry the same `(client, number)`, so that a replica can recognize a repetition.
+All attempts carry the same `(client, number)`, so that a replica can detect duplicates.
 
-In histories a client is a process. After an operation with an unknown outcome a process may not go on, since nobody knows
-what it has done: the client continues under the next number (`rashomon.harness.workloads.pacing`).
+A client appears in the history as a process. An operation with an unknown outcome stays pending forever, so its process
+cannot invoke another operation. The client continues under a new process number (see
+`rashomon.harness.workloads.pacing`).
 """
 
 from __future__ import annotations
@@ -41,8 +44,8 @@ from rashomon.harness.workloads.workload import Memory, Workload, keys_of
 from rashomon.node.machine import Operation
 from rashomon.node.protocol import Outcome
 
-_FIRST_BACKOFF_SECONDS = 0.05  # doubled with every further failure in a row
-_FIRST_BACKOFF_OF_TRANSACTIONS_SECONDS = 0.005  # databases refuse them all the time, and have answered then
+_FIRST_BACKOFF_SECONDS = 0.05  # doubles with each consecutive failure
+_FIRST_BACKOFF_OF_TRANSACTIONS_SECONDS = 0.005  # shorter, because healthy databases abort transactions all the time
 _MAX_BACKOFF_SECONDS = 0.25
 _FIRST_CONNECT_BACKOFF_SECONDS = 0.25
 _MAX_CONNECT_BACKOFF_SECONDS = 1.0
@@ -51,7 +54,9 @@ _LATE_SECONDS = (0.5, 3.0)
 
 
 class Send(NamedTuple):
-    """Send the operation to `replica` once. Result: its `Outcome`, at the latest when the timeout expires."""
+    """Asks the runtime to send an operation to `replica` once. The task is resumed with the `Outcome`, at the latest
+    after the timeout.
+    """
 
     replica: str
     client: str
@@ -60,13 +65,15 @@ class Send(NamedTuple):
 
 
 class Wait(NamedTuple):
-    """Let time pass. Result: whether to stop. Stopping also ends the wait early."""
+    """Asks the runtime to pause a task. The task is resumed with True if it should stop, and a stop ends the pause early."""
 
     seconds: float
 
 
 class Sleep(NamedTuple):
-    """Let time pass, which stopping doesn't end early. Result: False."""
+    """Asks the runtime to pause a task for the full duration, even if the task is stopped meanwhile. The task is
+    resumed with False.
+    """
 
     seconds: float
 
@@ -87,16 +94,17 @@ class ReplicaSelector:
         rng: random.Random,
         members: Callable[[], Sequence[str]] | None = None,
     ) -> None:
-        """Start with the replica at index `first`. With `moves` it changes after a failure, else it stays.
+        """Start with the replica at index `first`. If `moves` is true, switch to another replica after a failure.
 
-        `members` returns the replicas that may be chosen now, if these change. Only a leader hint may name another one.
+        If the membership can change, `members` returns the current members. A non-member is then chosen only if a
+        leader hint names it.
         """
         self._replicas = replicas
         self._first = first
         self._members = members
         self._index = first % len(replicas)
         self._selected: str | None = None
-        """The replica that was named for this client, if one was."""
+        """The replica that was last chosen with `select`, or None."""
         if members is not None:
             self._select_member(first)
         self._rng = rng
@@ -105,11 +113,13 @@ class ReplicaSelector:
         self._failures = 0
         """How many attempts have failed since the last success."""
         self._unconnected = 0
-        """How many attempts in a row, up to the last one, could not connect."""
+        """The number of consecutive attempts, ending with the latest attempt, that failed to connect."""
         self._hinted = False
-        """Whether the present replica was named as leader by the one before."""
+        """Whether the current replica was chosen because the previous replica named it as the leader."""
         self.stays: Callable[[], bool] = lambda: False
-        """Returns whether it keeps its replica for now, also after a failure, unless that names the leader."""
+        """A function that returns True while the client should keep its replica despite failures. Leader hints are
+        still followed.
+        """
 
     @property
     def replica(self) -> str:
@@ -120,7 +130,9 @@ class ReplicaSelector:
         self._selected = replica
 
     def record(self, outcome: Outcome) -> None:
-        """Update the choice after an attempt. After a failure: follow the leader hint, else take the next replica."""
+        """Update the choice after an attempt. After a failure, follow the leader hint if there is a hint, or else try
+        the next replica.
+        """
         self._unconnected = self._unconnected + 1 if is_connect_failure(outcome.error) else 0
         if outcome.type == "ok":
             self._failures = 0
@@ -139,10 +151,11 @@ class ReplicaSelector:
                 self.select(next((other for other in self._replicas[self._index :] if other in members), members[0]))
 
     def delay_seconds(self) -> float:
-        """Return how long to wait before the next attempt: longer after each failure, not at all after a first leader hint.
+        """Return the backoff before the next attempt. It grows with each failure, but is zero if the first failure
+        named the leader.
 
-        Clients that can't connect wait longest, and each for another time: opening connections may be so much work for a
-        service that it can't do it for all of them at once.
+        Connection failures get the longest and most widely randomized backoff, because a service may be overloaded if
+        all clients reconnect at once.
         """
         if self._unconnected:
             backoff = _FIRST_CONNECT_BACKOFF_SECONDS * 2.0 ** min(self._unconnected - 1, 8)
@@ -153,19 +166,24 @@ class ReplicaSelector:
         return min(_MAX_BACKOFF_SECONDS, backoff) * self._rng.uniform(0.5, 1.0)
 
     def repetition_delay_seconds(self) -> float:
-        """Return how long to wait before the operation is sent again though it may have been executed: sometimes long."""
+        """Return the delay before retrying an operation with an unknown outcome. Some delays are long, to test late
+        duplicates.
+        """
         return self._rng.uniform(*_LATE_SECONDS) if self._rng.random() < _LATE_REPETITIONS else self.delay_seconds()
 
     def follow_leader(self) -> None:
-        """Change to the leader, if the harness has to find it. To be called before each attempt.
+        """Update the choice of replica. Call this before each attempt.
 
-        A client that stays with its replica changes only if that is no member any more, and returns when it is one again.
+        `LeaderSelector` switches to the current leader here. A pinned client switches only while its replica is not a
+        cluster member.
         """
         if self._members is not None and not self.moves:
             self._select_member(self._first)
 
     def _select_member(self, number: int) -> None:
-        """Take the replica that was selected if it is a member, else one by the client's number: so all get as many clients."""
+        """Use the explicitly selected replica if it is a member. Otherwise pick a member by the client's `number`, to
+        spread clients evenly.
+        """
         assert self._members is not None
         members = self._members()
         replica = self._selected if self._selected in members else members[number % len(members)]
@@ -173,19 +191,20 @@ class ReplicaSelector:
 
 
 class LeaderSelector(ReplicaSelector):
-    """Chooses the leader, for systems whose replicas don't name it to clients: the harness asks them for their roles.
+    """Sends operations to the leader, for systems whose responses do not name the leader. The harness polls the
+    replicas' roles.
 
-        one leader         every client uses it, also after a failure
-        several leaders    a client stays with its own, and takes the next one after a failure: each may lead other keys
-        no leader known    a client stays where it is: another replica might answer reads from an old copy
+        one leader         every client uses it, even after a failure
+        several leaders    a client keeps its leader, and tries the next leader after a failure (each may lead different keys)
+        no known leader    a client keeps its replica, because another replica might serve stale reads
 
-    The harness asks about twice a second. So for a moment after a change, clients still use the former leader.
+    Roles are polled about twice a second, so clients keep using the old leader briefly after a failover.
     """
 
     def __init__(
         self, replicas: Sequence[str], first: int, rng: random.Random, leaders: Callable[[], Collection[str]]
     ) -> None:
-        """`leaders` returns the replicas that lead now, as far as they are known."""
+        """Create a selector. `leaders` is a function that returns the replicas currently known to be leaders."""
         super().__init__(replicas, first, True, rng)
         self._leaders = leaders
 
@@ -201,7 +220,7 @@ class LeaderSelector(ReplicaSelector):
             self._select_next_leader()
 
     def _select_next_leader(self) -> None:
-        """Take the next leader in the order of the replicas; stay if there is no other."""
+        """Switch to the next leader in replica order. Keep the current replica if there is no other leader."""
         if self.stays():
             return
         leaders, after = self._leaders(), self._index + 1
@@ -214,7 +233,7 @@ class Result(NamedTuple):
 
     outcome: Outcome
     replica: str
-    """Where the last attempt was sent."""
+    """The replica that received the last attempt."""
     attempts: int
 
 
@@ -227,10 +246,10 @@ def send_with_retries(
     resend_unknown: bool = True,
     on_attempt: Callable[[str, Outcome], None] = lambda replica, outcome: None,
 ) -> Task[Result]:
-    """Send one operation, at most `attempts` times. Stopping prevents further attempts.
+    """Send one operation, making at most `attempts` attempts. A stop request prevents further attempts.
 
-    Without `resend_unknown`, an attempt with an unknown outcome is the last one: a system that doesn't recognize repetitions
-    could execute the operation twice.
+    If `resend_unknown` is false, an attempt with an unknown outcome is not retried, because a system without
+    deduplication could execute the operation twice.
     """
     unknown: Outcome | None = None
     for attempt in range(1, attempts + 1):
@@ -245,7 +264,7 @@ def send_with_retries(
             if not resend_unknown:
                 break
         if unknown is None and not selector.moves:
-            break  # the operation failed for certain, and the same replica would refuse it again
+            break  # the operation certainly failed, and the same replica would reject it again
         delay_seconds = selector.repetition_delay_seconds() if outcome.type == "info" else selector.delay_seconds()
         if attempt < attempts and (yield Wait(delay_seconds)):
             break
@@ -254,7 +273,9 @@ def send_with_retries(
 
 
 class OutcomeCounts:
-    """Counts operations by outcome, and notes when they succeeded. Thread-safe. Times are nanoseconds since the run began."""
+    """Counts operations by outcome, and records when they succeeded. Thread-safe. Times are in nanoseconds since the
+    run began.
+    """
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
@@ -263,11 +284,15 @@ class OutcomeCounts:
         self.last_ok_at = 0
         self.last_return_at: int | None = None
         self.recovered_at: int | None = None
-        """When the first operation succeeded that was sent after the time given to `watch_for_recovery`."""
+        """The completion time of the first successful operation that was invoked after the time passed to
+        `watch_for_recovery`.
+        """
         self.last_failure_at = 0
-        """When the last operation returned without success that was sent after that time."""
+        """The completion time of the latest unsuccessful operation that was invoked after the time passed to
+        `watch_for_recovery`.
+        """
         self._errors: Counter[str] = Counter()
-        """The errors of these operations."""
+        """Counts the error messages of the operations that were invoked after the time passed to `watch_for_recovery`."""
         self._healed_at: int | None = None
 
     def add(self, outcome: Outcome, called: int, returned: int) -> None:
@@ -285,14 +310,17 @@ class OutcomeCounts:
                     self.recovered_at = returned
 
     def watch_for_recovery(self, healed_at: int) -> None:
-        """Set `recovered_at` anew, by the operations that are sent after `healed_at`."""
+        """Reset `recovered_at`, and from now on set it from the operations that are invoked after `healed_at`."""
         with self._lock:
             self._healed_at = healed_at
             self.recovered_at = None
             self._errors.clear()
 
     def commonest_error(self) -> str | None:
-        """Return how most operations ended that were sent after the time given to `watch_for_recovery`; None if none failed."""
+        """Describe the most common error of the operations invoked after the time passed to `watch_for_recovery`.
+
+        Returns None if all these operations succeeded.
+        """
         with self._lock:
             if not self._errors:
                 return None
@@ -306,43 +334,43 @@ class OutcomeCounts:
 
 @dataclass
 class ClientContext:
-    """What all clients of a run share."""
+    """The settings and state that all clients of a run share."""
 
     workload: Workload
     spec: ClientsSpec
     replicas: tuple[str, ...]
     seed: int
     append: Callable[[Event], Event]
-    """Records an event, and returns it with its `time`; without, if the history takes no more events."""
+    """Appends an event to the history and returns it with a `time` field. The field is missing if the history is closed."""
     now: Callable[[], float]
-    """Seconds, on the clock of `Wait`."""
+    """Returns the current time in seconds, on the clock that `Wait` uses."""
     outcomes: OutcomeCounts
     resend_unknown: bool = True
     """Whether an operation may be sent again after an attempt with an unknown outcome."""
     leaders: Callable[[], Collection[str]] | None = None
-    """Returns the replicas that lead, if the harness has to find them for the clients: see `LeaderSelector`."""
+    """Returns the current leaders, for systems where the harness finds the leader for the clients. See `LeaderSelector`."""
     members: Callable[[], Sequence[str]] | None = None
-    """Returns the replicas that are members now, if these change: only they are sent operations."""
+    """Returns the current cluster members, if the membership can change. Clients send operations only to members."""
     activity: ReplicaActivity = field(default_factory=ReplicaActivity)
 
     @property
     def present_replicas(self) -> Sequence[str]:
-        """The replicas that are sent operations now."""
+        """The replicas that clients may currently send operations to."""
         return self.replicas if self.members is None else self.members()
 
 
 class ClientProcess(ABC):
-    """One client, with one operation open at a time. `run` may be called once."""
+    """A client that has at most one pending operation at a time. `run` may be called only once."""
 
     def __init__(self, context: ClientContext, process: int, moves: bool) -> None:
         self.context = context
         self.process = process
-        """Its present process number in the history."""
+        """The client's current process number in the history."""
         self.name = f"client-{process}"
         self.last_used: dict[str, int] = {}
-        """When each key was last operated on."""
+        """Maps each key that the client has used to the invocation time of its latest operation on that key."""
         self._number = 0
-        """How many operations it has sent, under all its process numbers."""
+        """The number of operations that the client has sent, across all its process numbers."""
         self._memory: Memory = {}
         first = client_of(process, context.spec.concurrency)
         rng = rng_for(context.seed, "backoff", process)
@@ -354,24 +382,24 @@ class ClientProcess(ABC):
 
     @abstractmethod
     def run(self) -> Task[None]:
-        """Everything that the client does."""
+        """Return the task that performs all of this client's operations."""
 
     def next_operation(self) -> Operation:
         workload = self.context.workload
         return workload.bind(workload.plan(self.process, self._number), self._memory)
 
     def perform(self, operation: Operation, selector: ReplicaSelector | None = None) -> Task[Outcome | None]:
-        """Send an operation and record it in the history. Returns None if the history takes no more events."""
+        """Send an operation, record it in the history, and return its outcome. Returns None if the history is closed."""
         context, selector = self.context, selector or self.selector
         selector.follow_leader()
         event = {"process": self.process, **operation}
         invoked = context.append({"type": "invoke", **event, "replica": selector.replica})
         if "time" not in invoked:
-            return None  # never sent: a history must not leave out what was done
+            return None  # do not send an operation that cannot be recorded
         called: int = invoked["time"]
         is_transaction = operation["f"] == TRANSACTION
         self.last_used |= dict.fromkeys(keys_of(operation), called)
-        # A transaction that a database has refused is not sent again: the next one has new values.
+        # An aborted transaction is not retried. The next transaction writes new values.
         attempts = 1 if is_transaction and not context.resend_unknown else context.spec.attempts
         number, self._number = self._number, self._number + 1
         on_attempt = partial(self.record_attempt, called=called)
@@ -397,23 +425,23 @@ class ClientProcess(ABC):
         return outcome
 
     def record_attempt(self, replica: str, outcome: Outcome, called: int) -> None:
-        """Note how a replica responded to one attempt of the operation that was called at this time."""
+        """Record a replica's response to one attempt of an operation. `called` is the operation's invocation time."""
         self.context.activity.record(replica, outcome, called)
 
     def continue_as(self, process: int) -> None:
-        """Go on under another number in the history, without the memory of earlier results."""
+        """Continue under a new process number, and forget the results of earlier operations."""
         self.process = process
         self._memory = {}
 
 
 class WorkloadClient(ClientProcess):
-    """Sends the operations that the workload plans, at the pace of the run, until it is stopped."""
+    """Sends the workload's operations at the configured rate until it is stopped."""
 
     def __init__(self, context: ClientContext, process: int, pace: Pace) -> None:
         super().__init__(context, process, moves=context.spec.mode == "leader")
         self._pace = pace
         self._any_replica = ReplicaSelector(context.replicas, 0, True, rng_for(context.seed, "any replica", process))
-        """For operations that may be sent to any replica: they take turns."""
+        """The selector for operations that may go to any replica. These operations are distributed round-robin."""
         if not context.resend_unknown and context.workload.has_transactions():
             for selector in (self.selector, self._any_replica):
                 selector.first_backoff_seconds = _FIRST_BACKOFF_OF_TRANSACTIONS_SECONDS

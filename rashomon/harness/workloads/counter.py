@@ -1,8 +1,4 @@
-"""The workload `counter`: processes add small amounts to counters, and read them.
-
-An `add` returns the new sum, so an addition that is lost, or carried out twice, shows in the next one. In a few keys
-all amounts are very large or negative, and a few amounts are 0. Keys are chosen as `rashomon.harness.workloads.keyed` says.
-"""
+"""The `counter` workload. `rashomon.harness.workloads.keyed` describes how keys are chosen."""
 
 from __future__ import annotations
 
@@ -26,6 +22,12 @@ class CounterOptions(KeyedOptions):
 
 
 class Counter(KeyedWorkload):
+    """Clients add small amounts to counters and read the counters.
+
+    An `add` returns the new sum, so a lost or duplicated increment shows in the result of the next `add`. With
+    `odd_values`, a few amounts are 0, and a few counters get only very large or negative amounts.
+    """
+
     name = "counter"
     summary = "Processes add to counters, which return the sum, and read them."
     key_prefix = "c"
@@ -48,7 +50,9 @@ class Counter(KeyedWorkload):
         return {"f": f, "key": key, "value": amount}
 
     def _unit(self, key: str) -> int:
-        """Return what all amounts of the key are multiples of: so the checker can tell how many adds a sum has."""
+        """Return the unit of which all amounts for this key are multiples. A common unit lets the checker count the
+        increments in a sum.
+        """
         kind = self.odd_kind("unit", key)
         return 1 if kind is None else _ODD_UNITS[int(kind * len(_ODD_UNITS))]
 

@@ -1,6 +1,6 @@
-"""The clients that send the final operations of a workload, once all faults are healed. No I/O, no clock.
+"""The clients that send a workload's final reads after all faults are healed. This module does no I/O.
 
-`rashomon.harness.engine.final_reads` decides when they run, and how often.
+`rashomon.harness.engine.final_reads` decides when and how often these clients run.
 """
 
 from __future__ import annotations
@@ -18,13 +18,13 @@ from rashomon.harness.workloads.replica_activity import is_unreachable
 from rashomon.harness.workloads.workload import FinalOperation
 from rashomon.node.protocol import Outcome
 
-_MAX_FINAL_ATTEMPTS = 10  # for each final operation; each may itself be sent several times
+_MAX_FINAL_ATTEMPTS = 10  # per final operation; each attempt has its own retries
 _FIRST_PAUSE_SECONDS = 0.05
 _MAX_PAUSE_SECONDS = 1.0
 
 
 class FinalReads:
-    """One round of final operations, distributed among new processes. An operation that fails is sent to other replicas."""
+    """One round of final reads, distributed among new client processes. A failed read is retried on other replicas."""
 
     def __init__(
         self,
@@ -33,9 +33,10 @@ class FinalReads:
         timeout_seconds: float,
         operations: Sequence[FinalOperation] | None = None,
     ) -> None:
-        """`clients` are all clients of the run so far.
+        """Prepare a round of final reads. `clients` lists all clients that the run has had so far.
 
-        Without `operations`, the keys that the clients used are read once, as in runs without `patient_final_reads`.
+        If `operations` is None, the workload's final operations for the used keys are sent once, as in runs without
+        `patient_final_reads`.
         """
         clients = list(clients)
         self.is_patient = operations is not None
@@ -44,12 +45,14 @@ class FinalReads:
         self.queue = deque(operations)
         self.until = context.now() + timeout_seconds
         self.unreachable: set[str] = set()
-        """The replicas that did not respond to their last attempt. Their operations go to others, to save the timeouts."""
+        """The replicas that did not respond to their latest attempt. Their operations go to other replicas, to avoid
+        more timeouts.
+        """
         self.responsive: set[str] = set()
         """The replicas that gave a healthy response."""
         self.failed: list[FinalOperation] = []
         self.diverted: list[FinalOperation] = []
-        """The operations to which the replica that they were meant for gave no healthy response."""
+        """The operations that got no healthy response from their intended replica."""
         self._events: list[Event] = []
         first = _first_new_process(context, clients)
         self._append = context.append
@@ -72,7 +75,7 @@ class FinalReads:
 
     @property
     def unanswered(self) -> int:
-        """How many operations did not succeed, once the readers have ended."""
+        """The number of final operations that did not succeed. Valid after the readers have finished."""
         return len(self.unanswered_operations)
 
     @property
@@ -81,14 +84,14 @@ class FinalReads:
 
 
 class FinalReader(ClientProcess):
-    """Takes final operations from the queue of its round, and repeats each until it succeeds."""
+    """Takes final operations from its round's queue, and retries each operation until it succeeds or a limit is reached."""
 
     def __init__(self, context: ClientContext, process: int, round: FinalReads) -> None:
         super().__init__(context, process, moves=True)
         self._round = round
         self._any_replica = ReplicaSelector(context.replicas, 0, True, rng_for(context.seed, "any replica", process))
         self._responded: set[str] = set()
-        """The replicas that gave a healthy response to the present operation."""
+        """The replicas that gave a healthy response to the current operation."""
 
     def run(self) -> Task[None]:
         while True:
@@ -126,11 +129,13 @@ class FinalReader(ClientProcess):
         return False
 
     def _may_choose_replica(self, final: FinalOperation) -> bool:
-        """Return False if the operation has to go to the leader that the harness knows."""
+        """Return whether the operation may go to any replica, instead of only to the leader that the harness has found."""
         return self.context.leaders is None or self.context.workload.asks_any_replica(final.operation)
 
     def _reachable(self, replica: str) -> str:
-        """Return the replica, or the next one that is reachable."""
+        """Return `replica` if it is reachable, or otherwise the next reachable replica. If none is reachable, return
+        `replica`.
+        """
         if replica not in self._round.unreachable:
             return replica
         replicas = list(self.context.present_replicas)
@@ -141,7 +146,7 @@ class FinalReader(ClientProcess):
 
 
 class ReplicaReader(ClientProcess):
-    """Waits for replicas: sends each of them its final operations until it responds, or the time is up."""
+    """Sends each unresponsive replica its final operations again and again, until the replica responds or time runs out."""
 
     def __init__(
         self,
@@ -151,7 +156,9 @@ class ReplicaReader(ClientProcess):
         responsive: Iterable[str],
         timeout_seconds: float,
     ) -> None:
-        """`clients` are all clients of the run so far. `responsive` are the replicas that have responded to a final read."""
+        """Prepare the reader. `clients` lists all clients so far, and `responsive` the replicas that have responded to
+        a final read.
+        """
         process = _first_new_process(context, clients)
         super().__init__(context, process, moves=False)
         self.selector = ReplicaSelector(context.replicas, 0, False, rng_for(context.seed, "backoff", process))
@@ -176,7 +183,7 @@ class ReplicaReader(ClientProcess):
                     if self.context.activity.is_healthy_response(outcome):
                         self._responsive.add(replica)
                     elif replica not in self._responsive or _may_be_down(outcome):
-                        break  # else the replica works, and only this operation fails
+                        break  # otherwise the replica is healthy, and only this operation fails
                     final = pending.popleft()
                     if outcome.type == "ok":
                         self.succeeded.append(final)
@@ -190,7 +197,7 @@ def _may_be_down(outcome: Outcome) -> bool:
 
 
 def used_keys(clients: Iterable[ClientProcess]) -> list[str]:
-    """Return every key that a client operated on, the latest last."""
+    """Return every key that the clients have used, ordered from least to most recently used."""
     latest: dict[str, int] = {}
     for client in clients:
         for key, called in client.last_used.items():

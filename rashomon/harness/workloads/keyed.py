@@ -1,28 +1,31 @@
-"""The base of most workloads: busy keys and resting ones, few clients for each, and values that are written once.
+"""The base class of most workloads. It chooses keys with few clients each, and values that are written only once.
 
-**Keys.** Clients are divided into groups of about `processes_per_key`, each with neighbours only: they begin at different
-replicas. A group has one busy key, `<prefix><group>.<epoch>`, and moves to the next one after `operations_per_key`
-operations of a client. A fifth of its operations go to resting keys, `<prefix><group>.r<number>`::
+**Keys.** Clients are divided into groups of about `processes_per_key`. A group has consecutive client numbers, so its
+clients start at different replicas. Each group works on one busy key, `<prefix><group>.<epoch>`, and a client moves on
+to the next busy key after `operations_per_key` operations. One fifth of the operations go to rarely used "resting"
+keys, `<prefix><group>.r<number>`::
 
     clients 0, 1, 2     k0.0 ---- k0.r0 -- k0.0 ------ k0.r1 -- k0.0 ------ k0.r0 -- k0.0 --
     clients 3, 4, 5     k1.0 -- k1.r0 -- k1.0 -------- k1.r1 -- k1.0 --- k1.r2 ----- k1.0 --
 
-Stale reads show in busy keys, which are read soon after each write. Lost writes show in resting keys, where no later write
-hides them: they are read in the end, and sometimes by clients that come back after long. When a process ends with an unknown
-outcome, its client goes on with the busy key in every other group: clients that saw the failure can still contradict the
-others. In the other groups it moves to the next busy key, so that the key rests as the failure left it.
+Busy keys reveal stale reads, because they are read soon after each write. Resting keys reveal lost writes, because no
+later write hides the loss. They are read at the end of the run, and occasionally long after they were written.
 
-**Values.** Every value is written once in a run: `<process> * 1,000,000 + <number of the operation> + 1`. So a value tells
-where it comes from: 3000018 is operation 17 of process 3. A small share is odd instead, as
-`rashomon.harness.workloads.odd_values` says, but no key gets the same odd value twice. (Almost: a group that has come back to a
-resting key after 120 operations may write an empty value there once more.)
+After an unknown outcome, clients in half of the groups stay on their busy key, where they can still contradict the
+other clients. In the remaining groups, the client moves on to the next busy key, which preserves the state that the
+failure left behind.
 
-With the option `near_values` some values are near others of their key: the same, one more or less, or an object with a field
-renamed or missing.
+**Values.** Every value is unique in a run: `<process> * 1,000,000 + <operation number> + 1`. For example, 3000018 was
+written by operation 17 of process 3. A small fraction of values are edge cases instead (see
+`rashomon.harness.workloads.odd_values`). No key gets the same edge case twice, except that a group may repeat an empty
+value when it returns to a resting key after 120 operations.
 
-**Final operations.** When all faults are healed every key is read `final_reads_per_key` times, each time by a new process
-that asks another replica first. Of more than `final_keys` keys the latest half of that number is read, and as many others,
-drawn by the seed.
+With the option `near_values`, some values are deliberately similar to other values of the same key: equal, off by one,
+or an object with a renamed or missing field.
+
+**Final reads.** After all faults are healed, new processes read every key `final_reads_per_key` times, starting at a
+different replica each time. At most `final_keys` keys are read. If there are more, half of the chosen keys are the most
+recently used keys, and the other half is a random sample.
 """
 
 from __future__ import annotations
@@ -42,14 +45,14 @@ from rashomon.harness.workloads.workload import FinalOperation, Workload, Worklo
 from rashomon.node.machine import Operation
 
 _VALUES_PER_PROCESS = 1_000_000
-_ROUND = 10  # operations of a client; in each round its group visits one resting key
-_VISIT = 2  # operations of a client on a resting key in one visit
-_RETURNS = 0.25  # share of the visits that go to a key of an earlier round
+_ROUND = 10  # operations per client in a round; a group visits one resting key per round
+_VISIT = 2  # operations per client in one visit to a resting key
+_RETURNS = 0.25  # fraction of visits that return to a resting key of an earlier round
 
 BUSY_KEYS = {"processes_per_key": (3, 3, 10, 10), "operations_per_key": (20, 300, 1000)}
-"""Option values to explore. With many operations a key's log, set or queue gets longer than 128 or 256."""
+"""Option values for `rashomon explore`. The large values let a key's log, set or queue grow beyond 128 or 256 elements."""
 NEAR_VALUES = {"near_values": (0.0, 0.0, 0.0, 0.3)}
-"""Option values to explore: in one run of four, some written values are nearly equal."""
+"""Option values for `rashomon explore`. In one of four runs, some written values are nearly equal."""
 
 
 class KeyedOptions(WorkloadOptions):
@@ -80,7 +83,7 @@ class KeyedOptions(WorkloadOptions):
 
     @model_serializer(mode="wrap")
     def _leave_out_unused(self, serialize: SerializerFunctionWrapHandler) -> dict[str, Any]:
-        """Leave out `near_values: 0`, which older runs don't have."""
+        """Omit `near_values` from the stored options if it is 0, because older runs do not have this option."""
         options: dict[str, Any] = serialize(self)
         if not self.near_values:
             del options["near_values"]
@@ -88,23 +91,25 @@ class KeyedOptions(WorkloadOptions):
 
 
 class KeyedWorkload(Workload):
-    """Chooses keys, values and final operations. Subclasses choose the operations."""
+    """Base class that chooses the keys, values and final reads of a workload. Subclasses choose the operations."""
 
     key_prefix: ClassVar[str]
     processes_per_epoch: ClassVar[int] = 4
-    """In every other group a client moves to the next busy key only after so many processes, each of which ended with an
-    unknown outcome."""
+    """In half of the client groups, a client moves on to a new busy key only after this many unknown outcomes. In the
+    other groups, it moves on after every unknown outcome.
+    """
     takes_null: ClassVar[bool] = False
-    """Whether null is a value like any other, which may be written."""
+    """Whether the workload may write null as an ordinary value."""
     Options = KeyedOptions
     options: KeyedOptions
 
     @abstractmethod
     def final_operation(self, key: str) -> Operation:
-        """Return the operation that reads the key, or what is left of it."""
+        """Return the operation that reads the remaining state of `key` at the end of the run."""
 
     def final_operations(self, keys: Sequence[str], replicas: Sequence[str]) -> list[FinalOperation]:
-        # All keys once, then all again through the next replica: the reads of one key are far apart in time.
+        # Each pass reads all keys, through a different replica than the previous pass. Reads of one key are thus far
+        # apart in time.
         return [
             FinalOperation(self.final_operation(key), replicas[(place + round) % len(replicas)])
             for round in range(self.options.final_reads_per_key)
@@ -127,7 +132,7 @@ class KeyedWorkload(Workload):
         return key.rpartition(".")[2].startswith("r")
 
     def epoch(self, process: int, number: int) -> int:
-        """Return how many busy keys the process has left behind at operation `number`."""
+        """Return the index of the busy key that the process uses at operation `number`. The first busy key has index 0."""
         epoch = generation(process, self.clients)
         if (self.group(client_of(process, self.clients)) + self.seed) % 2:
             epoch //= self.processes_per_epoch
@@ -137,7 +142,7 @@ class KeyedWorkload(Workload):
         return client * self._groups // self.clients
 
     def members(self, group: int) -> range:
-        """Return the clients of a group: neighbours, since a client's number decides which replica it asks first."""
+        """Return the clients of a group. Their numbers are consecutive, so that they start at different replicas."""
         clients, groups = self.clients, self._groups
         return range(-(-group * clients // groups), -(-(group + 1) * clients // groups))
 
@@ -146,11 +151,13 @@ class KeyedWorkload(Workload):
         return max(1, self.clients // self.options.processes_per_key)
 
     def number(self, process: int, number: int) -> int:
-        """Return a whole number above 0 that no other operation of the run has."""
+        """Return a positive integer that is unique to this operation within the run."""
         return process * _VALUES_PER_PROCESS + number + 1
 
     def value(self, process: int, number: int) -> Any:
-        """Return the value that the operation writes: a whole number, an odd value, or one near others."""
+        """Return the value that an operation writes: a unique integer, an edge case, or a value similar to other values
+        of its key.
+        """
         unique = self.number(process, number)
         if (near := self.near_number(process, number)) is not None:
             return _choose(near_values(near), self.seed, process, number)
@@ -158,7 +165,7 @@ class KeyedWorkload(Workload):
             return unique
         group, round, place = self.group(client_of(process, self.clients)), *divmod(number, _ROUND)
         members = self.members(group)
-        # One operation of the group in each round writes the next empty value.
+        # In each round, exactly one operation of the group writes the next empty value.
         turn = int(random_share_for(self.seed, "empty value", group, round) * _ROUND * len(members))
         if turn == place * len(members) + client_of(process, self.clients) - members.start:
             first = int(random_share_for(self.seed, "first empty value", group) * len(EMPTY_VALUES))
@@ -168,9 +175,11 @@ class KeyedWorkload(Workload):
         return unique if kind is None else odd_value(unique, kind)
 
     def near_number(self, process: int, number: int) -> int | None:
-        """Return the number to which the value of the operation is near; None if it is near no other.
+        """Return the base number from which this operation derives a similar value, or None if it writes an ordinary
+        value.
 
-        All operations of a group in one round have the same, so that most of them meet in one key.
+        All operations of a group in one round get the same base number, so most of the similar values are written to
+        the same key.
         """
         share = self.options.near_values
         if not share or random_share_for(self.seed, "is near", process, number) >= share:
@@ -179,17 +188,22 @@ class KeyedWorkload(Workload):
         return self.number(first, number // _ROUND * _ROUND)
 
     def text(self, text: str, *purpose: int) -> str:
-        """Return the text, or an odd one that contains it: the same each time for the same purpose."""
+        """Return `text`, or occasionally an edge-case string that contains it. The same `purpose` always gives the same
+        choice.
+        """
         kind = self.odd_kind("odd text", *purpose)
         return text if kind is None else odd_text(text, kind)
 
     def odd_kind(self, *purpose: int | str) -> float | None:
-        """Draw whether something is odd: return None if not, else a number from 0 up to 1 that chooses how."""
+        """Decide at random whether to use an edge-case value. The decision depends only on the seed and `purpose`.
+
+        Returns None for an ordinary value, or otherwise a number in [0, 1) that selects the edge case.
+        """
         share = random_share_for(self.seed, *purpose)
         return share / self.options.odd_values if share < self.options.odd_values else None
 
     def rng(self, process: int, number: int) -> random.Random:
-        """Return the random source of an operation. It is valid until the next call in this thread."""
+        """Return the random generator for one operation. It is reused, and so is valid only until this thread's next call."""
         return shared_rng_for(self.seed, process, number)
 
     def _final_keys(self, keys: Sequence[str]) -> list[str]:
@@ -205,7 +219,7 @@ def _choose(values: Sequence[Any], seed: int, process: int, number: int) -> Any:
 
 
 def choose_by_weight(rng: random.Random, weights: Mapping[str, float]) -> str:
-    """Draw one of the functions, with probabilities in proportion to the weights."""
+    """Return a random key of `weights`, with probability proportional to its weight."""
     place = rng.random() * sum(weights.values())
     for f, weight in weights.items():
         place -= weight

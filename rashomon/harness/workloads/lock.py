@@ -1,12 +1,4 @@
-"""The workload `lock`: processes acquire locks, and release them.
-
-A process that holds the lock of its key releases it with its next operation. Another one tries to acquire it; sometimes it
-tries to release it, which must be refused. If the outcome of an `acquire` is unknown the lock may be held for ever, so
-processes soon move to the next key (`operations_per_key`).
-
-It can find two holders at a time, a lock that was freed by another process, and fencing tokens that don't grow. Keys are
-chosen as `rashomon.harness.workloads.keyed` says.
-"""
+"""The `lock` workload. `rashomon.harness.workloads.keyed` describes how keys are chosen."""
 
 from __future__ import annotations
 
@@ -20,7 +12,7 @@ from rashomon.harness.workloads.workload import Memory, WorkloadTraits
 from rashomon.node.machine import Operation
 
 _FINAL_OWNER = "nobody"
-"""The owner in the final operations: no process has this name."""
+"""The lock owner that the final operations use. No client process has this name."""
 
 
 class LockOptions(KeyedOptions):
@@ -33,6 +25,16 @@ class LockOptions(KeyedOptions):
 
 
 class Lock(KeyedWorkload):
+    """Clients acquire and release distributed locks.
+
+    A client that holds a lock releases it with its next operation on that key. Other clients try to acquire the lock,
+    and occasionally try to release it, which the system must reject. After an `acquire` with an unknown outcome, the
+    lock may be held forever, so clients move on to a new lock after only a few operations (`operations_per_key`).
+
+    This workload finds violations of mutual exclusion, locks released by the wrong client, and fencing tokens that do
+    not increase.
+    """
+
     name = "lock"
     summary = "Processes acquire and release locks with fencing tokens, and try to release what isn't theirs."
     key_prefix = "l"

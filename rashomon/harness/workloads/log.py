@@ -1,9 +1,4 @@
-"""The workload `log`: processes append values to logs, each once, and read whole logs.
-
-An `append` returns the place of its value. So two values with the same place are seen at once, and so is a read that has
-another value there. Two reads of which neither is the beginning of the other show that there is no single order. Keys and
-values are chosen as `rashomon.harness.workloads.keyed` says.
-"""
+"""The `log` workload. `rashomon.harness.workloads.keyed` describes how keys and values are chosen."""
 
 from __future__ import annotations
 
@@ -23,6 +18,12 @@ class LogOptions(KeyedOptions):
 
 
 class Log(KeyedWorkload):
+    """Clients append unique values to logs and read whole logs, which tests total order directly.
+
+    An `append` returns the position of its value. Two values with the same position are a violation, and so is a read
+    that shows a different value at that position. For any two reads of a log, one must be a prefix of the other.
+    """
+
     name = "log"
     summary = "Values are appended to logs, each once, and whole logs are read: the total order itself."
     key_prefix = "g"

@@ -1,9 +1,4 @@
-"""The workload `mailbox`: messages are sent, listed, and marked as read.
-
-Every message has its own name (`m<number>`, see `rashomon.harness.workloads.keyed`). A process marks messages that it saw in
-its last list of the mailbox. There are two levels of consistency: the messages have to be linearizable; marks may be late
-or lost, which is measured by the checker `mailbox`, but no message may be shown as read that nobody marked.
-"""
+"""The `mailbox` workload. `rashomon.harness.workloads.keyed` describes how keys and message names are chosen."""
 
 from __future__ import annotations
 
@@ -17,7 +12,7 @@ from rashomon.harness.workloads.workload import Memory, WorkloadTraits
 from rashomon.node.machine import Operation
 
 _REMEMBERED = 10
-"""How many unread messages of a mailbox a process remembers: the last ones that it saw."""
+"""A client remembers only this many of the latest unread messages that it has seen in a mailbox."""
 
 
 class MailboxOptions(KeyedOptions):
@@ -30,6 +25,13 @@ class MailboxOptions(KeyedOptions):
 
 
 class Mailbox(KeyedWorkload):
+    """Clients send messages to mailboxes, list the mailboxes, and mark messages as read.
+
+    Every message has a unique name. A client marks only messages that it saw the last time it listed the mailbox. The
+    service has two levels of consistency. Messages must be linearizable. Read marks may be delayed or lost, which the
+    `mailbox` checker measures, but a message must never appear as read unless a client marked it.
+    """
+
     name = "mailbox"
     summary = "Mail is sent, which must not be lost, and marked as read, which may."
     key_prefix = "m"

@@ -1,14 +1,14 @@
-"""Odd values: JSON that services handle wrongly more often than small numbers and short names.
+"""Edge-case values ("odd values"): JSON values that services mishandle more often than small integers and short
+strings.
 
-| values | mistakes that they show |
-|---|---|
-| `0`, `false`, `""`, `[]`, `{}`, null | "nothing there" and "nothing in it" are confused; `0` and `false` are |
-| `"3000018"`, `3000018.5`, `-3000018` | types and signs get lost; a text is parsed |
-| whole numbers above 2**53 | they are kept as floating-point numbers, which don't have all of them |
-| long text, quotes, line breaks, other scripts | text is cut, or encoded twice |
-| arrays and objects with others inside | only the outermost values are compared or copied |
+    values                                 bugs that they reveal
+    0, false, "", [], {}, null             an empty value is confused with a missing value, or 0 with false
+    "3000018", 3000018.5, -3000018         the type or sign is lost, or a string is parsed as a number
+    integers above 2**53                   integers are stored as floats and lose precision
+    long strings, quotes, non-ASCII text   strings are truncated or encoded twice
+    nested arrays and objects              comparisons or copies are shallow
 
-All have less than 19 digits: histories with longer numbers are read more slowly.
+All numbers have fewer than 19 digits, because histories with longer numbers take longer to parse.
 """
 
 from __future__ import annotations
@@ -16,13 +16,15 @@ from __future__ import annotations
 from typing import Any
 
 EMPTY_VALUES: tuple[Any, ...] = (0, False, "", [], None, {}, True, [None], "0", 0.5, {"": None}, [[]])
-"""Empty values and others like them. `odd_value` returns none of these."""
+"""Empty values, and values that are easily confused with them. `odd_value` never returns any of these values."""
 LARGE = 2**53
-"""The first whole number whose successor is no floating-point number."""
+"""The smallest positive integer `n` for which a 64-bit float cannot represent `n + 1`."""
 
 
 def odd_value(number: int, kind: float) -> Any:
-    """Return an odd value that follows from a whole number above 0, and is different for each. `kind` (0 to 1) chooses."""
+    """Return an edge-case value that is unique to the positive integer `number`. `kind`, in [0, 1), selects the type of
+    edge case.
+    """
     values = (
         str(number),
         number + 0.5,
@@ -38,7 +40,9 @@ def odd_value(number: int, kind: float) -> Any:
 
 
 def look_alike(value: Any) -> Any:
-    """Return a value that is easily taken for this one: `5.0` for `5`, which are equal as JSON, but `false` for `0`."""
+    """Return a value that is easily confused with `value`, such as `5.0` for `5` (equal in JSON) or `false` for `0`
+    (not equal).
+    """
     if isinstance(value, bool):
         return int(value)
     if isinstance(value, int):
@@ -48,15 +52,17 @@ def look_alike(value: Any) -> Any:
 
 
 def near_values(number: int) -> tuple[Any, ...]:
-    """Return values near the number, and objects with it that are near each other."""
+    """Return candidates for similar values: `number`, its two neighbors, and nearly identical objects that contain
+    `number`.
+    """
     thing = {"value": number, "null": None}
     return number, number, number + 1, number - 1, thing, thing, {"value2": number, "null": None}, {"value": number}
 
 
 def near_value(value: Any, kind: float) -> Any:
-    """Return a value near this one: a number one more or less, an object with a field renamed or missing.
+    """Return a slightly different value: a number that is off by one, or an object with a renamed or missing field.
 
-    `kind` (0 to 1) chooses. Of other values the same is returned.
+    `kind`, in [0, 1), selects the change. Values of other types are returned unchanged.
     """
     if isinstance(value, int | float) and not isinstance(value, bool):
         return value + 1 if kind < 0.5 else value - 1
@@ -70,6 +76,8 @@ def near_value(value: Any, kind: float) -> Any:
 
 
 def odd_text(text: str, kind: float) -> str:
-    """Return an odd text that contains the given one. `kind` (0 to 1) chooses."""
+    """Return an edge-case string that contains `text`. `kind`, in [0, 1), selects escapes, non-ASCII characters or a
+    long string.
+    """
     texts = (f' {text}\t"\\\n', f"{text} Straße 東京 🎉", f"{text} {'long ' * 60}")
     return texts[int(kind * len(texts))]

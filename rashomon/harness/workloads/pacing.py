@@ -1,19 +1,20 @@
-"""When a client may start its next operation, and which process it is in the history. No I/O, no clock.
+"""Decides when a client may start its next operation, and which process number it has in the history. This module does
+no I/O.
 
-**Processes.** The first of C clients is process 0, then 1, ... If an operation has an unknown outcome, its process ends,
-and the client goes on as process + C. So `process % C` is the client (`client_of`), and `process // C` how many processes
-it was before (`generation`). With three clients::
+**Process numbers.** With C clients, the clients start as processes 0 to C - 1. After an operation with an unknown
+outcome, the process ends and its client continues as process + C. So `process % C` identifies the client (`client_of`),
+and `process // C` counts the client's earlier processes (`generation`). With three clients::
 
     client 0    process 0 ---------- 3 ------------------
     client 1    process 1 -------------------------------
     client 2    process 2 ---- 5 ------- 8 --------------
 
-**Times.** `Pace` gives every client one turn in each interval of C / rate seconds. The turns of the clients are spread
-evenly, with some jitter, so that clients neither act at the same moment nor in bursts. A client that is still busy misses
-its turn: if it caught up, every outage would be followed by a flood.
+**Rate limit.** `Pace` gives each client one turn to start an operation every C / rate seconds. The clients' turns are
+spread evenly, with some jitter. A client that is still busy skips its turn, because catching up would cause a flood of
+requests after every outage.
 
-**Bursts.** At some times two of three clients take the turns of the next three seconds within half a second. If a leader is
-cut off just then, it has many requests that it can't finish::
+**Bursts.** At configured times, two of every three clients take their turns of the next three seconds within half a
+second. A leader that is partitioned at that time then has many requests that it cannot complete::
 
     client 0    | | | | | | | | | | | |
     client 1    | | | |||||       | | |
@@ -29,11 +30,11 @@ from typing import NamedTuple
 from rashomon.faults.randomness import random_share_for
 
 _JITTER = 0.25
-"""The largest deviation of a turn from its place, as a share of the interval."""
+"""The maximum random shift of a client's turn, as a fraction of the interval between its turns."""
 
 _BURST_SECONDS = 0.5
 BURST_PERIOD_SECONDS = 3.0
-"""The turns of so many seconds are taken in a burst."""
+"""A burst compresses the operations of this many seconds into `_BURST_SECONDS`."""
 
 
 def client_of(process: int, clients: int) -> int:
@@ -41,28 +42,30 @@ def client_of(process: int, clients: int) -> int:
 
 
 def generation(process: int, clients: int) -> int:
-    """Return how many processes the client was before this one."""
+    """Return how many process numbers the client has had before `process`."""
     return process // clients
 
 
 def next_process(process: int, clients: int) -> int:
-    """Return the process that the client is after this one."""
+    """Return the process number under which a client continues after `process` has ended."""
     return process + clients
 
 
 def first_unused_process(processes: int, clients: int) -> int:
-    """Return the first process of a new set of clients, if all numbers below `processes` may be in use."""
+    """Return the first process number for a new set of clients, given that all numbers below `processes` may be in use."""
     return -(-processes // clients) * clients
 
 
 class Turn(NamedTuple):
     number: int
     seconds: float
-    """The time of the turn, since the clients began."""
+    """The time at which the client may start the operation, in seconds since the clients started."""
 
 
 class Pace:
-    """The times at which clients may start operations. `rate_per_second` is that of all clients together; 0: no limit."""
+    """Schedules the times ("turns") at which clients may start operations. `rate_per_second` is the total of all
+    clients, or 0 for no limit.
+    """
 
     def __init__(self, seed: int, clients: int, rate_per_second: float, bursts_at: Sequence[float] = ()) -> None:
         self._seed = seed
@@ -80,7 +83,9 @@ class Pace:
         return Turn(number, seconds)
 
     def burst(self, client: int, now: float) -> float | None:
-        """Return when the burst began in whose period the client is at that time, or None."""
+        """Return the start time of the burst period that the client is in at time `now`, or None if it is not in a
+        burst period.
+        """
         if not self._bursts_at or client % 3 == 0:
             return None
         place = bisect_right(self._bursts_at, now)
@@ -88,13 +93,15 @@ class Pace:
         return began if now < began + BURST_PERIOD_SECONDS else None
 
     def next_turn(self, client: int, last: int, now: float) -> Turn:
-        """Return the first turn after number `last` (-1: none yet) that isn't over at `now`."""
+        """Return the client's first turn after turn number `last` that is not earlier than `now`. Pass -1 for `last` at
+        the start.
+        """
         if not self._interval:
             return Turn(last + 1, now)
         evenly = now
         if (began := self.burst(client, now)) is not None:
             evenly = began + min(1.0, (now - began) / _BURST_SECONDS) * BURST_PERIOD_SECONDS
-        # All earlier turns are over, whatever their jitter.
+        # All turns before this number are in the past, even with the maximum jitter.
         number = max(last + 1, int(evenly / self._interval - client / self._clients - _JITTER))
         while (turn := self.turn(client, number)).seconds < now:
             number += 1

@@ -1,11 +1,4 @@
-"""The workload `queue`: processes enqueue values, each once, and dequeue them.
-
-There are more dequeues than enqueues, so that queues stay short and are often empty. In the end every queue is dequeued
-until it should be empty: an acknowledged value that never came out is lost.
-
-It can find lost, repeated and reordered values, and values from nowhere. A dequeue of unknown outcome may have taken a
-value; the checkers allow for that. Keys and values are chosen as `rashomon.harness.workloads.keyed` says.
-"""
+"""The `queue` workload. `rashomon.harness.workloads.keyed` describes how keys and values are chosen."""
 
 from __future__ import annotations
 
@@ -30,6 +23,15 @@ class QueueOptions(KeyedOptions):
 
 
 class Queue(KeyedWorkload):
+    """Clients enqueue unique values into FIFO queues and dequeue them.
+
+    By default, dequeues outnumber enqueues, so queues stay short and are often empty. At the end of the run, more
+    dequeues drain the queues. An acknowledged value that never came out of an emptied queue is lost.
+
+    This workload finds lost, duplicated and reordered values, and values that were never enqueued. The checkers allow
+    for the fact that a dequeue with an unknown outcome may have removed a value.
+    """
+
     name = "queue"
     summary = "Values go into first-in-first-out queues, each once, and come out again."
     key_prefix = "q"

@@ -1,24 +1,21 @@
-"""The workload `register`: reads, writes and compare-and-sets on many keys, with few processes each.
+"""The `register` workload. `rashomon.harness.workloads.keyed` describes how keys, values and final reads are chosen.
 
-**Compare-and-set.** The plan has the key and the new value. The old value is the one that the process saw last in that key;
-if it hasn't seen any, it writes the new value instead. After a `cas` that was refused it forgets the value. Now and
-then the old value is replaced by a look-alike, such as `5.0` for `5` (equal) or `0` for `false` (another value); with the
-option `near_values` also by one more, say.
+**Compare-and-set.** The plan fixes the key and the new value. The expected value is the value that the process last saw
+for that key. If the process has not seen a value, it sends a plain write instead. After a rejected `cas`, it forgets
+the value. Occasionally the expected value is replaced by a look-alike, such as `5.0` for `5` (equal) or `0` for `false`
+(not equal). With the option `near_values`, it may also be slightly different, for example off by one.
 
-**Compare-and-sets that must fail.** The share `failing_cas` of them expects 999,999, which no client writes. A system that
-carries one out has ignored the expected value. Some systems do that only if the key is missing, and a key is missing only until
-its first write. So the share is five times as large on a resting key in which the process has not seen a value.
+**Compare-and-sets that must fail.** The fraction `failing_cas` of compare-and-sets expects 999,999, which no client
+writes. A system that applies such an operation has ignored the expected value. Some systems do that only for missing
+keys, so the fraction is five times as large on a resting key for which the process has not seen a value.
 
-**Readers.** With the option `readers` some clients only read, for the whole run. If a replica is cut off, it can't write any
-more, but still gets their reads, while all other clients wait for writes that are not answered. In each group one client
-always writes.
+**Readers.** With the option `readers`, some clients only read. They keep reading from a partitioned replica while other
+clients are blocked on writes that get no response. At least one client in each group writes.
 
-**Shared keys.** Many systems answer reads from a replica's own copy, which is old for a moment or while the replica is cut off.
-Such reads are much faster than writes, so the readers would soon be alone with a later key. With the option `shared_keys` a
-group never leaves its busy key. Without `readers`, every other client then only reads: neighbours ask different replicas.
-
-It can find all that a linearizable register forbids: lost writes, stale reads, values from nowhere, two compare-and-sets
-from one value. Keys, values and final reads are chosen as `rashomon.harness.workloads.keyed` says.
+**Shared keys.** Many systems serve reads from a replica's local copy, which can be stale. Such reads are much faster
+than writes, so readers would soon move on to keys that no client writes yet. With the option `shared_keys`, a group
+never leaves its busy key. Unless `readers` is set, every second client then only reads. Neighboring clients use
+different replicas.
 """
 
 from __future__ import annotations
@@ -36,7 +33,9 @@ from rashomon.harness.workloads.workload import Memory, WorkloadTraits
 from rashomon.node.machine import Operation
 
 NEVER_WRITTEN = 999_999
-"""The expected value of a compare-and-set that must fail: a plain number, so that every system can store and compare it."""
+"""The expected value of a compare-and-set that must fail. It is a plain integer, so that every system can store and
+compare it.
+"""
 _MISSING_KEY_FACTOR = 5
 
 
@@ -62,7 +61,9 @@ class RegisterOptions(KeyedOptions):
 
     @model_serializer(mode="wrap")
     def _leave_out_unused(self, serialize: SerializerFunctionWrapHandler) -> dict[str, Any]:
-        """Leave out `readers: 0`, too, where `shared_keys` decides who reads."""
+        """Also omit `readers: 0` from the stored options if `shared_keys` is set, because `shared_keys` then decides
+        which clients read.
+        """
         options = super()._leave_out_unused(serialize)
         if self.shared_keys and not self.readers:
             del options["readers"]
@@ -76,6 +77,16 @@ class RegisterOptions(KeyedOptions):
 
 
 class Register(KeyedWorkload):
+    """Clients read, write and compare-and-set (CAS) registers in a key-value store. This is the default workload.
+
+    There are many keys, and only a few clients share each key. Every written value is unique, which makes the history
+    fast to check. A compare-and-set normally expects the value that its client last saw. After all faults are healed,
+    final reads show which writes the system has kept.
+
+    This workload finds violations of linearizability: lost writes, stale reads, values that were never written, and two
+    successful compare-and-sets that expected the same value.
+    """
+
     name = "register"
     summary = "Reads, writes and compare-and-sets of values written once, on many keys with few clients each."
     key_prefix = "k"
@@ -146,7 +157,7 @@ class Register(KeyedWorkload):
 
     def _expects_near_value(self, seen: Any, new: Any) -> bool:
         share = self.options.near_values
-        # Always for an object: few values are objects.
+        # Objects are rare, so every object is used for this test.
         return share > 0 and (isinstance(seen, dict) or random_share_for(self.seed, "is near", str(new)) < share)
 
     def observe(self, operation: Operation, result: Any, memory: Memory) -> None:
@@ -157,7 +168,7 @@ class Register(KeyedWorkload):
             memory[key] = value
         elif result is True:
             memory[key] = value[1]
-        elif value[0] != NEVER_WRITTEN:  # that refusal says nothing about the current value
+        elif value[0] != NEVER_WRITTEN:  # a `cas` that must fail says nothing about the current value
             memory.pop(key, None)
 
     def planned_part(self, operation: Operation) -> Any:

@@ -19,28 +19,32 @@ def is_unreachable(outcome: Outcome) -> bool:
 
 
 class ReplicaActivity:
-    """What the attempts of all clients have shown about each replica. Thread-safe.
+    """Records how each replica has responded to the clients' requests. Thread-safe.
 
-    A healthy replica need not serve clients: it may name the leader, or reject them because it is a standby. The errors of a
-    standby are recognized because replicas that served nobody returned them before the first fault. They may be errors of
-    connecting, as when a PostgreSQL client asks for a writable session.
+    A healthy replica does not have to serve clients. It may redirect them to the leader, or reject them because it is a
+    standby. An error counts as a normal standby error if a replica that had served no operation returned it before the
+    first fault. That can include connection errors, for example when a PostgreSQL client requests a writable session.
     """
 
     def __init__(self, has_standbys: bool = False) -> None:
-        """`has_standbys` says whether the system has a leader. If not, no error is the response of a healthy replica."""
+        """Create an empty record. `has_standbys` says whether the system has a leader. Without a leader, no error
+        counts as a standby error.
+        """
         self._has_standbys = has_standbys
         self._lock = threading.Lock()
         self._served: set[str] = set()
         self._early_errors: dict[str, dict[str, int]] = {}
-        """For each replica, how it rejected operations before the first fault, and when it first did so."""
+        """For each replica, the errors that it returned before the first fault, each with the time of its first
+        occurrence.
+        """
         self._standby_errors: frozenset[str] | None = None
-        """None until the first fault."""
+        """The errors that healthy standbys return. None until the first fault begins."""
         self._healed_at: int | None = None
         self._asked_after_healing: set[str] = set()
         self._working_after_healing: set[str] = set()
 
     def record(self, replica: str, outcome: Outcome, called: int) -> None:
-        """Record one attempt of an operation that was called at this time of the history."""
+        """Record the outcome of one attempt. `called` is the invocation time of the operation, on the history's clock."""
         with self._lock:
             if outcome.type == "ok":
                 self._served.add(replica)
@@ -54,7 +58,7 @@ class ReplicaActivity:
                     self._working_after_healing.add(replica)
 
     def faults_began(self, time: int) -> None:
-        """Note that a fault is active at this time of the history. Only the first call counts."""
+        """Record that a fault is active at `time`, on the history's clock. Only the first call has an effect."""
         with self._lock:
             if self._standby_errors is None:
                 self._standby_errors = frozenset(
@@ -65,7 +69,7 @@ class ReplicaActivity:
                 )
 
     def healed(self, time: int) -> None:
-        """Note that all faults are healed at this time of the history."""
+        """Record that all faults were healed at `time`, on the history's clock."""
         self.faults_began(time)
         self._healed_at = time
 
@@ -74,7 +78,9 @@ class ReplicaActivity:
         return replica in self._served
 
     def is_healthy_response(self, outcome: Outcome) -> bool:
-        """Return whether a replica that is in order may respond like this for good."""
+        """Return whether an outcome is normal for a healthy replica: a success, a redirect to the leader, or a
+        standby's usual error.
+        """
         return outcome.type == "ok" or outcome.leader is not None or self._is_standby_error(outcome)
 
     def was_asked_after_healing(self, replica: str) -> bool:
@@ -89,5 +95,7 @@ class ReplicaActivity:
 
 
 def _kind_of_error(outcome: Outcome) -> str:
-    """Return the error without the numbers in it, such as those of replicas, addresses and terms."""
+    """Return the outcome's error message with every number replaced by 0, to ignore differences in replicas, addresses
+    and terms.
+    """
     return re.sub(r"\d+", "0", outcome.error or "")

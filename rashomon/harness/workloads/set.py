@@ -1,11 +1,4 @@
-"""The workload `set`: elements are added, each once, removed, and looked for.
-
-A process removes and looks for elements that it added itself, or saw in its last read of the key; if it knows none, it
-reads. Now and then it names a look-alike instead, such as `0` for `false`, or with the option `near_values` one more. Keys and
-elements are chosen as `rashomon.harness.workloads.keyed` says.
-
-It can find elements that were acknowledged and are gone, that come late, or that are back after they were removed.
-"""
+"""The `set` workload. `rashomon.harness.workloads.keyed` describes how keys and elements are chosen."""
 
 from __future__ import annotations
 
@@ -20,7 +13,7 @@ from rashomon.harness.workloads.workload import Memory, WorkloadTraits
 from rashomon.node.machine import Operation
 
 _REMEMBERED = 20
-"""How many elements of a key a process remembers: the last ones that it saw."""
+"""A client remembers only this many of the latest elements that it has seen in a set."""
 
 
 class SetOptions(KeyedOptions):
@@ -34,6 +27,16 @@ class SetOptions(KeyedOptions):
 
 
 class Set(KeyedWorkload):
+    """Clients add unique elements to sets, remove them, look them up, and read whole sets.
+
+    A client removes and looks up elements that it added itself or saw in its last read of the set. If it knows no
+    element, it reads the set instead. Occasionally it uses a look-alike of the element, such as `0` for `false`. With
+    the option `near_values`, it also uses elements that are off by one.
+
+    This workload finds acknowledged elements that are lost, elements that appear late, and removed elements that
+    reappear.
+    """
+
     name = "set"
     summary = "Elements are added to sets, each once, removed, and looked for."
     key_prefix = "s"
@@ -53,7 +56,7 @@ class Set(KeyedWorkload):
         f = choose_by_weight(rng, weights)
         value: Any = self.value(process, number) if f == "add" else None
         if f in ("remove", "contains"):
-            value = rng.randrange(_REMEMBERED)  # the place among the remembered ones
+            value = rng.randrange(_REMEMBERED)  # an index into the remembered elements, which `bind` resolves
         return {"f": f, "key": self.key(process, number), "value": value}
 
     def bind(self, planned: Operation, memory: Mapping[str, Any]) -> Operation:

@@ -1,22 +1,25 @@
-"""The workloads `list-append` and `rw-register`: transactions of a few reads and writes on shared keys.
+"""The `list-append` and `rw-register` workloads, which send short transactions on shared keys.
 
     [["r", "x0_3", null], ["append", "x4_0", 30000171], ["r", "x4_0", null]]        list-append
     [["r", "x0_3", null], ["w", "x0_3", 30000171]]                                  rw-register
 
-**Keys.** `keys` of them are in use at the same time. The first one gets most operations, the second half as many, the third a
-third, and so on (Zipf's law, with the exponent `skew`). So some transactions wait for one another, and others overlap without
-noticing. When a key has got `writes_per_key` writes a new one takes its place, `x0_4` that of `x0_3`: lists stay short.
+**Keys.** There are `keys` slots, and each slot has one active key, named `x<slot>_<epoch>`. Slots are chosen from a
+Zipf distribution with the exponent `skew`: by default, the second slot is used half as often as the first, and the
+third a third as often. Some transactions therefore conflict, while others run concurrently on different keys. After
+about `writes_per_key` writes, a key is replaced (`x0_3` by `x0_4`), which keeps lists short.
 
-**Resting keys.** The next write to a register hides that the previous one was lost. So half of the writing transactions of
-`rw-register` also write a new key, such as `x10_30000171`, which only the final reads look at.
+**Resting keys.** Overwriting a register hides the loss of its previous value. By default, half of the writing
+transactions of `rw-register` therefore also write a fresh key, such as `x10_30000171`, which only the final reads read
+again.
 
-**Who is how far.** Which key is in use follows from the number of the transaction. Clients that were held up would soon be
-alone with old keys, so they learn from the values that they read how far the others are.
+**Catching up.** The active key of a slot depends on the client's transaction number. A client that was delayed would be
+left alone on old keys. Clients therefore infer from the values that they read how far the other clients are, and skip
+ahead.
 
-**Values.** Every value is written once in a run: 30000171 is written by transaction 17 of process 3, and 30000172 is what it
-writes next to the same key.
+**Values.** No value is written twice to a key. Transaction 17 of process 3 writes 30000171 in its first write to a key,
+and 30000172 in its second write to the same key.
 
-**Reads.** Transactions that only read are sent to all replicas in turn, also if the others go to the leader.
+**Reads.** Read-only transactions go to all replicas in turn, even if other transactions go to the leader.
 """
 
 from __future__ import annotations
@@ -43,12 +46,12 @@ Step = list[Any]
 _VALUES_PER_PROCESS = 10_000_000
 _VALUES_PER_TRANSACTION = 10
 _SEEN = "number"
-"""In the memory of a process: the highest number of a transaction whose value it has read."""
+"""The key under which a process's memory stores the highest transaction number that the process has seen in a read value."""
 _MOST_READ = 20
-"""How many keys a transaction chooses that only reads. It reads each once."""
+"""The maximum number of keys that a read-only transaction reads."""
 _EARLIER_KEYS_FACTOR = 100
 _KEYS_AT_ONCE = 5
-"""How many keys a transaction reads when all faults are healed."""
+"""The number of keys that each final read transaction reads."""
 
 TRANSACTION_OPTION_VALUES: Mapping[str, Sequence[Any]] = {
     "keys": (2, 5, 5, 10),
@@ -56,7 +59,7 @@ TRANSACTION_OPTION_VALUES: Mapping[str, Sequence[Any]] = {
     "read_only": (0.3, 0.3, 0.6),
     "writes_per_key": (20, 50, 200),
 }
-"""Option values to explore."""
+"""The option values that `rashomon explore` chooses from for transaction workloads."""
 
 
 class TransactionOptions(WorkloadOptions):
@@ -87,7 +90,9 @@ class TransactionOptions(WorkloadOptions):
 
 
 class TransactionWorkload(Workload):
-    """Chooses kinds of transactions, keys and values. Subclasses choose the steps."""
+    """Base class that chooses the keys and values of transactions, and whether each is read-only. Subclasses choose the
+    steps.
+    """
 
     machine = "transactions"
     model = "transactions"
@@ -97,7 +102,9 @@ class TransactionWorkload(Workload):
 
     @abstractmethod
     def steps(self, rng: Random, is_read_only: bool) -> list[tuple[str, int]]:
-        """Return function and key of each step. Keys are numbered from 0, those that are used most first."""
+        """Return the function and the key slot of each step of a transaction. Slots are numbered from 0, with the
+        busiest slot first.
+        """
 
     def plan(self, process: int, number: int) -> Operation:
         rng = shared_rng_for(self.seed, process, number)
@@ -111,11 +118,13 @@ class TransactionWorkload(Workload):
         return {"f": TRANSACTION, "key": "", "value": steps}
 
     def value(self, unique: int, before: Sequence[Step]) -> Any:
-        """Return what a step writes, from a number that no other write to this key has, and the steps before it."""
+        """Return the value that a step writes. `unique` is unique among the writes to the key, and `before` holds the
+        earlier steps.
+        """
         return unique
 
     def bind(self, planned: Operation, memory: Mapping[str, Any]) -> Operation:
-        """Take later keys if others have left those that were planned."""
+        """Replace the planned keys with newer keys if other clients have already moved on."""
         if _SEEN not in memory:
             return planned
 
@@ -146,7 +155,10 @@ class TransactionWorkload(Workload):
     def further_final_operations(
         self, keys: Sequence[str], replicas: Sequence[str], history: Callable[[], Sequence[Event]]
     ) -> list[FinalOperation]:
-        """Read the earlier keys too. Of too many, read those with an append that reads have lacked, and an even sample."""
+        """Return final reads for the older keys.
+
+        If there are too many older keys, prefer keys with an append that reads have missed, and sample the rest evenly.
+        """
         count = self.options.final_keys * _EARLIER_KEYS_FACTOR
         earlier = keys[: max(0, len(keys) - self.options.final_keys)] if count else []
         if len(earlier) > count:
@@ -157,7 +169,8 @@ class TransactionWorkload(Workload):
         return self._read_on_each_replica(earlier, replicas)
 
     def keys_with_missing_writes(self, history: Sequence[Event], since: int) -> Collection[str]:
-        # Also if another replica has the write: that may be a former leader, which is about to discard it.
+        # A write counts as missing even if another replica has it. That replica may be a former leader that will soon
+        # discard the write.
         return {
             write.key
             for write in find_missing_writes(history)
@@ -172,16 +185,18 @@ class TransactionWorkload(Workload):
         ]
 
     def read_together(self, keys: Sequence[str]) -> Iterable[Sequence[str]]:
-        """Divide keys into those that one transaction reads in the end."""
+        """Split the keys into batches. Each final read transaction reads one batch."""
         return [keys[first : first + _KEYS_AT_ONCE] for first in range(0, len(keys), _KEYS_AT_ONCE)]
 
     def epoch(self, slot: int, number: int) -> int:
-        """Return how many keys have had this place before the one that is in use at transaction `number` of the clients."""
+        """Return how many times the key in `slot` has been replaced by the time that the clients reach transaction
+        `number`.
+        """
         return int(number * self._writes[slot] / self.options.writes_per_key)
 
     @cached_property
     def _writes(self) -> Sequence[float]:
-        """By place, about how many writes it gets while each client sends one transaction."""
+        """For each key slot, the expected number of writes while every client sends one transaction."""
         samples = 1000
         writes = _count_writes(type(self), self.options.model_dump_json(), samples)
         return [writes[slot] * self.clients / samples for slot in range(self.options.keys)]
@@ -194,7 +209,9 @@ class TransactionWorkload(Workload):
         return rng.choices(range(self.options.keys), cum_weights=self._weights, k=count)
 
     def look(self, rng: Random) -> list[tuple[str, int]]:
-        """Return the steps of a transaction that only reads: many keys, so that it sees who had committed before whom."""
+        """Return the steps of a read-only transaction. It reads many keys, so that its result reveals the commit order
+        of other transactions.
+        """
         if self.options.keys <= _MOST_READ and rng.random() < self.options.read_all:
             return [("r", slot) for slot in range(self.options.keys)]
         keys = self.choose_keys(rng, rng.randint(2, _MOST_READ))
@@ -205,9 +222,9 @@ class TransactionWorkload(Workload):
         return int(slot), int(epoch)
 
 
-@lru_cache(maxsize=64)  # it takes longer than judging a short run
+@lru_cache(maxsize=64)  # sampling takes longer than checking a short run
 def _count_writes(kind: type[TransactionWorkload], options: str, transactions: int) -> Counter[int]:
-    """Return by place how many writes it gets in so many transactions with these options."""
+    """Generate sample transactions with the given options (as JSON), and count the writes to each key slot."""
     rng, workload = Random(0), kind(kind.Options.model_validate_json(options), 1, 0)
     writes: Counter[int] = Counter()
     for _ in range(transactions):
@@ -217,6 +234,12 @@ def _count_writes(kind: type[TransactionWorkload], options: str, transactions: i
 
 
 class ListAppend(TransactionWorkload):
+    """Transactions read lists and append unique values to them, as in Elle's list-append test.
+
+    Each read returns a whole list, which reveals the order of all earlier appends to that key. The `isolation` checker
+    uses this order to find dependency cycles and other anomalies that the isolation level forbids.
+    """
+
     name = "list-append"
     summary = "Transactions that read lists and append values to them: the reads show the order of all writes."
     checkers = ("isolation", "availability", "faults")
@@ -233,6 +256,13 @@ class ListAppend(TransactionWorkload):
 
 
 class RwRegister(TransactionWorkload):
+    """Transactions read registers and write unique values to them, as in Elle's rw-register test.
+
+    A register holds only its latest value, so reads reveal less about the order of writes than in `list-append`. By
+    default, a transaction therefore reads each key before writing it. The `isolation` checker looks for anomalies that
+    the isolation level forbids.
+    """
+
     name = "rw-register"
     summary = "Transactions that read and write registers."
     checkers = ("isolation", "availability", "faults")

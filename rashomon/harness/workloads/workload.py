@@ -1,17 +1,20 @@
-"""THE CONTRACT of a workload: what the clients do, and which checkers judge it.
+"""The workload interface. A workload generates the clients' operations and names the checkers for the resulting
+history.
 
-For each operation of a process the client calls, in this order::
+For each operation of a process, the client calls these methods in order::
 
-    planned = workload.plan(process, number)          # depends on the seed, the process and the number only
-    operation = workload.bind(planned, memory)        # adds what the process has learned in this run
+    planned = workload.plan(process, number)          # depends only on the seed, the process and the number
+    operation = workload.bind(planned, memory)        # fills in values that the process has seen in this run
     ...                                               # the client sends the operation
     workload.observe(operation, result, memory)       # only if the outcome was ok
 
-`memory` is a dict that starts empty with each process and belongs to the workload: what a process has seen. `planned_part`
-removes what `bind` added, so that two runs of one seed can be compared. `final_operations` are sent when all faults are
-healed: they read what the cluster has kept. Those of `keys_with_missing_writes` are repeated.
+`memory` is a dict in which the workload stores what a process has seen. It is empty when the process starts.
+`planned_part` strips the parts that `bind` added, so that two runs with the same seed can be compared.
 
-One workload object serves all threads: it has no other state.
+After all faults are healed, `final_operations` read the data that the cluster has kept. The final reads are repeated
+for the keys that `keys_with_missing_writes` returns.
+
+All threads share one workload object, so a workload must keep mutable state only in `memory`.
 """
 
 from __future__ import annotations
@@ -34,26 +37,34 @@ Memory = dict[str, Any]
 
 
 class WorkloadOptions(BaseModel):
-    """The base class of options. Every field has a default and a description."""
+    """The base class for the options of a `Workload`. It is a pydantic model, and every field should have a default and
+    a description.
+    """
 
     model_config = ConfigDict(extra="forbid", frozen=True)
 
 
 @dataclass(frozen=True, kw_only=True)
 class WorkloadTraits:
-    """How to explore a workload. Assign it to the class attribute `traits`; subclasses do not inherit it."""
+    """Declares how `rashomon explore` randomizes a workload's options.
+
+    Assign an instance to the workload's class attribute `traits`. Subclasses do not inherit it.
+    """
 
     option_values: Mapping[str, Sequence[Any]] = field(default_factory=dict)
-    """The values that an exploration chooses from for each option that the campaign does not set. A value that is listed
-    twice is chosen twice as often."""
+    """Maps option names to the values that `rashomon explore` chooses from, unless the campaign sets the option. A
+    value that is listed twice is chosen twice as often.
+    """
     more_option_values: Mapping[str, Sequence[Any]] = field(default_factory=dict)
-    """The same with a separate random source, so that an entry here does not change what a seed gets of `option_values`."""
+    """Like `option_values`, but chosen with a separate random stream. Adding an option here does not change the choices
+    that existing seeds make from `option_values`.
+    """
 
 
 class FinalOperation(NamedTuple):
     operation: Operation
     replica: str
-    """The replica that is asked first."""
+    """The replica that receives the first attempt of the operation."""
 
 
 def keys_of(operation: Operation) -> list[str]:
@@ -62,60 +73,103 @@ def keys_of(operation: Operation) -> list[str]:
 
 
 class Workload(ABC):
+    """Generates the operations that clients send, and names the checkers that verify the history.
+
+    Subclass `Workload`, set `name`, `summary`, `machine`, `model` and `checkers`, and implement `plan`. A campaign
+    refers to the class as `module:Class` under `workloads`.
+
+    ```python
+    class TakeTickets(Workload):
+        name = "take-tickets"
+        summary = "Clients take tickets."
+        machine = "tickets:TicketMachine"
+        model = "tickets:Tickets"
+        checkers = ("linearizable",)
+
+        def plan(self, process, number):
+            return {"f": "take", "key": "", "value": None}
+    ```
+
+    For each operation, a client calls `plan` and `bind`, sends the operation, and calls `observe` if it succeeded. All
+    client threads share one instance, so keep mutable state only in the `memory` dict that is passed to `bind` and
+    `observe`. Each client process has its own `memory`, which starts empty.
+    """
+
     name: ClassVar[str]
-    """Its name in campaigns."""
+    """The name of the workload in campaigns and reports."""
     summary: ClassVar[str]
-    """One sentence for `rashomon list workloads`."""
+    """One sentence that describes the workload in `rashomon list workloads`."""
     machine: ClassVar[str]
-    """The state machine that it needs. Empty: transactions that only systems can have that are described in a file."""
+    """The state machine that built-in replicas run for this workload, as a name or `module:Class`. An empty string
+    means a transactional workload that only external systems can run.
+    """
     model: ClassVar[str]
-    """The model that its histories are checked against by `linearizable`; empty if there is none."""
+    """The model against which the `linearizable` checker verifies the history, or an empty string if there is no model."""
     checkers: ClassVar[tuple[str, ...]]
-    """The checkers of its histories, unless the campaign names others."""
+    """The checkers that verify the history, unless the campaign sets `checks.checkers`."""
     Options: ClassVar[type[WorkloadOptions]] = WorkloadOptions
+    """The pydantic model of the options that a campaign can set. The values are available as `self.options`."""
     traits: ClassVar[WorkloadTraits] = WorkloadTraits()
     """The option values that `rashomon explore` randomizes. Subclasses do not inherit traits."""
 
     def __init__(self, options: WorkloadOptions, clients: int, seed: int) -> None:
-        """`clients` is how many work at the same time."""
+        """Create the workload for one run. `clients` is the number of concurrent clients, and `seed` is the run's
+        random seed.
+        """
         self.options = options
         self.clients = clients
         self.seed = seed
 
     @abstractmethod
     def plan(self, process: int, number: int) -> Operation:
-        """Return operation `number` (0, 1, ...) of the process. A pure function of the seed and the arguments."""
+        """Return operation `number` (0, 1, ...) of a client process. The result must depend only on the seed and the
+        arguments.
+        """
 
     def bind(self, planned: Operation, memory: Mapping[str, Any]) -> Operation:
-        """Return the operation to send."""
+        """Return the operation to send, after adapting the planned operation to the results stored in `memory`.
+
+        For example, a compare-and-set can expect the value that the process last read. The default returns `planned`
+        unchanged.
+        """
         return planned
 
     def observe(self, operation: Operation, result: Any, memory: Memory) -> None:  # noqa: B027 (most have no memory)
-        """Remember what the process learns from an operation with the outcome ok."""
+        """Store in `memory` anything that the process needs to remember from the result of a successful operation."""
 
     @classmethod
     def has_transactions(cls) -> bool:
-        """Return whether its operations are transactions."""
+        """Return whether the workload's operations are transactions."""
         return cls.machine in ("", Transactions.name)
 
     def planned_part(self, operation: Operation) -> Any:
-        """Return what depends on the plan only: it is equal for all operations that `bind` can make of one plan."""
+        """Return the part of an operation that `plan` determines and `bind` never changes. It is used to compare runs
+        with the same seed.
+        """
         return operation
 
     def asks_any_replica(self, operation: Operation) -> bool:
-        """Return whether the operation may be sent to any replica, also if clients follow the leader."""
+        """Return whether the operation may be sent to any replica, even if clients normally use the leader."""
         return False
 
     def final_operations(self, keys: Sequence[str], replicas: Sequence[str]) -> list[FinalOperation]:
-        """Return the operations to send when all faults are healed. `keys` are those that were used, the latest last."""
+        """Return the final reads, which are sent after all faults are healed and show which data the cluster has kept.
+
+        `keys` lists the keys that the clients used, from least to most recently used. The default is no final reads.
+        """
         return []
 
     def further_final_operations(
         self, keys: Sequence[str], replicas: Sequence[str], history: Callable[[], Sequence[Event]]
     ) -> list[FinalOperation]:
-        """Return more final operations, for keys that `final_operations` leaves out. `history` returns the events so far."""
+        """Return additional final reads for keys that `final_operations` omits. `history` is a function that returns
+        the events so far.
+        """
         return []
 
     def keys_with_missing_writes(self, history: Sequence[Event], since: int) -> Collection[str]:
-        """Return the keys whose final reads miss an acknowledged write. The latest round of reads began at position `since`."""
+        """Return the keys whose final reads do not show an acknowledged write. These keys are read again.
+
+        `since` is the index in `history` at which the latest round of final reads began.
+        """
         return keys_with_gone_operations(history, MODELS[self.model]()) if self.model in MODELS.paths else ()

@@ -1,9 +1,4 @@
-"""The workload `write-once`: processes race to write registers that keep their first value for ever.
-
-The first write of a key wins, all later ones are refused, and every read from then on returns the value: this is consensus,
-seen from outside. Two processes that both won, or reads that return different values, are violations. Keys and values are
-chosen as `rashomon.harness.workloads.keyed` says.
-"""
+"""The `write-once` workload. `rashomon.harness.workloads.keyed` describes how keys and values are chosen."""
 
 from __future__ import annotations
 
@@ -23,6 +18,12 @@ class WriteOnceOptions(KeyedOptions):
 
 
 class WriteOnce(KeyedWorkload):
+    """Clients race to write registers that keep their first value forever. This tests consensus as clients see it.
+
+    The first write to a key wins. All later writes must be rejected, and all later reads must return the winning value.
+    Two successful writes to one key are a violation, and so are two reads that return different written values.
+    """
+
     name = "write-once"
     summary = "Processes race to write registers that take one value for ever, and read them."
     key_prefix = "o"
