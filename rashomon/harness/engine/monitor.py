@@ -108,15 +108,15 @@ def leaders_at_once(samples: Iterable[Sample]) -> list[str]:
     least two replicas have reported a role. Leaders that report a term are ignored, because the term shows which leader
     is current.
     """
-    leads: dict[str, bool] = {}
+    is_leader_by_replica: dict[str, bool] = {}
     together: Counter[tuple[str, ...]] = Counter()
     for sample in samples:
         replica = sample["replica"]
-        leads.pop(replica, None)
+        is_leader_by_replica.pop(replica, None)
         if sample["role"] is not None:
-            leads[replica] = sample["leader"] == replica and sample["term"] is None
-        if len(leads) > 1:
-            together[tuple(sorted(name for name, is_leader in leads.items() if is_leader))] += 1
+            is_leader_by_replica[replica] = sample["leader"] == replica and sample["term"] is None
+        if len(is_leader_by_replica) > 1:
+            together[tuple(sorted(name for name, is_leader in is_leader_by_replica.items() if is_leader))] += 1
     several = {names: count for names, count in together.items() if len(names) > 1}
     return list(max(several, key=lambda names: len(names))) if 2 * sum(several.values()) > together.total() else []
 
@@ -146,8 +146,8 @@ def monitor_replicas(
         if write is not None or leaders is not None:
             try:
                 began = history.now()
-                found = in_parallel(partial(_samples, cluster, history, sampled_at), cluster.replicas)
-                samples = [sample for samples in found for sample in samples]
+                samples_by_replica = in_parallel(partial(_samples, cluster, history, sampled_at), cluster.replicas)
+                samples = [sample for samples in samples_by_replica for sample in samples]
                 if members is not None:
                     members = latest_members(samples, cluster.leader_role) or members
                     for sample in samples:
@@ -213,14 +213,14 @@ class LinkPings:
     because a correct system might also be too heavy for this machine.
     """
 
-    def __init__(self, cluster: RunCluster, now: Callable[[], float], patience_seconds: float) -> None:
+    def __init__(self, cluster: RunCluster, now: Callable[[], float], client_timeout_seconds: float) -> None:
         """Prepare the pings. `now` returns the time on the clock that `Wait` uses."""
         # In a cluster with proxies, `ping` needs the replica to respond. Such clusters provide `ping_without_replica`
         # instead.
         self._ping: Callable[[Link, float], Ping] = getattr(cluster, "ping_without_replica", cluster.ping)
         self._links = [Link(CLIENT, replica) for replica in cluster.replicas]
         self._now = now
-        self._patience_seconds = patience_seconds
+        self._patience_seconds = client_timeout_seconds
         self._due = now()
         """The time at which the current or next ping is due to start."""
         self._slowest_seconds = 0.0

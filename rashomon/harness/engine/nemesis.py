@@ -100,10 +100,10 @@ class Nemesis:
                 problems.append(fault_problem(choice.fault, choice.options, self._context))
         if not self._spec.streams:  # a scenario
             problems += [fault_problem(planned.fault, planned.options, self._context) for planned in self.plan]
-        most = max_concurrent(self.plan)
-        if most > self._max_active:
+        peak = max_concurrent(self.plan)
+        if peak > self._max_active:
             problems.append(
-                f"the faults {self._spec.name!r} would be {most} at the same time, more than {self._max_active}: "
+                f"the faults {self._spec.name!r} would be {peak} at the same time, more than {self._max_active}: "
                 "raise `every_seconds` or shorten `for_seconds`"
             )
         return list(dict.fromkeys(problem for problem in problems if problem))
@@ -215,16 +215,16 @@ class Nemesis:
             with self._lock:
                 self._running -= 1
 
-    def _wait_for(self, what: str, planned: PlannedInjection, moment: float) -> Task[bool]:
+    def _wait_for(self, event: str, planned: PlannedInjection, at_seconds: float) -> Task[bool]:
         """Wait until the injection is due to be injected or healed. Returns True if the nemesis was stopped instead."""
         if self._order is not None:
-            return (yield from self._order.wait_for(what, planned.number))
-        return bool((yield Wait(max(0.0, moment - self._now()))))
+            return (yield from self._order.wait_for(event, planned.number))
+        return bool((yield Wait(max(0.0, at_seconds - self._now()))))
 
-    def _record_step(self, what: str, planned: PlannedInjection) -> None:
+    def _record_step(self, event: str, planned: PlannedInjection) -> None:
         """Record that the injection has begun or ended, if the run follows a scenario's order of events."""
         if self._order is not None:
-            self._order.record(what, planned.number)
+            self._order.record(event, planned.number)
 
     def _inject(
         self, planned: PlannedInjection, fault: Fault, until: float, cause: Cause | None
@@ -239,7 +239,7 @@ class Nemesis:
         try:
             injection = fault.inject(context, planned.number, random.Random(planned.seed))
         except Exception as error:
-            self._record("fail", "inject", planned, error=_sentence(error))
+            self._record("fail", "inject", planned, error=_error_message(error))
             return None
         if cause is not None:
             trigger["after_ms"] = math.ceil((self._history.now() - cause.before_ns) / 1e6)
@@ -283,15 +283,15 @@ class Nemesis:
         try:
             fault.heal(self._faults, injection or Injection(planned.fault, planned.number, (), "failed"))
         except Exception as error:
-            self._record("fail", "heal", planned, error=_sentence(error))
+            self._record("fail", "heal", planned, error=_error_message(error))
             return
         finally:
             with self._lock:
                 self._descriptions.pop(planned.number, None)
         hit = self._packets_hit()
-        more: dict[str, Any] = {}
+        extra_fields: dict[str, Any] = {}
         if injection is not None and injection.links and hit is not None and hit_before is not None:
-            more["packets"] = _hit_since(hit_before, hit, injection.links)
+            extra_fields["packets"] = _hit_since(hit_before, hit, injection.links)
         if injection is not None and injection.links:  # links are healed at once; a replica may still be restarting
             self._record_step("heal", planned)
         evidence = Evidence(None, "not measured: it was not injected as a whole")
@@ -306,7 +306,7 @@ class Nemesis:
             evidence = yield from self._measure(
                 lambda: fault.verify_healed(self._faults, injection), Sleep(REPEAT_SECONDS), deadline
             )
-        self._record(_type(evidence), "heal", planned, evidence=vars(evidence), applied=applied, **more)
+        self._record(_type(evidence), "heal", planned, evidence=vars(evidence), applied=applied, **extra_fields)
 
     def _go_on(self, steps: Iterator[float], delay: type[Wait] | type[Sleep]) -> Task[str]:
         """Run the steps of a fault that takes time to inject or heal. Returns an error message, or an empty string on
@@ -317,7 +317,7 @@ class Nemesis:
                 if (yield delay(seconds)):
                     break
         except Exception as error:
-            return _sentence(error)
+            return _error_message(error)
         return ""
 
     def _measure(self, measure: Callable[[], Evidence], delay: Wait | Sleep, deadline: float) -> Task[Evidence]:
@@ -328,13 +328,13 @@ class Nemesis:
             try:
                 evidence = measure()
             except Exception as error:
-                return Evidence(None, f"not measured: {_sentence(error)}")
+                return Evidence(None, f"not measured: {_error_message(error)}")
             if evidence.effective is not None or self._now() + delay.seconds > deadline or (yield delay):
                 return evidence
 
-    def _record(self, kind: str, function: str, planned: PlannedInjection, **more: Any) -> None:
+    def _record(self, kind: str, function: str, planned: PlannedInjection, **extra_fields: Any) -> None:
         event = {"type": kind, "process": NEMESIS, "f": function, "fault": planned.fault, "number": planned.number}
-        self._history.append({**event, **more})
+        self._history.append({**event, **extra_fields})
 
     def _describe(self, planned: PlannedInjection, text: str) -> None:
         with self._lock:
@@ -345,19 +345,19 @@ def _hit_since(before: PacketsHit, now: PacketsHit, links: Sequence[Link]) -> Pa
     """Return how many packets on the given links were affected between two readings of the counters. Zero counts are
     omitted.
     """
-    found: PacketsHit = {}
+    hits: PacketsHit = {}
     for link in map(str, links):
         old = before.get(link, {})
-        counts = {what: count - old.get(what, 0) for what, count in now.get(link, {}).items()}
-        if counts := {what: count for what, count in counts.items() if count}:
-            found[link] = counts
-    return found
+        counts = {effect: count - old.get(effect, 0) for effect, count in now.get(link, {}).items()}
+        if counts := {effect: count for effect, count in counts.items() if count}:
+            hits[link] = counts
+    return hits
 
 
 def _type(evidence: Evidence) -> str:
     return "ok" if evidence.effective else "info"
 
 
-def _sentence(error: Exception) -> str:
+def _error_message(error: Exception) -> str:
     """Return a message for an exception. Anything other than a cluster or network error is a bug, so its type is included."""
     return str(error) if isinstance(error, NetworkError | ClusterError) else f"{type(error).__name__}: {error}"

@@ -52,7 +52,7 @@ class StepOrder:
         """
         self._steps = list(steps)
         self._places: dict[tuple[str, int], int] = {
-            (step.event, step.number): place for place, step in enumerate(self._steps)
+            (step.event, step.number): index for index, step in enumerate(self._steps)
         }
         self._now = now
         self._leaders = leaders
@@ -66,7 +66,7 @@ class StepOrder:
         self._polled_at = self._waiting_since = _LONG_AGO
         self._known_leaders: frozenset[str] = frozenset()
         """The replicas that were leaders at the latest `lead` event."""
-        self._first_leader_checks = _places_to_check_first_leader(self._steps)
+        self._first_leader_checks = _indexes_to_check_first_leader(self._steps)
 
     def wait_for(self, what: str, number: int) -> Task[bool]:
         """Wait until it is the event's turn. Returns True if the task was stopped instead."""
@@ -79,24 +79,24 @@ class StepOrder:
         """Return the minimum time until it is the event's turn. An event that did not occur in the simulation waits for
         all other events.
         """
-        place = self._places.get((what, number), len(self._steps))
+        index = self._places.get((what, number), len(self._steps))
         self._poll_leaders()
         with self._lock:
-            while 0 < place < len(self._steps) and self._steps[place - 1].at_seconds == self._steps[place].at_seconds:
-                place -= 1  # events of the same instant don't wait for each other
-            if None in self._happened_at[:place]:
+            while 0 < index < len(self._steps) and self._steps[index - 1].at_seconds == self._steps[index].at_seconds:
+                index -= 1  # events of the same instant don't wait for each other
+            if None in self._happened_at[:index]:
                 return _POLL_SECONDS
-            left = max(0.0, self._last_time_before(place) + self._gap_before(place) - self._now())
-        if left == 0 and place in self._first_leader_checks:
-            self._check_first_leader(place)
+            left = max(0.0, self._last_time_before(index) + self._gap_before(index) - self._now())
+        if left == 0 and index in self._first_leader_checks:
+            self._check_first_leader(index)
         return left
 
     def record(self, what: str, number: int) -> None:
         """Record that an event has happened or will never happen. Only the first call for each event has an effect."""
-        place = self._places.get((what, number))
+        index = self._places.get((what, number))
         with self._lock:
-            if place is not None and self._happened_at[place] is None:
-                self._happened_at[place] = self._now()
+            if index is not None and self._happened_at[index] is None:
+                self._happened_at[index] = self._now()
 
     def is_complete(self) -> bool:
         self._poll_leaders()
@@ -113,16 +113,18 @@ class StepOrder:
         target = options.get("target")
         return {**options, "target": self.replica_of(target)} if isinstance(target, str) else dict(options)
 
-    def _last_time_before(self, place: int) -> float:
+    def _last_time_before(self, index: int) -> float:
         """Return the time of the latest event among the steps before `index`."""
-        return max((moment for moment in self._happened_at[:place] if moment is not None), default=self._began)
+        return max(
+            (happened_at for happened_at in self._happened_at[:index] if happened_at is not None), default=self._began
+        )
 
-    def _gap_before(self, place: int) -> float:
+    def _gap_before(self, index: int) -> float:
         """Return the simulated time between the step at `index` and the previous step."""
-        if place == len(self._steps):
+        if index == len(self._steps):
             return 0.0
-        earlier = self._steps[place - 1].at_seconds if place else 0.0
-        return self._steps[place].at_seconds - earlier
+        earlier = self._steps[index - 1].at_seconds if index else 0.0
+        return self._steps[index].at_seconds - earlier
 
     def _poll_leaders(self) -> None:
         """If the next event is an election, poll the replicas to see whether it has happened."""
@@ -145,15 +147,15 @@ class StepOrder:
         finally:
             self._polling.release()
 
-    def _check_first_leader(self, place: int) -> None:
+    def _check_first_leader(self, index: int) -> None:
         """Swap replica names if the first leader has been replaced. Concurrent events wait until this check is done."""
         with self._polling:
-            if place in self._first_leader_checks:
+            if index in self._first_leader_checks:
                 leaders = frozenset(self._leaders())
                 with self._lock:
                     if self._match_leader(self._steps[0].replica, leaders):
                         self._known_leaders = leaders
-                self._first_leader_checks.remove(place)
+                self._first_leader_checks.remove(index)
 
     def _match_leader(self, name: str, leaders: frozenset[str]) -> bool:
         """Return whether the scenario's replica `name` is a leader. If a different replica was newly elected, swap the
@@ -170,14 +172,14 @@ class StepOrder:
         return True
 
 
-def _places_to_check_first_leader(steps: Sequence[ScenarioStep]) -> set[int]:
+def _indexes_to_check_first_leader(steps: Sequence[ScenarioStep]) -> set[int]:
     """Return the indexes of the first event and the first fault after the initial election, if they precede the next
     election.
     """
     if not steps or steps[0].event != "lead":
         return set()
-    under_first_leader = list(takewhile(lambda place: steps[place].event != "lead", range(1, len(steps))))
-    faults = [place for place in under_first_leader if steps[place].event == "inject"]
+    under_first_leader = list(takewhile(lambda index: steps[index].event != "lead", range(1, len(steps))))
+    faults = [index for index in under_first_leader if steps[index].event == "inject"]
     return {*under_first_leader[:1], *faults[:1]}
 
 

@@ -207,24 +207,24 @@ class Phases:
         show_phase(self._progress, "recovering")
         healed_at, limit_seconds = self._history.now(), self._spec.recovery_seconds
         # The simulator checks liveness itself, in `after_healing`.
-        judged_already = self._spec.cluster_kind.has_virtual_time
-        patience_seconds = self._spec.clients.timeout_seconds
-        pings, tasks = LinkPings(self._cluster, self._runtime.now, patience_seconds), self._runtime.tasks()
-        if not judged_already:
+        liveness_checked = self._spec.cluster_kind.has_virtual_time
+        client_timeout_seconds = self._spec.clients.timeout_seconds
+        pings, tasks = LinkPings(self._cluster, self._runtime.now, client_timeout_seconds), self._runtime.tasks()
+        if not liveness_checked:
             tasks.start("pings", pings.run())
         try:
             recovered_at = self.wait_for_recovery(healed_at, limit_seconds)
         finally:
             tasks.stop()
-            tasks.join(patience_seconds + 10.0)
+            tasks.join(client_timeout_seconds + 10.0)
         if recovered_at is not None:
             self.seconds["recovery"] = seconds = round((recovered_at - healed_at) / 1e9, 3)
-            if not judged_already:
+            if not liveness_checked:
                 text = f"an operation succeeded {seconds:.3f} s after everything was healed"
                 self._history.append(observation(PROGRESS, text, self._cluster.replicas))
         elif self._must_end():
             pass  # the run ended early, so it is unknown whether the cluster would have recovered
-        elif judged_already:
+        elif liveness_checked:
             self._history.note(f"no recovery: {self._stall_sentence}")
         else:
             self._stall = healed_at, pings
@@ -294,14 +294,14 @@ class Phases:
         self._history.note(FINAL_READS)
         if self._spec.patient_final_reads:
             show = partial(show_phase, self._progress)
-            unanswered = PatientFinalReads(
+            failed = PatientFinalReads(
                 self._spec, self._workload, self._cluster, self._history, self.clients, self._tick, show
             ).run()
             self._record_silent_replicas()
         else:
-            unanswered = self.clients.read_finally(self._spec.recovery_seconds)
-        if unanswered:
-            self._history.note(f"{unanswered} of the last operations did not succeed")
+            failed = self.clients.read_finally(self._spec.recovery_seconds)
+        if failed:
+            self._history.note(f"{failed} of the last operations did not succeed")
 
     def _record_silent_replicas(self) -> None:
         silent = [replica for replica in self.clients.present_replicas if self._is_silent(replica)]

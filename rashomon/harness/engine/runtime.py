@@ -173,18 +173,18 @@ def drive(task: Task[Returned], connect: Callable[[], Connections], stopped: thr
     requests.
     """
     connections: Connections | None = None
-    answer: object = None
+    result: object = None
     try:
         while True:
-            request = task.send(answer)
+            request = task.send(result)
             if isinstance(request, Send):
                 connections = connections or connect()
-                answer = connections.send(request.replica, request.operation, RequestId(request.client, request.number))
+                result = connections.send(request.replica, request.operation, RequestId(request.client, request.number))
             elif isinstance(request, Wait):
-                answer = stopped.wait(request.seconds) if request.seconds > 0 else stopped.is_set()
+                result = stopped.wait(request.seconds) if request.seconds > 0 else stopped.is_set()
             else:
                 time.sleep(request.seconds)
-                answer = False
+                result = False
     except StopIteration as end:
         value: Returned = end.value
         return value

@@ -65,7 +65,7 @@ class ScenarioClient(ClientProcess):
     def run(self) -> Task[None]:
         began = self.context.now()
         retired: set[int] = set()
-        for place, (number, scripted) in enumerate(self._operations):
+        for index, (number, scripted) in enumerate(self._operations):
             if scripted.process in retired and self._order is not None:
                 self._record(number)
                 continue
@@ -81,45 +81,45 @@ class ScenarioClient(ClientProcess):
             operation: Operation = {"f": scripted.f, "key": scripted.key, "value": scripted.value}
             if self._order is not None:
                 self._order.record("invoke", number)
-            outcome = yield from self._stop_at(began + self._end_seconds(place), self.perform(operation))
+            outcome = yield from self._stop_at(began + self._end_seconds(index), self.perform(operation))
             self._record(number)
             if outcome is None:
                 return
             if outcome.type == "info":
                 retired.add(scripted.process)
 
-    def _end_seconds(self, place: int) -> float:
+    def _end_seconds(self, index: int) -> float:
         """Return the time at which to stop retrying the operation at `index`.
 
         That is the time of the client's next operation if it belongs to a new process, and infinity otherwise.
         """
-        if self._order is not None or place + 1 == len(self._operations):
+        if self._order is not None or index + 1 == len(self._operations):
             return math.inf
-        following = self._operations[place + 1][1]
-        return math.inf if following.process == self._operations[place][1].process else following.at_seconds
+        following = self._operations[index + 1][1]
+        return math.inf if following.process == self._operations[index][1].process else following.at_seconds
 
-    def _stop_at(self, moment: float, task: Task[Outcome | None]) -> Task[Outcome | None]:
+    def _stop_at(self, deadline: float, task: Task[Outcome | None]) -> Task[Outcome | None]:
         """Run a task, but cut short any wait that would last beyond `deadline`, and then tell the task to stop."""
-        answer: Any = None
+        result: Any = None
         while True:
             try:
-                request = task.send(answer)
+                request = task.send(result)
             except StopIteration as end:
                 return end.value  # type: ignore[no-any-return]
-            seconds_left = max(0.0, moment - self.context.now())
+            seconds_left = max(0.0, deadline - self.context.now())
             if isinstance(request, Wait) and request.seconds > seconds_left:
                 yield Wait(seconds_left)
-                answer = True
+                result = True
             else:
-                answer = yield request
+                result = yield request
 
-    def _wait_for(self, number: int, moment: float) -> Task[bool]:
+    def _wait_for(self, number: int, at_seconds: float) -> Task[bool]:
         """Wait until the operation is due. Returns True if the client was stopped instead."""
         if self._order is not None:
             return (yield from self._order.wait_for("invoke", number))
         # `delay_seconds` consumes a random number. Call it exactly as `WorkloadClient` does, so that both use the same
         # sequence.
-        wait_seconds = max(0.0, moment - self.context.now(), self.selector.delay_seconds())
+        wait_seconds = max(0.0, at_seconds - self.context.now(), self.selector.delay_seconds())
         return bool((yield Wait(wait_seconds)))
 
     def _record(self, number: int) -> None:

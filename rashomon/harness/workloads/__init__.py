@@ -33,6 +33,6 @@ def make_workload(spec: RunSpec) -> Workload:
 
     A spec lists every option, unless it was stored before the option existed. Such a run keeps its old behavior.
     """
-    kind: type[Workload] = WORKLOADS[spec.workload.name]
-    options = {**getattr(kind.Options, "values_in_older_runs", {}), **spec.workload.options}
-    return kind(kind.Options.model_validate(options), spec.clients.concurrency, spec.seed)
+    workload_class: type[Workload] = WORKLOADS[spec.workload.name]
+    options = {**getattr(workload_class.Options, "values_in_older_runs", {}), **spec.workload.options}
+    return workload_class(workload_class.Options.model_validate(options), spec.clients.concurrency, spec.seed)

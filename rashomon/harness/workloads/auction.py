@@ -53,11 +53,11 @@ class Auction(KeyedWorkload):
         f = choose_by_weight(rng, _WEIGHTS)
         person, auction = self.text(f"p{process}", process), f"a{rng.randrange(self.options.auctions)}"
         key = self.key(process, number)
-        least = 1 if self.odd_kind("large bids", key) is None else LARGE
+        min_bid = 1 if self.odd_kind("large bids", key) is None else LARGE
         values: dict[str, Any] = {
             "register": person,
             "look": auction,
-            "bid": [person, auction, least + rng.randrange(self.options.highest_bid)],
+            "bid": [person, auction, min_bid + rng.randrange(self.options.highest_bid)],
         }
         return {"f": f, "key": key, "value": values.get(f, [person, auction])}
 

@@ -45,9 +45,9 @@ from rashomon.harness.workloads.workload import FinalOperation, Workload, Worklo
 from rashomon.node.machine import Operation
 
 _VALUES_PER_PROCESS = 1_000_000
-_ROUND = 10  # operations per client in a round; a group visits one resting key per round
-_VISIT = 2  # operations per client in one visit to a resting key
-_RETURNS = 0.25  # fraction of visits that return to a resting key of an earlier round
+_OPERATIONS_PER_ROUND = 10  # operations per client in a round; a group visits one resting key per round
+_OPERATIONS_PER_VISIT = 2  # operations per client in one visit to a resting key
+_REVISIT_FRACTION = 0.25  # fraction of visits that return to a resting key of an earlier round
 
 BUSY_KEYS = {"processes_per_key": (3, 3, 10, 10), "operations_per_key": (20, 300, 1000)}
 """Option values for `rashomon explore`. The large values let a key's log, set or queue grow beyond 128 or 256 elements."""
@@ -111,19 +111,21 @@ class KeyedWorkload(Workload):
         # Each pass reads all keys, through a different replica than the previous pass. Reads of one key are thus far
         # apart in time.
         return [
-            FinalOperation(self.final_operation(key), replicas[(place + round) % len(replicas)])
+            FinalOperation(self.final_operation(key), replicas[(index + round) % len(replicas)])
             for round in range(self.options.final_reads_per_key)
-            for place, key in enumerate(self._final_keys(keys))
+            for index, key in enumerate(self._final_keys(keys))
         ]
 
     def key(self, process: int, number: int) -> str:
         """Return the key of operation `number` of the process."""
         client = client_of(process, self.clients)
         group = self.group(client)
-        round, place = divmod(number, _ROUND)
-        if place // _VISIT == int(random_share_for(self.seed, "visit", group, round) * (_ROUND // _VISIT)):
+        round, position = divmod(number, _OPERATIONS_PER_ROUND)
+        if position // _OPERATIONS_PER_VISIT == int(
+            random_share_for(self.seed, "visit", group, round) * (_OPERATIONS_PER_ROUND // _OPERATIONS_PER_VISIT)
+        ):
             returns = random_share_for(self.seed, "return", group, round)
-            visited = int(returns / _RETURNS * round) if returns < _RETURNS else round
+            visited = int(returns / _REVISIT_FRACTION * round) if returns < _REVISIT_FRACTION else round
             return f"{self.key_prefix}{group}.r{visited}"
         return f"{self.key_prefix}{group}.{self.epoch(process, number)}"
 
@@ -163,11 +165,11 @@ class KeyedWorkload(Workload):
             return _choose(near_values(near), self.seed, process, number)
         if not self.options.odd_values:
             return unique
-        group, round, place = self.group(client_of(process, self.clients)), *divmod(number, _ROUND)
+        group, round, position = self.group(client_of(process, self.clients)), *divmod(number, _OPERATIONS_PER_ROUND)
         members = self.members(group)
         # In each round, exactly one operation of the group writes the next empty value.
-        turn = int(random_share_for(self.seed, "empty value", group, round) * _ROUND * len(members))
-        if turn == place * len(members) + client_of(process, self.clients) - members.start:
+        turn = int(random_share_for(self.seed, "empty value", group, round) * _OPERATIONS_PER_ROUND * len(members))
+        if turn == position * len(members) + client_of(process, self.clients) - members.start:
             first = int(random_share_for(self.seed, "first empty value", group) * len(EMPTY_VALUES))
             value = EMPTY_VALUES[(first + round) % len(EMPTY_VALUES)]
             return unique if value is None and not self.takes_null else value
@@ -185,7 +187,7 @@ class KeyedWorkload(Workload):
         if not share or random_share_for(self.seed, "is near", process, number) >= share:
             return None
         first = self.members(self.group(client_of(process, self.clients))).start
-        return self.number(first, number // _ROUND * _ROUND)
+        return self.number(first, number // _OPERATIONS_PER_ROUND * _OPERATIONS_PER_ROUND)
 
     def text(self, text: str, *purpose: int) -> str:
         """Return `text`, or occasionally an edge-case string that contains it. The same `purpose` always gives the same
@@ -207,11 +209,11 @@ class KeyedWorkload(Workload):
         return shared_rng_for(self.seed, process, number)
 
     def _final_keys(self, keys: Sequence[str]) -> list[str]:
-        most = self.options.final_keys
-        if len(keys) <= most:
+        limit = self.options.final_keys
+        if len(keys) <= limit:
             return list(keys)
-        latest = most - most // 2
-        return [*rng_for(self.seed, "final reads").sample(keys[:-latest], most // 2), *keys[-latest:]]
+        latest = limit - limit // 2
+        return [*rng_for(self.seed, "final reads").sample(keys[:-latest], limit // 2), *keys[-latest:]]
 
 
 def _choose(values: Sequence[Any], seed: int, process: int, number: int) -> Any:
@@ -220,9 +222,9 @@ def _choose(values: Sequence[Any], seed: int, process: int, number: int) -> Any:
 
 def choose_by_weight(rng: random.Random, weights: Mapping[str, float]) -> str:
     """Return a random key of `weights`, with probability proportional to its weight."""
-    place = rng.random() * sum(weights.values())
+    remaining = rng.random() * sum(weights.values())
     for f, weight in weights.items():
-        place -= weight
-        if place < 0:
+        remaining -= weight
+        if remaining < 0:
             return f
     return max(weights, key=lambda f: weights[f])

@@ -11,7 +11,7 @@ from rashomon.harness.workloads.keyed import BUSY_KEYS, NEAR_VALUES, KeyedOption
 from rashomon.harness.workloads.workload import Memory, WorkloadTraits
 from rashomon.node.machine import Operation
 
-_REMEMBERED = 10
+_MAX_REMEMBERED = 10
 """A client remembers only this many of the latest unread messages that it has seen in a mailbox."""
 
 
@@ -51,7 +51,7 @@ class Mailbox(KeyedWorkload):
         message = self.text(f"m{self.number(process, number)}", process, number)
         if (near := self.near_number(process, number)) is not None:
             message = rng.choice((f"m{near}", f"m{near}", f"M{near}", f"m{near} ", f"m{near}0"))
-        values: dict[str, Any] = {"send": message, "mark": rng.randrange(_REMEMBERED)}
+        values: dict[str, Any] = {"send": message, "mark": rng.randrange(_MAX_REMEMBERED)}
         return {"f": f, "key": self.key(process, number), "value": values.get(f)}
 
     def bind(self, planned: Operation, memory: Mapping[str, Any]) -> Operation:
@@ -65,7 +65,7 @@ class Mailbox(KeyedWorkload):
     def observe(self, operation: Operation, result: Any, memory: Memory) -> None:
         if operation["f"] == "list":
             unread = [message for message, marked in result if not marked]
-            memory[operation["key"]] = unread[-_REMEMBERED:]
+            memory[operation["key"]] = unread[-_MAX_REMEMBERED:]
 
     def planned_part(self, operation: Operation) -> Any:
         return (operation["key"], operation["value"] if operation["f"] == "send" else None)

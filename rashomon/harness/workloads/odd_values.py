@@ -48,15 +48,15 @@ def look_alike(value: Any) -> Any:
     if isinstance(value, int):
         return False if value == 0 else float(value) if abs(value) < LARGE else value
     pairs: tuple[tuple[Any, Any], ...] = ((None, ""), ("", None), ([], {}), ({}, []))
-    return next((other for one, other in pairs if value == one), value)
+    return next((other for original, other in pairs if value == original), value)
 
 
 def near_values(number: int) -> tuple[Any, ...]:
     """Return candidates for similar values: `number`, its two neighbors, and nearly identical objects that contain
     `number`.
     """
-    thing = {"value": number, "null": None}
-    return number, number, number + 1, number - 1, thing, thing, {"value2": number, "null": None}, {"value": number}
+    record = {"value": number, "null": None}
+    return number, number, number + 1, number - 1, record, record, {"value2": number, "null": None}, {"value": number}
 
 
 def near_value(value: Any, kind: float) -> Any:
@@ -67,8 +67,8 @@ def near_value(value: Any, kind: float) -> Any:
     if isinstance(value, int | float) and not isinstance(value, bool):
         return value + 1 if kind < 0.5 else value - 1
     if isinstance(value, dict) and value:
-        place, is_renamed = divmod(int(2 * kind * len(value)), 2)
-        changed = list(value)[place]
+        index, is_renamed = divmod(int(2 * kind * len(value)), 2)
+        changed = list(value)[index]
         if is_renamed:
             return {f"{name}2" if name == changed else name: part for name, part in value.items()}
         return {name: part for name, part in value.items() if name != changed}

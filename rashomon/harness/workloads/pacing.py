@@ -76,8 +76,8 @@ class Pace:
     def turn(self, client: int, number: int) -> Turn:
         """Return turn `number` (0, 1, ...) of a client."""
         jitter = _JITTER * (2.0 * random_share_for(self._seed, "pace", client, number) - 1.0)
-        place = number + client / self._clients + jitter
-        seconds = max(0.0, place * self._interval)
+        intervals = number + client / self._clients + jitter
+        seconds = max(0.0, intervals * self._interval)
         if (began := self.burst(client, seconds)) is not None:
             seconds = began + (seconds - began) * _BURST_SECONDS / BURST_PERIOD_SECONDS
         return Turn(number, seconds)
@@ -88,8 +88,8 @@ class Pace:
         """
         if not self._bursts_at or client % 3 == 0:
             return None
-        place = bisect_right(self._bursts_at, now)
-        began = self._bursts_at[place - 1] if place else -BURST_PERIOD_SECONDS
+        index = bisect_right(self._bursts_at, now)
+        began = self._bursts_at[index - 1] if index else -BURST_PERIOD_SECONDS
         return began if now < began + BURST_PERIOD_SECONDS else None
 
     def next_turn(self, client: int, last: int, now: float) -> Turn:

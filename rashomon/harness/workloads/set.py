@@ -12,7 +12,7 @@ from rashomon.harness.workloads.odd_values import look_alike, near_value
 from rashomon.harness.workloads.workload import Memory, WorkloadTraits
 from rashomon.node.machine import Operation
 
-_REMEMBERED = 20
+_MAX_REMEMBERED = 20
 """A client remembers only this many of the latest elements that it has seen in a set."""
 
 
@@ -56,7 +56,7 @@ class Set(KeyedWorkload):
         f = choose_by_weight(rng, weights)
         value: Any = self.value(process, number) if f == "add" else None
         if f in ("remove", "contains"):
-            value = rng.randrange(_REMEMBERED)  # an index into the remembered elements, which `bind` resolves
+            value = rng.randrange(_MAX_REMEMBERED)  # an index into the remembered elements, which `bind` resolves
         return {"f": f, "key": self.key(process, number), "value": value}
 
     def bind(self, planned: Operation, memory: Mapping[str, Any]) -> Operation:
@@ -67,7 +67,7 @@ class Set(KeyedWorkload):
             return {"f": "read", "key": planned["key"], "value": None}
         element = known[planned["value"] % len(known)]
         if self.options.near_values and planned["value"] % 4 == 0:
-            element = near_value(element, planned["value"] / _REMEMBERED)
+            element = near_value(element, planned["value"] / _MAX_REMEMBERED)
         if type(element) is not int and planned["value"] % 2:
             element = look_alike(element)
         return {**planned, "value": element}
@@ -75,9 +75,9 @@ class Set(KeyedWorkload):
     def observe(self, operation: Operation, result: Any, memory: Memory) -> None:
         key = operation["key"]
         if operation["f"] == "add":
-            memory[key] = [*memory.get(key, []), operation["value"]][-_REMEMBERED:]
+            memory[key] = [*memory.get(key, []), operation["value"]][-_MAX_REMEMBERED:]
         elif operation["f"] == "read":
-            memory[key] = list(result)[-_REMEMBERED:]
+            memory[key] = list(result)[-_MAX_REMEMBERED:]
 
     def planned_part(self, operation: Operation) -> Any:
         return (operation["key"], operation["value"] if operation["f"] == "add" else None)

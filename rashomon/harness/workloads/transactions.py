@@ -45,12 +45,12 @@ Step = list[Any]
 
 _VALUES_PER_PROCESS = 10_000_000
 _VALUES_PER_TRANSACTION = 10
-_SEEN = "number"
+_HIGHEST_SEEN = "number"
 """The key under which a process's memory stores the highest transaction number that the process has seen in a read value."""
-_MOST_READ = 20
+_MAX_READ_KEYS = 20
 """The maximum number of keys that a read-only transaction reads."""
 _EARLIER_KEYS_FACTOR = 100
-_KEYS_AT_ONCE = 5
+_KEYS_PER_FINAL_READ = 5
 """The number of keys that each final read transaction reads."""
 
 TRANSACTION_OPTION_VALUES: Mapping[str, Sequence[Any]] = {
@@ -73,7 +73,7 @@ class TransactionOptions(WorkloadOptions):
         default=0.5,
         ge=0,
         le=1,
-        description=f"the share of these that read all keys which are in use, if there are {_MOST_READ} at most",
+        description=f"the share of these that read all keys which are in use, if there are {_MAX_READ_KEYS} at most",
     )
     read_replicas: bool = Field(
         default=True, description="whether these are sent to all replicas in turn, and not only to the leader"
@@ -125,14 +125,14 @@ class TransactionWorkload(Workload):
 
     def bind(self, planned: Operation, memory: Mapping[str, Any]) -> Operation:
         """Replace the planned keys with newer keys if other clients have already moved on."""
-        if _SEEN not in memory:
+        if _HIGHEST_SEEN not in memory:
             return planned
 
         def latest(key: str) -> str:
             slot, epoch = self._parse(key)
             if slot == self.options.keys:  # a resting key
                 return key
-            return f"{self.key_prefix}{slot}_{max(epoch, self.epoch(slot, memory[_SEEN]))}"
+            return f"{self.key_prefix}{slot}_{max(epoch, self.epoch(slot, memory[_HIGHEST_SEEN]))}"
 
         return {**planned, "value": [[f, latest(key), value] for f, key, value in planned["value"]]}
 
@@ -141,7 +141,7 @@ class TransactionWorkload(Workload):
             newest = value[-1] if isinstance(value, list) and value else value
             if f == "r" and type(newest) is int:
                 number = abs(newest) % _VALUES_PER_PROCESS // _VALUES_PER_TRANSACTION
-                memory[_SEEN] = max(number, memory.get(_SEEN, 0))
+                memory[_HIGHEST_SEEN] = max(number, memory.get(_HIGHEST_SEEN, 0))
 
     def planned_part(self, operation: Operation) -> Any:
         return [(f, self._parse(key)[0], value) for f, key, value in operation["value"]]
@@ -186,7 +186,7 @@ class TransactionWorkload(Workload):
 
     def read_together(self, keys: Sequence[str]) -> Iterable[Sequence[str]]:
         """Split the keys into batches. Each final read transaction reads one batch."""
-        return [keys[first : first + _KEYS_AT_ONCE] for first in range(0, len(keys), _KEYS_AT_ONCE)]
+        return [keys[first : first + _KEYS_PER_FINAL_READ] for first in range(0, len(keys), _KEYS_PER_FINAL_READ)]
 
     def epoch(self, slot: int, number: int) -> int:
         """Return how many times the key in `slot` has been replaced by the time that the clients reach transaction
@@ -203,7 +203,7 @@ class TransactionWorkload(Workload):
 
     @cached_property
     def _weights(self) -> Sequence[float]:
-        return list(itertools.accumulate((place + 1) ** -self.options.skew for place in range(self.options.keys)))
+        return list(itertools.accumulate((slot + 1) ** -self.options.skew for slot in range(self.options.keys)))
 
     def choose_keys(self, rng: Random, count: int) -> list[int]:
         return rng.choices(range(self.options.keys), cum_weights=self._weights, k=count)
@@ -212,9 +212,9 @@ class TransactionWorkload(Workload):
         """Return the steps of a read-only transaction. It reads many keys, so that its result reveals the commit order
         of other transactions.
         """
-        if self.options.keys <= _MOST_READ and rng.random() < self.options.read_all:
+        if self.options.keys <= _MAX_READ_KEYS and rng.random() < self.options.read_all:
             return [("r", slot) for slot in range(self.options.keys)]
-        keys = self.choose_keys(rng, rng.randint(2, _MOST_READ))
+        keys = self.choose_keys(rng, rng.randint(2, _MAX_READ_KEYS))
         return [("r", slot) for slot in dict.fromkeys(keys)]
 
     def _parse(self, key: str) -> tuple[int, int]:
@@ -223,9 +223,9 @@ class TransactionWorkload(Workload):
 
 
 @lru_cache(maxsize=64)  # sampling takes longer than checking a short run
-def _count_writes(kind: type[TransactionWorkload], options: str, transactions: int) -> Counter[int]:
+def _count_writes(workload_class: type[TransactionWorkload], options: str, transactions: int) -> Counter[int]:
     """Generate sample transactions with the given options (as JSON), and count the writes to each key slot."""
-    rng, workload = Random(0), kind(kind.Options.model_validate_json(options), 1, 0)
+    rng, workload = Random(0), workload_class(workload_class.Options.model_validate_json(options), 1, 0)
     writes: Counter[int] = Counter()
     for _ in range(transactions):
         steps = workload.steps(rng, rng.random() < workload.options.read_only)
