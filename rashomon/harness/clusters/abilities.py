@@ -1,4 +1,4 @@
-"""What this machine can have. Nothing is imported before it is asked for: simulated runs work on Windows, too."""
+"""Checks which cluster features this machine supports. Imports are deferred, so that simulated runs also work on Windows."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from rashomon.harness.systems.system import System
 
 
 def has_networks(kind: str, system: System) -> bool:
-    """Return whether each replica gets a network of its own, in which faults hit single packets."""
+    """Return whether each replica gets its own network namespace, in which faults can affect individual packets."""
     if system.network_namespaces != "optional":
         return system.network_namespaces == "required"
     if not CLUSTER_KINDS[kind].runs_on_this_machine:
@@ -20,6 +20,6 @@ def has_networks(kind: str, system: System) -> bool:
 
 
 def check_packages(kind: str) -> None:
-    """Raise `ClusterError` if a Python package is not installed that clusters of this kind need."""
+    """Raise `ClusterError` if a Python package that this kind of cluster needs is not installed."""
     if CLUSTER_KINDS[kind].needs_docker:
         import rashomon.harness.clusters.hosts.docker.engine  # noqa: F401

@@ -1,7 +1,7 @@
-"""All processes of one cluster on this machine, and the folder for its files.
+"""Manages the local processes of one cluster, and the directory that holds the cluster's files.
 
-They are on record (`rashomon.harness.clusters.records`). So if the harness is killed, a process of its own ends all others
-(`rashomon.harness.clusters.guard`), and the next command removes their files.
+Every process is listed in a cluster record (`rashomon.harness.clusters.records`). If the harness is killed, a guard
+process (`rashomon.harness.clusters.guard`) stops these processes, and the next command removes their files.
 """
 
 from __future__ import annotations
@@ -30,19 +30,22 @@ from rashomon.harness.systems.shipped_replicas import python_path
 from rashomon.harness.systems.system import ProgramEnded, System
 
 HOST = "127.0.0.1"
-"""Where processes listen that have no network of their own."""
+"""The address on which processes listen if they have no network namespace."""
 READY_SECONDS = 20.0
-"""How long a process that was started may take to answer."""
+"""The time limit for a newly started process to respond."""
 _STOP_SECONDS = 5.0
 _LOG_BYTES = 65_536
-"""Of the end of a log: Java and Go print the error first, and then the stack of each thread."""
+"""The number of bytes to read from the end of a log. It is large because Java and Go print the stacks of all threads
+after an error.
+"""
 
 
 class Children:
-    """Processes by name: `n1`, `proxy`. Each has a log of that name.
+    """The child processes of one cluster, by name (such as `n1` or `proxy`). Each process writes to a log file with its
+    name.
 
-    Those that run under `programs/inside.py` are `supervised`: they are paused and ended with all that they have started. If
-    the cluster is detached, its processes can outlive the harness.
+    A "supervised" process runs under `programs/inside.py`, which pauses and stops it together with all its descendants.
+    The processes of a detached cluster can outlive the harness.
     """
 
     def __init__(self, system: System, replicas: int, detached: bool = False) -> None:
@@ -58,9 +61,11 @@ class Children:
         self._leases: list[PortLease] = []
         self._spawning = threading.Lock()
         self._closed = True
-        """A fault that is healed late, in another thread, must not start a replica again when the cluster has ended."""
+        """Whether the cluster is shut down. This stops a fault that heals late, in another thread, from restarting a
+        replica.
+        """
 
-    # Life
+    # Life cycle
 
     def open(self) -> None:
         _bypass_web_proxy()
@@ -70,9 +75,11 @@ class Children:
         self._closed = False
 
     def _make_folder(self) -> None:
-        """Make the folder of the record: in memory if the replicas store little, and there is room.
+        """Create the cluster's data directory. It is placed in memory if the replicas store little data and there is
+        enough space.
 
-        Syncs take no time there. A kill loses as much as on a disk, and so does a loss of power (`rashomon.node.synced`).
+        Syncs are instant in memory. A kill or a simulated power loss (`rashomon.node.synced`) loses the same data as on
+        a disk.
         """
         data, memory = self.record.data, self.record.memory
         if self._most_stored_bytes is not None:
@@ -84,9 +91,10 @@ class Children:
         data.mkdir(parents=True, exist_ok=True)
 
     def close(self, before_removal: Callable[[], None] | None = None) -> None:
-        """Kill every process, and remove the files. Processes that have ended already are no error.
+        """Kill every process and remove the cluster's files. Processes that have already exited are ignored.
 
-        `before_removal` is called when the processes are gone. If it raises, the record stays for the next command.
+        `before_removal` is called after the processes have exited. If it raises an exception, the cluster record is
+        kept, so that the next command can clean up.
         """
         with self._spawning:
             self._closed = True
@@ -98,7 +106,7 @@ class Children:
         while self._leases:
             self._leases.pop().release()
         if self._record:
-            self._record.stop_children()  # what the replicas themselves have started
+            self._record.stop_children()  # also stops the processes that the replicas have started
             if before_removal:
                 before_removal()
             self._record.remove()
@@ -106,7 +114,7 @@ class Children:
         self._dismiss_guard()
 
     def leave_running(self, facts: Mapping[str, Any]) -> None:
-        """Let all processes run on after this one. `ClusterRecord.stop_children` ends them."""
+        """Let all processes keep running after the harness exits. `ClusterRecord.stop_children` stops them later."""
         record = self.record
         record.owner = None
         record.facts |= facts
@@ -129,11 +137,11 @@ class Children:
 
     @property
     def folder(self) -> Path:
-        """Has the logs, and a folder for each replica."""
+        """The cluster's data directory, which contains the logs and one subdirectory per replica."""
         return self.record.data
 
     def lease_ports(self, names: Sequence[str]) -> dict[str, int]:
-        """Return a port of this machine for each name. No other cluster gets it while this one is up."""
+        """Reserve a local port for each name. No other cluster gets these ports while this cluster is up."""
         lease = PortLease(len(names))
         self._leases.append(lease)
         return dict(zip(names, lease.ports, strict=True))
@@ -150,15 +158,16 @@ class Children:
         is_supervised: bool = False,
         keeps_ports: bool = False,
     ) -> subprocess.Popen[bytes]:
-        """Start a process, which inherits the descriptors `files`.
+        """Start a process that inherits the file descriptors `files`.
 
-        The ports of a cluster that is left running stay its own as long as a process lives that `keeps_ports`.
+        With `keeps_ports`, the process also inherits the port leases of a detached cluster, which then stay reserved
+        for as long as the process runs.
         """
         with self._spawning, self.log_path(name).open("ab") as log:
             if self._closed:
                 raise ClusterError(f"{name} is not started: the cluster is being taken down")
             if name in self._processes:
-                _reap(self._processes[name])  # if it died on its own, its pipe is still open
+                _reap(self._processes[name])  # if the previous process exited unexpectedly, its pipe is still open
             leases = (
                 [file for lease in self._leases for file in lease.files] if keeps_ports and self.is_detached else []
             )
@@ -168,7 +177,8 @@ class Children:
                 stdout=log,
                 stderr=log,
                 env={**os.environ, **environment, **self.record.mark},
-                # Ctrl-C in the terminal is for the harness alone, which then ends its children in good order.
+                # Only the harness should receive Ctrl-C from the terminal. It then stops its children in an orderly
+                # way.
                 start_new_session=True,
                 pass_fds=[*files, *leases],
             )
@@ -176,7 +186,7 @@ class Children:
         return child
 
     def add(self, name: str, child: subprocess.Popen[bytes], is_supervised: bool = False) -> None:
-        """Take over a process, to be ended with the others."""
+        """Register a process that was started elsewhere, so that it is stopped with the cluster."""
         self._processes[name] = child
         if is_supervised:
             self._supervised.add(name)
@@ -192,11 +202,11 @@ class Children:
         return "paused" if is_stopped(child.pid) else "up"
 
     def exit_codes(self) -> list[int | None]:
-        """Return the exit code of each process, None if it still runs."""
+        """Return the exit code of each process, or None for a process that is still running."""
         return [child.poll() for child in self._processes.values()]
 
     def kill(self, name: str) -> None:
-        """Kill a process, also a paused one. Returns when it has ended."""
+        """Kill a process, even if it is paused, and wait for it to exit."""
         if child := self._processes.get(name):
             self._end(name)
             _reap(child)
@@ -208,13 +218,13 @@ class Children:
         self._signal_and_wait(name, signal.SIGCONT, "up")
 
     def _signal_and_wait(self, name: str, number: signal.Signals, wanted: ReplicaState) -> None:
-        # `send_signal`, unlike `os.killpg`, can't hit another process that has got the pid since.
+        # Unlike `os.killpg`, `send_signal` cannot reach an unrelated process that has reused the pid.
         self._processes[name].send_signal(number)
         if not wait_until(lambda: self.state(name) in (wanted, "down"), _STOP_SECONDS, poll_seconds=0.001):
             raise ClusterError(f"{name} is not {wanted} {_STOP_SECONDS:.0f} s after {number.name}", replica=name)
 
     def _end(self, name: str) -> None:
-        """End a process that may be paused, without waiting for it."""
+        """Terminate a process, even if it is paused, without waiting for it to exit."""
         if name in self._supervised:
             self._processes[name].send_signal(signal.SIGTERM)
             self._processes[name].send_signal(signal.SIGCONT)
@@ -222,7 +232,9 @@ class Children:
             self._processes[name].kill()
 
     def wait_for_socket(self, name: str) -> Path:
-        """Return the Unix socket `<name>.sock` when the process listens there. Raises `ProgramEnded` if it has ended before."""
+        """Wait until a process has created its Unix socket `<name>.sock`, and return the path. Raises `ProgramEnded` if
+        it never does.
+        """
         path = self.folder / f"{name}.sock"
         wait_until(lambda: path.exists() or self.state(name) == "down", READY_SECONDS)
         if not path.exists():
@@ -235,7 +247,9 @@ class Children:
         return self.folder / f"{name}.log"
 
     def end_of_log(self, name: str) -> str:
-        """Return the end of a log, without passwords and blank lines around it; empty if there is none."""
+        """Return the end of a process's log, with secrets redacted and surrounding whitespace removed. Empty if there
+        is no log.
+        """
         try:
             with self.log_path(name).open("rb") as log:
                 log.seek(max(0, self.log_path(name).stat().st_size - _LOG_BYTES))
@@ -252,9 +266,10 @@ def _reap(child: subprocess.Popen[bytes]) -> None:
 
 
 def _bypass_web_proxy() -> None:
-    """Let clients, which are threads of this process, and replicas reach this machine directly.
+    """Add 127.0.0.1 to `no_proxy`, so that clients and replicas connect to local addresses directly.
 
-    A web proxy of the user would look for their addresses on its own machine. For everything else it is still used.
+    The user's web proxy would resolve these addresses on its own machine. Connections to other hosts still use the
+    proxy.
     """
     listed = os.environ.get("no_proxy") or os.environ.get("NO_PROXY") or ""
     if any(map(WEB_PROXY.fullmatch, os.environ)) and listed != "*" and HOST not in listed.split(","):

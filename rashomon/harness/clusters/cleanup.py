@@ -1,8 +1,8 @@
 """Cleans up after commands that were killed.
 
-`clean_up`, which every `rashomon` command calls first, looks for records (`records.py`) whose owner is gone. It kills the
-processes that are left, or repairs the containers (or removes them, if the killed command had started them), and removes the
-data.
+Every `rashomon` command first calls `clean_up`, which looks for cluster records (`records.py`) whose owning process has
+died. It kills the leftover processes and removes their data. Containers are removed if the killed command had started
+them, and restored to a healthy state otherwise.
 """
 
 from __future__ import annotations
@@ -21,9 +21,10 @@ LOCK_WAIT_SECONDS = 60.0
 
 
 def clean_up() -> list[str]:
-    """Clean up after every command whose process is gone. Returns a sentence for each thing that was done.
+    """Clean up after every command whose process has died. Returns a message for each action taken.
 
-    What can't be cleaned up now, because the Docker engine isn't running, keeps its record, and its sentence says so.
+    If a cluster cannot be cleaned up now, for example because the Docker engine is not running, its record is kept and
+    the message says so.
     """
     with _cleanup_lock():
         sentences = _remove_unreadable()
@@ -36,7 +37,7 @@ def clean_up() -> list[str]:
 
 
 def remove_cluster(record: ClusterRecord) -> None:
-    """Remove a stopped cluster's containers, files and record. Raises `ClusterError` if the containers stay."""
+    """Remove a stopped cluster's containers, files and record. Raises `ClusterError` if the containers cannot be removed."""
     if project := record.facts.get("compose_project"):
         from rashomon.harness.clusters.hosts.docker.engine import Engine  # which needs the docker SDK
 
@@ -52,7 +53,7 @@ def _clean_up_run(record: ClusterRecord, pid: int) -> str:
 
 
 def _stop_processes(record: ClusterRecord, run: str) -> str:
-    stopped = record.stop_children()  # mostly none: `rashomon.harness.clusters.guard` has done it already
+    stopped = record.stop_children()  # usually none, because the guard process has already stopped them
     try:
         remove_cluster(record)
     except ClusterError as error:
@@ -73,9 +74,10 @@ def _repair_containers(record: ClusterRecord, run: str) -> str:
 
 
 def _clean_up_detached(record: ClusterRecord) -> list[str]:
-    """A detached cluster is left alone, unless none of its processes is left, as after a restart of the machine.
+    """Remove the data of a detached cluster if all its processes have exited, for example after a reboot.
 
-    Even then its files may still be wanted in its folder; or its processes live in a container, and can't be seen here.
+    The data is kept if the cluster belongs to another directory that still exists. Its user may still want the files,
+    or its processes may run in a container and be invisible from here.
     """
     is_of_others = record.folder not in ("", present_folder()) and Path(record.folder).is_dir()
     if not record.traits.runs_on_this_machine or record.is_alive or is_of_others:

@@ -1,26 +1,26 @@
-"""A cluster of real replicas. It has three parts, each with a contract of its own:
+"""A cluster of real replicas. It consists of three parts, each with its own interface:
 
-    host       how does a replica run, die, pause and log?               `hosts/host.py`
-    network    what can be cut, and measured?                            `networks/network.py`
-    system     what is it, who leads, and how do clients speak to it?    `systems/system.py`
+    host       starts, kills and pauses replicas, and keeps their logs       `hosts/host.py`
+    network    impairs and measures links                                    `networks/network.py`
+    system     defines the replica's program, its leader and its client      `systems/system.py`
 
-`kinds.py` says which parts make which kind of cluster. A cluster has all that faults may use (`rashomon.faults.cluster`), and
-can be started, emptied and stopped::
+`kinds.py` combines these parts into the different kinds of cluster. A cluster implements the interface that faults use
+(`rashomon.faults.cluster`), and can be started, reset and stopped::
 
     cluster = make_cluster("local", 5, system)
-    with cluster:                                    # up: replicas and their links, all answering
-        cluster.begin_run("run-17", seed=1)          # empty, healthy, with a leader
-        clients = cluster.connect(timeout_seconds=2) # `rashomon.harness.systems.client`
-        clients.send("n2", operation, request)       # over links, while faults do their worst
-        cluster.save_logs(folder)
-                                                     # down: everything that was started is stopped
+    with cluster:                                    # starts the replicas and their links
+        cluster.begin_run("run-17", seed=1)          # now empty and healthy, with a leader
+        clients = cluster.connect(timeout_seconds=2) # see `rashomon.harness.systems.client`
+        clients.send("n2", operation, request)       # uses the links that faults affect
+        cluster.save_logs(directory)
+                                                     # stops everything that was started
 
-Leaving the `with` block undoes what entering did, whatever happened in between: kills, pauses and cut links included.
-Containers that were up before stay up, healed and healthy. If the harness itself is killed, the next `rashomon` command stops
-what is left (`rashomon.harness.clusters.cleanup`).
+Leaving the `with` block always undoes the start, even after kills, pauses and partitions. Containers that were already
+running stay up, and are restored to a healthy state. If the harness itself is killed, the next `rashomon` command stops
+the leftovers (`rashomon.harness.clusters.cleanup`).
 
-`RealCluster` starts and stops the parts in order. It delegates the life cycle of single replicas to `replicas.py`, membership
-changes to `membership.py`, and waiting for a working cluster to `health.py`.
+`RealCluster` starts and stops the parts in order. It delegates the life cycle of single replicas to `replicas.py`,
+membership changes to `membership.py`, and waiting for a working cluster to `health.py`.
 """
 
 from __future__ import annotations
@@ -70,7 +70,9 @@ _STARTS = 3
 
 @final
 class RealCluster:
-    """Joins a host, a network and a system. Thread-safe, except `__enter__`, `__exit__` and `begin_run`."""
+    """A cluster of real replicas, made of a host, a network and a system. Thread-safe, except for `__enter__`,
+    `__exit__` and `begin_run`.
+    """
 
     def __init__(self, host: Host, network: ClusterNetwork, system: System, replicas: int, kind: str = "local") -> None:
         self.kind = kind
@@ -80,10 +82,10 @@ class RealCluster:
         self._membership = ClusterMembership(self._replicas, lambda: reported_members(self))
         self._is_connected = False
 
-    # Life
+    # Life cycle
 
     def __enter__(self) -> Self:
-        """Start everything. If that fails, stop it all again and raise `ClusterError`."""
+        """Start the cluster. On failure, stop the parts that have started and raise `ClusterError`."""
         try:
             with self._explaining_failure():
                 self._start()
@@ -123,7 +125,7 @@ class RealCluster:
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        """Stop everything that `__enter__` started. It is no error if some of it has ended already."""
+        """Stop everything that `__enter__` started. Parts that have already stopped are ignored."""
         try:
             self._take_down()
         except (ClusterError, NetworkError) as failure:
@@ -142,7 +144,7 @@ class RealCluster:
             self.host.close()
 
     def repair(self) -> None:
-        """Make the replicas healthy that a command has left which was killed, and leave them running."""
+        """Restore the replicas that a killed command has left behind to a healthy state, and leave them running."""
         try:
             self._start_parts()
         except NetworkError as error:
@@ -151,16 +153,17 @@ class RealCluster:
             self._take_down()
 
     def leave_running(self) -> None:
-        """Let the cluster run on when the `with` block and this process end. To be called within the block."""
+        """Let the cluster keep running after the `with` block and this process end. Call this inside the block."""
         places = [self._replicas.places[replica] for replica in self.replicas]
         parts = {**self.host.facts(), **self.network.facts(), **self.system.facts_for_commands(places)}
         self.host.leave_running({"replicas": [*self.replicas], **parts})
 
     def begin_run(self, run: str, seed: int) -> None:
-        """Clear every link, restart replicas that are down, empty all replicas, and make them one cluster.
+        """Reset the cluster for a new run: restore all links, restart stopped replicas, erase their data, and form a
+        cluster.
 
-        `run` names the run, so that replicas can refuse late messages of an earlier run. Returns when every replica answers
-        and, if the system has leaders, a replica leads. Raises `ClusterError` if that takes too long.
+        `run` names the run, so that replicas can reject late messages from an earlier run. Returns when every replica
+        responds and, if the system has a leader, one replica is the leader. Raises `ClusterError` on a timeout.
         """
         if self._replicas.has_run:
             self._begin_run(run, seed)
@@ -184,9 +187,9 @@ class RealCluster:
         health.wait_until_healthy(self._replicas, deadline)
 
     def add_replica(self) -> str:
-        """Start one more replica while a run goes on, with links to and from all others. Returns its name.
+        """Start an additional replica during a run, with links to and from all other replicas. Returns its name.
 
-        It isn't waited for: to make it a member is the system's affair.
+        This method does not wait for the replica to be ready, and does not make it a member of the cluster.
         """
         replica = f"n{len(self.replicas) + 1}"
         if not self.host.can_grow:
@@ -195,11 +198,11 @@ class RealCluster:
         self._replicas.add(replica, self._place)
         return replica
 
-    # What it is
+    # Properties
 
     @property
     def system(self) -> System:
-        """It may be replaced between runs, to test another protocol on the same replicas."""
+        """The system under test. It may be replaced between runs, to test another protocol on the same replicas."""
         return self._replicas.system
 
     @system.setter
@@ -212,7 +215,9 @@ class RealCluster:
 
     @property
     def restriction(self) -> str | None:
-        """What it can't do only because this machine doesn't allow it, for people; None if it can do everything."""
+        """A message about features that the cluster lacks because of this machine's limitations, or None if it lacks
+        nothing.
+        """
         return self.network.restriction
 
     @property
@@ -225,26 +230,30 @@ class RealCluster:
 
     @property
     def recognizes_repetitions(self) -> bool:
-        """See `rashomon.harness.systems.system.System`."""
+        """Whether the system deduplicates operations that are retried with the same request ID."""
         return self.system.recognizes_repetitions
 
     # Clients
 
     def client(self) -> Client:
-        """Return a new client of the system, not yet open. To be called after `begin_run`."""
+        """Return a new client of the system that has not been opened yet. Call this after `begin_run`."""
         return self.system.client_over(self.network.connect_from(CLIENT))
 
     def address(self, replica: str) -> str:
-        """Return where clients reach the replica: `n1:8000`, or `127.0.0.1:21001` if `client->n1` is a proxy."""
+        """Return the address at which clients reach the replica: `n1:8000`, or `127.0.0.1:21001` if the link is a proxy."""
         return self.network.address(Link(CLIENT, replica))
 
     def connect(self, timeout_seconds: float) -> Connections:
-        """Return connections to all replicas, for one thread, over the links `client->`. Each operation may take that long."""
+        """Return one thread's connections to all replicas, over the client links. `timeout_seconds` applies to each
+        operation.
+        """
         addresses = {replica: self.address(replica) for replica in self.replicas}
         return Connections(self.client, addresses, timeout_seconds)
 
     def most_requests(self) -> Mapping[str, int] | None:
-        """Return how many requests clients can have sent to each replica at most, since the start; None if nobody counts."""
+        """Return an upper bound on the number of requests that clients have sent to each replica, or None if traffic is
+        not counted.
+        """
         return self.network.most_requests()
 
     # Replicas
@@ -286,15 +295,20 @@ class RealCluster:
         return self._replicas.deaths()
 
     def save_logs(self, folder: Path) -> LogTimes:
-        """Write `<replica>.log` of every replica into the folder. Returns the times of its lines, if `log_sizes` is empty."""
+        """Write each replica's log to `<replica>.log` in `directory`.
+
+        Returns the timestamps of the log lines if the host records them, which is the case if `log_sizes` is empty.
+        """
         return self.host.save_logs(folder)
 
     def log_sizes(self) -> dict[str, int]:
-        """Return how many bytes the log of each replica has now; without those of which it can't be known quickly."""
+        """Return the current size in bytes of each replica's log. Replicas whose log size cannot be read quickly are
+        omitted.
+        """
         return self.host.log_sizes()
 
     def full_folder(self) -> Path | None:
-        """Return the folder with the logs and data of the replicas if its disk is known to be full, else None."""
+        """Return the directory with the replicas' logs and data if its disk is known to be full, or None otherwise."""
         with suppress(OSError, ClusterError):
             folder = self.host.paths(self.replicas[0])[0].parent
             return folder if shutil.disk_usage(folder).free < LEAST_FREE_BYTES else None
@@ -310,7 +324,7 @@ class RealCluster:
         return self.network.ping(link, timeout_seconds, self.system, self._replicas.places[link.source])
 
     def ping_without_replica(self, link: Link, timeout_seconds: float) -> Ping:
-        """Measure how long what carries a clear link takes to answer, whatever its replica does."""
+        """Measure the latency of the machinery that carries a healthy link, independently of the replica at its end."""
         return self.network.ping_without_replica(link, timeout_seconds) or self.ping(link, timeout_seconds)
 
     @property
@@ -345,7 +359,7 @@ class RealCluster:
     def packets_hit(self) -> PacketsHit | None:
         return self.network.packets_hit()
 
-    # What no cluster of real replicas can do
+    # Faults that only simulated clusters support
 
     def set_disk(self, replica: str, disk: DiskState) -> None:
         raise ClusterError(f"a {self.kind} cluster cannot make the disks of its replicas fail: use a simulated one")
@@ -356,7 +370,7 @@ class RealCluster:
     # Starting a run
 
     def _repair(self) -> None:
-        """Undo everything that faults may have left: paused, dead and skewed replicas, and impaired links."""
+        """Undo all effects of faults: resume paused replicas, restart stopped replicas, reset clocks and restore links."""
         in_parallel(self._replicas.revive, self.replicas)
         try:
             self.network.clear()
@@ -365,18 +379,20 @@ class RealCluster:
 
     @contextmanager
     def _explaining_failure(self) -> Iterator[None]:
-        """If a part of the start fails, keep the logs, and let the error say what is in them and how to read them."""
+        """If the enclosed startup step fails, save the logs and extend the error with a log excerpt and the command
+        that shows the rest.
+        """
         try:
             yield
         except BaseException as error:
             start = failed_starts.keep(self.system.title_for_people, self.host.save_logs_of_start)
             if start is None or not isinstance(error, ClusterError):
                 raise
-            up = find_detached("local")  # whose logs `rashomon logs` prints
+            up = find_detached("local")  # without `--last`, `rashomon logs` would print this cluster's logs
             option = "--last " if up and up.folder == present_folder() else ""
             raise ClusterError(f"{error}{failed_starts.explain(start, error, option)}") from error
 
 
 def names(replicas: int) -> tuple[str, ...]:
-    """Return the names of so many replicas: `n1`, `n2`, ..."""
+    """Return the replica names `n1`, `n2`, ... for a cluster of the given size."""
     return tuple(f"n{number}" for number in range(1, replicas + 1))

@@ -1,4 +1,4 @@
-"""Cleans up after a run on containers that was killed."""
+"""Cleans up the containers of a Docker run whose command was killed."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from rashomon.harness.systems.shipped_replicas import ShippedReplicas
 
 
 def clean_up_containers(facts: Mapping[str, Any]) -> str:
-    """Repair or remove the containers of a run that was killed. Returns what was done; raises `ClusterError`."""
+    """Repair or remove the containers of a killed run, and return a summary. Raises `ClusterError` on failure."""
     started = StartedParts.from_facts(facts)
     if not started.was_up:
         compose.down(started.project)

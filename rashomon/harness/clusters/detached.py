@@ -1,10 +1,12 @@
-"""Clusters that outlive their command, to try things by hand: `rashomon up`, `status`, `exec`, `logs` and `down`.
+"""Detached clusters, which keep running for manual experiments: `rashomon up`, `status`, `exec`, `logs` and `down`.
 
-A cluster belongs to the folder in which `rashomon up` was called. There the other commands mean that one. In a folder without
-a cluster they take the only one that is up, and say whose it is; if there are several, they refuse.
+A cluster belongs to the directory in which `rashomon up` was run, and the other commands in that directory refer to it.
+In a directory without a cluster, they use the only running cluster and say where it was started. If several clusters
+are running, they report an error.
 
-Containers of docker-compose.yml belong to the folder of that file, or to that in which `rashomon up` has started them. `down`
-removes those of other folders only with `--cluster docker`: somebody else may be using them.
+The containers of docker-compose.yml belong to the directory of that file, or to the directory in which `rashomon up`
+started them. `down` removes the containers of another directory only with `--cluster docker`, because someone else may
+be using them.
 """
 
 from __future__ import annotations
@@ -37,10 +39,10 @@ from rashomon.harness.systems.redact import redact_as
 from rashomon.harness.systems.system import Place
 
 RUN = "by-hand"
-"""The name of the cluster's run, which every request has to contain."""
+"""The run name of a detached cluster. Every request to its built-in replicas must contain this name."""
 
 Say = Callable[[str], object]
-"""Takes sentences that people should read, but programs that read the output should not."""
+"""A callback for informational messages, which are meant for users and must be kept apart from a command's regular output."""
 
 
 def _say_nothing(sentence: str) -> None:
@@ -48,10 +50,10 @@ def _say_nothing(sentence: str) -> None:
 
 
 def up(kind: str, replicas: int, name: str, say: Say = _say_nothing) -> list[str]:
-    """Start a cluster that outlives this process, of the system with this name and its defaults. Returns lines to print.
+    """Start a detached cluster of the system `name` with its default options. Returns the lines to print.
 
-    Raises `ClusterError` if this folder has a cluster of that kind already, or if it can't be started. Then nothing is left
-    running.
+    Raises `ClusterError` if this directory already has a cluster of that kind, or if the start fails. A failed start
+    leaves nothing running.
     """
     system, other = make_system(name), next(iter(_left_running(kind)), None)
     if other is not None and other.folder == present_folder():
@@ -70,7 +72,7 @@ def up(kind: str, replicas: int, name: str, say: Say = _say_nothing) -> list[str
 
 @contextmanager
 def noting_failure(system: str) -> Iterator[None]:
-    """If `rashomon up` fails in the block, note it for `down`, unless this folder has a cluster that `down` can stop."""
+    """If `rashomon up` fails inside the block, record the failure for `down`, unless this directory has a cluster to stop."""
     try:
         yield
     except BaseException:
@@ -84,7 +86,7 @@ def down(kind: str | None = None, say: Say = _say_nothing) -> list[str]:
     failed = _describe_failed_start()
     had_failed = failed_starts.forget_notes()
     if had_failed and (others := _left_running(kind)) and others[0].folder != present_folder():
-        # A script that calls `down` at its end, whatever happened, must not stop the cluster of somebody else.
+        # A script that always calls `down` at its end must not stop someone else's cluster after its own `up` failed.
         return [
             f"nothing was stopped, since `rashomon up` had failed in this folder; still up: {_list(others)} (`rashomon down` "
             "takes the only one if you call it again)"
@@ -109,14 +111,16 @@ def down(kind: str | None = None, say: Say = _say_nothing) -> list[str]:
 
 
 def _nothing_is_up(kind: str | None, failed: Sequence[str]) -> list[str]:
-    """Say so, and what there is instead: a start that failed in this folder, and containers of others."""
+    """Return lines saying that no cluster is up. They also mention a failed start here, and containers of other
+    directories.
+    """
     option = f" --cluster {kind}" if kind else ""
     lines = [f"no {f'{kind} ' if kind else ''}cluster is up: `rashomon up{option}` starts one", *failed]
     return lines if kind else [*lines, *describe_foreign_containers()]
 
 
 def _describe_failed_start() -> list[str]:
-    """Return a sentence about the last start that failed in this folder, if there is one."""
+    """Return a line about the latest failed start in this directory, or an empty list if there was no failed start."""
     found = [start for start in failed_starts.failed_starts() if start.folder == present_folder()]
     if not found:
         return []
@@ -124,13 +128,13 @@ def _describe_failed_start() -> list[str]:
     return [f"the last start in this folder has failed ({found[0].title}){where}"]
 
 
-# Which cluster is meant
+# Selecting the cluster
 
 
 def _choose(kind: str | None) -> ClusterRecord | None:
-    """Return the record of the cluster that a command means; None if `rashomon up` has left none running.
+    """Return the record of the cluster that a command refers to, or None if no detached cluster is running.
 
-    Raises `ClusterError` if there are several of other folders.
+    Raises `ClusterError` if this directory has no cluster and there are several clusters in other directories.
     """
     found = _left_running(kind)
     if found and found[0].folder != present_folder() and len(found) > 1:
@@ -139,13 +143,15 @@ def _choose(kind: str | None) -> ClusterRecord | None:
 
 
 def _kind_of(kind: str | None, record: ClusterRecord | None) -> DetachedKind | None:
-    """Return the kind of cluster that a command means; None if it names none, and nothing of this folder is up."""
+    """Return the kind of cluster that a command refers to, or None if it names no kind and no cluster is found."""
     name = kind or (record.kind if record else None)
     return DETACHED_KINDS[name] if name else kind_without_record()
 
 
 def _left_running(kind: str | None) -> list[ClusterRecord]:
-    """Return the clusters that `rashomon up` left running: first those of the present folder, and of these a local one."""
+    """Return the clusters that `rashomon up` left running. Clusters of the current directory come first, and local
+    before Docker.
+    """
     found = [record for record in records() if record.owner is None and kind in (None, record.kind)]
     found = [record for record in found if record.kind in DETACHED_KINDS and DETACHED_KINDS[record.kind].is_up(record)]
     return sorted(found, key=lambda record: (record.folder != present_folder(), DETACHED_KINDS[record.kind].is_shared))
@@ -177,10 +183,11 @@ def _several(found: Sequence[ClusterRecord | FailedStart]) -> ClusterError:
 
 
 def run_inside(replica: str, command: Sequence[str], say: Say = _say_nothing, only_of_others: bool = True) -> int:
-    """Run a command where a replica of a described system is, with this process's terminal. Returns its exit code.
+    """Run a command in the environment of a replica of an external system, attached to this terminal. Returns its exit
+    code.
 
-    With `only_of_others`, nothing is said if the cluster is that of this folder: programs may read all that the command says.
-    Raises `ClusterError` if no such cluster is up.
+    With `only_of_others`, the cluster is announced only if it belongs to another directory, so that programs can parse
+    the command's output. Raises `ClusterError` if no cluster of an external system is up.
     """
     from rashomon.harness.clusters.networks.namespaces import NETWORK
     from rashomon.harness.clusters.networks.wire_process import inside_command
@@ -217,10 +224,10 @@ def _check_replica(record: ClusterRecord, replica: str) -> None:
 
 
 def read_logs(replica: str | None = None, last: bool = False, say: Say = _say_nothing) -> Mapping[str, str]:
-    """Return what a replica has written, or without `replica` all that is worth reading, by name. Passwords are `***`.
+    """Return the log of `replica`, or all relevant logs if `replica` is None, by name. Secrets are replaced with `***`.
 
-    These are the logs of the cluster that is up; else those of a start that goes on or has failed, as always with `last`.
-    Raises `ClusterError` if there are none.
+    The logs come from the detached cluster if it is up, and otherwise from a start that is in progress or has failed.
+    With `last`, the detached cluster is ignored. Raises `ClusterError` if there are no logs.
     """
     source = _choose_logs(last)
     if isinstance(source, FailedStart):
@@ -260,7 +267,7 @@ def _choose_logs(last: bool) -> ClusterRecord | FailedStart:
 
 
 def _logs_of_cluster(record: ClusterRecord) -> dict[str, str]:
-    """Return the logs as they are now."""
+    """Return the current logs of a running cluster, by name, with secrets redacted."""
     found = failed_starts.read_logs(record.data)
     if "compose_project" in record.facts:
         from rashomon.harness.clusters.hosts.compose_services import logs_of_containers
@@ -274,7 +281,7 @@ def _logs_of_cluster(record: ClusterRecord) -> dict[str, str]:
 
 
 def _describe_system(record: ClusterRecord) -> list[str]:
-    """Return the state and role of each replica of a described system, and what to do next."""
+    """Return lines with the state and role of each replica of an external system, followed by suggested commands."""
     system = described_system(record.facts["system"])()
     system.status_socket_path = record.data / "harness.sock"
 
@@ -325,7 +332,7 @@ def _line(replica: DetachedReplica) -> str:
 
 
 def _example(found: Iterable[DetachedReplica]) -> list[str]:
-    """Return lines with a `curl` command that works. Its body contains the name of the run, as a replica reports it."""
+    """Return lines with an example `curl` command. Its request body contains the run name that a replica reports."""
     for replica in found:
         status = replica.status()
         if status and status.get("run"):

@@ -18,7 +18,7 @@ from rashomon.harness.systems.shipped_replicas import ShippedReplicas
 from rashomon.harness.systems.system import Place, System
 
 _SYSTEM = ShippedReplicas("multi-paxos")
-"""Asks replicas for their status, whatever protocol they run."""
+"""A `System` that is used only to read the status of built-in replicas, which works the same for every protocol."""
 
 
 class DetachedReplica(NamedTuple):
@@ -26,29 +26,31 @@ class DetachedReplica(NamedTuple):
 
     place: Place
     address: str
-    """For clients, through the proxy."""
+    """The URL at which clients reach the replica through its proxy."""
     state: ReplicaState
 
     def status(self) -> dict[str, Any] | None:
-        """Return the status that the replica reports; None if it doesn't answer."""
+        """Return the status that the replica reports, or None if it does not respond."""
         return _SYSTEM.status(self.place) if self.state == "up" else None
 
 
 class DetachedKind(ABC):
-    """Finds and stops the clusters of one kind that outlive their command.
+    """Finds and stops the detached clusters of one kind.
 
-    `record` is None for a cluster that `rashomon up` has not started.
+    In the methods of this class, `record` is None for a cluster that was not started by `rashomon up`.
     """
 
     name: str
     is_shared = False
-    """Whether all directories share one cluster, so that `down` stops that of another directory only if the kind is named."""
+    """Whether the whole machine shares one cluster of this kind. If so, `down` stops another directory's cluster only
+    with `--cluster`.
+    """
 
     def check_available(self, other: ClusterRecord | None) -> None:  # noqa: B027
         """Raise `ClusterError` if no further cluster can be started. `other` is a running cluster of another directory."""
 
     def remember(self, system: System) -> None:  # noqa: B027
-        """Write the record of a cluster that was just left running, unless its host has done so."""
+        """Write the record of a cluster that was just left running, unless its host has already written a record."""
 
     def describe_unrecorded(self) -> str | None:
         """Describe a running cluster that has no record, if there is one."""
@@ -64,7 +66,7 @@ class DetachedKind(ABC):
 
     @abstractmethod
     def stop(self, record: ClusterRecord | None) -> str:
-        """Stop the cluster and remove its data. Returns what was done. Only a shared kind may lack the record."""
+        """Stop the cluster, remove its data, and return a summary. `record` may be None only if `is_shared` is true."""
 
 
 class DetachedProcesses(DetachedKind):
@@ -127,10 +129,10 @@ class DetachedContainers(DetachedKind):
         return f"the containers of {_list_files(_folders_of_containers())}, which `rashomon up` has not started"
 
     def is_up(self, record: ClusterRecord) -> bool:
-        """Return whether the containers are still those that `rashomon up` has started, and not removed or made anew since."""
+        """Return whether the containers that `rashomon up` started still exist, and have not been recreated since."""
         try:
             return record.facts.get("token") in {replica.place.token for replica in _find_containers()}
-        except ClusterError:  # the engine isn't running, so they aren't either
+        except ClusterError:  # the Docker engine is not running, so neither are the containers
             return False
 
     def replicas(self, record: ClusterRecord | None) -> list[DetachedReplica]:
@@ -153,7 +155,7 @@ DETACHED_KINDS = {kind.name: kind for kind in (DetachedProcesses(), DetachedCont
 
 
 def kind_without_record() -> DetachedKind | None:
-    """Return the kind of a cluster that belongs to this directory although `rashomon up` has not started it."""
+    """Return the kind of cluster that belongs to this directory without having been started by `rashomon up`, or None."""
     return DETACHED_KINDS[DetachedContainers.name] if _is_here(_folders_of_containers()) else None
 
 
@@ -190,7 +192,7 @@ def _find_containers() -> list[DetachedReplica]:
 
 
 def _folders_of_containers() -> list[str]:
-    """Return the folders of the docker-compose.yml files that have containers; none without a Docker engine."""
+    """Return the directories of the docker-compose.yml files that have containers. Empty if Docker is not available."""
     if importlib.util.find_spec("docker") is None:
         return []
     from rashomon.harness.clusters.hosts.docker.engine import Engine
@@ -198,12 +200,14 @@ def _folders_of_containers() -> list[str]:
     try:
         with Engine() as engine:
             return engine.folders()
-    except ClusterError:  # nobody has asked for Docker
+    except ClusterError:  # not an error, because the user did not ask for Docker
         return []
 
 
 def _is_here(folders: Iterable[str]) -> bool:
-    """Return whether this is one of the folders, or lies in one, where `docker compose` finds its file as well."""
+    """Return whether the current directory is in or below one of `directories`, so that `docker compose` would find
+    that file.
+    """
     here = Path(os.path.realpath(present_folder()))
     return any(here.is_relative_to(os.path.realpath(folder)) for folder in folders if folder)
 

@@ -1,7 +1,7 @@
-"""What replicas wrote in starts that failed, for `rashomon logs`.
+"""Keeps the logs of clusters that failed to start, for `rashomon logs`.
 
-A cluster whose start fails removes its files, and the error can quote only a few lines of them. So the logs are kept, without
-passwords, until a start succeeds in the same folder, or `rashomon down` stops a cluster there.
+A cluster removes its files after a failed start, and the error message can quote only a few log lines. A redacted copy
+of the logs is therefore kept until a start succeeds in the same directory, or `rashomon down` stops a cluster there.
 """
 
 from __future__ import annotations
@@ -22,49 +22,53 @@ from rashomon.harness.systems.death import first_error_of
 from rashomon.harness.systems.redact import redact
 
 _MOST_STARTS = 10
-"""Of all folders. Older ones are removed."""
+"""The number of failed starts to keep, across all directories. Older entries are removed."""
 _MOST_BYTES = 1024**2
-"""Of each log: half of them of its beginning, half of its end."""
+"""The maximum size of a saved log. Of a longer log, equal parts from the beginning and the end are kept."""
 _MOST_FILE_BYTES = 64 * 1024
-"""Of the end of a log that a program keeps itself."""
+"""The number of bytes to keep from the end of each log file that a program writes in its replica's directory."""
 _FACTS = "start.json"
 _REPLICA = re.compile(r"\bn\d+\b")
 
 
 class FailedStart(NamedTuple):
-    """A start that failed, or was refused."""
+    """A saved record of a cluster start that failed or was rejected."""
 
     path: Path
-    """The folder of the logs: `n1.log`, ..."""
+    """The directory that holds the saved logs, such as `n1.log`."""
     folder: str
-    """Where the command was called."""
+    """The working directory of the command that failed."""
     title: str
-    """What people call the system."""
+    """The name of the system in messages."""
     by_hand: bool
-    """Whether it is an entry of `rashomon up`, which has no logs: those of the cluster are in an entry before."""
+    """Whether this entry only marks a failed `rashomon up`. Such an entry has no logs. Any logs of that start are in an
+    earlier entry.
+    """
 
     def logs(self) -> dict[str, str]:
         return read_logs(self.path)
 
 
 def keep(title: str, save_logs: Callable[[Path], Any] | None = None) -> FailedStart | None:
-    """Keep the logs of a start that failed in the present folder. Without `save_logs`, only note that `rashomon up` failed."""
+    """Save the logs of a start that failed in the current directory. Without `save_logs`, only record that
+    `rashomon up` failed.
+    """
     folder, by_hand = present_folder(), save_logs is None
     try:
         path = _root() / f"{time.time_ns()}-{os.getpid()}"
         path.mkdir()
         if save_logs is not None:
-            with suppress(ClusterError, OSError):  # what could be saved is still worth having
+            with suppress(ClusterError, OSError):  # keep the logs that could be saved
                 save_logs(path)
             if not (logs := list(path.glob("*.log"))):
-                path.rmdir()  # it failed before anything ran: an earlier start has more to tell
+                path.rmdir()  # nothing ran, so the logs of an earlier start are more useful
                 return None
             for log in logs:
                 _shorten(log)
         facts = {"folder": folder, "title": title, "by_hand": by_hand}
         (path / _FACTS).write_text(json.dumps(facts), "utf-8")
     except (ClusterError, OSError):
-        return None  # the error of the start counts more
+        return None  # do not hide the error of the start itself
     _remove([start for start in failed_starts() if start.folder == folder and start.by_hand == by_hand], own=False)
     for old in sorted(_root().iterdir())[:-_MOST_STARTS]:
         shutil.rmtree(old, ignore_errors=True)
@@ -72,7 +76,7 @@ def keep(title: str, save_logs: Callable[[Path], Any] | None = None) -> FailedSt
 
 
 def failed_starts() -> list[FailedStart]:
-    """Return the starts that are kept, the last one first."""
+    """Return the saved failed starts, newest first."""
     found = []
     for path in sorted(_root().iterdir(), reverse=True):
         with suppress(OSError, ValueError, TypeError):  # another command is removing it, or has not written it yet
@@ -81,16 +85,20 @@ def failed_starts() -> list[FailedStart]:
 
 
 def forget(own: bool = False) -> list[FailedStart]:
-    """Remove what is kept of the present folder, but `own` entries of this process only if told so. Returns what was removed.
+    """Remove the failed starts of the current directory, and return them. Entries from this process are removed only
+    with `own`.
 
-    A campaign may go on with a system that starts, after one that didn't: then the logs of that one are still to be read.
+    A campaign may continue with a working system after another system has failed to start. The logs of that failure
+    must remain available.
     """
     here = present_folder()
     return _remove([start for start in failed_starts() if start.folder == here], own)
 
 
 def forget_notes() -> bool:
-    """Remove the notes that `rashomon up` has failed in the present folder, but no logs. Returns whether there was one."""
+    """Remove the markers of a failed `rashomon up` in the current directory, but keep the logs. Returns whether there
+    was a marker.
+    """
     here = present_folder()
     return bool(_remove([start for start in failed_starts() if start.folder == here and start.by_hand], own=True))
 
@@ -103,13 +111,13 @@ def _remove(starts: Sequence[FailedStart], own: bool) -> list[FailedStart]:
 
 
 def explain(start: FailedStart, error: ClusterError, option: str = "") -> str:
-    """Return what to add to the error of a start: the line of a log that names the error, and the command for the rest."""
+    """Return text to append to a startup error: the first error line from a log, and the command that shows the whole log."""
     logs = start.logs()
     written = [name for name, log in logs.items() if log.strip()]
     named = [name for name in _REPLICA.findall(str(error)) if name in written]
     if not written:
         return ""
-    # If one replica is to blame, the errors of others are mostly that they can't reach it.
+    # If the error names a replica, use only its log. The other replicas mostly just report that they cannot reach it.
     candidates = [error.replica] if error.replica in written else [*named, *written]
     lines = {name: first_error_of(logs[name]) for name in candidates}
     name = next((name for name, line in lines.items() if line), candidates[0])
@@ -118,25 +126,27 @@ def explain(start: FailedStart, error: ClusterError, option: str = "") -> str:
 
 
 def append_files(log: Path, folder: Path) -> None:
-    """Append to a replica's log the ends of the logs that its programs keep in files of its folder."""
+    """Append to `log` the end of each log file that the replica's programs have written in `directory`."""
     for path in sorted(folder.rglob("*")):
         if path.suffix not in (".log", ".err", ".out") or path.is_symlink() or not path.is_file():
             continue
-        with suppress(OSError), path.open("rb") as file:  # it may be gone, or closed to this user
+        with suppress(OSError), path.open("rb") as file:  # the file may have been deleted, or be unreadable
             file.seek(max(0, path.stat().st_size - _MOST_FILE_BYTES))
             end = file.read() if file.tell() == 0 else file.read().partition(b"\n")[2]
-            if end.strip() and b"\0" not in end:  # else it is a journal
+            if end.strip() and b"\0" not in end:  # skip binary files, such as write-ahead logs
                 with log.open("a", encoding="utf-8", errors="surrogateescape") as appended:
                     text = redact(end.decode("utf-8", "surrogateescape"))
                     appended.write(f"==> {path.relative_to(folder)} <==\n{text}\n")
 
 
 def read_logs(folder: Path) -> dict[str, str]:
-    """Return the logs that people want to see, by name: of the replicas, and unless empty, of `assemble` and the clients."""
+    """Return the logs in `directory` by name: the logs of all replicas, and the logs of `assemble` and the clients
+    unless empty.
+    """
     replicas = [path.stem for path in folder.glob("n*.log") if _REPLICA.fullmatch(path.stem)]
     logs = {}
     for name in [*sorted(replicas, key=lambda name: int(name[1:])), "assemble", "client"]:
-        with suppress(OSError):  # there is none, or it is being removed
+        with suppress(OSError):  # the log does not exist, or is being removed
             log = (folder / f"{name}.log").read_text("utf-8", "replace")
             if log or name in replicas:
                 logs[name] = log
@@ -150,7 +160,7 @@ def _root() -> Path:
 
 
 def _shorten(log: Path) -> None:
-    """Leave out the middle of a long log. Whole lines go, so that no half of a word is left that was a password's."""
+    """Cut out the middle of a long log. Only whole lines are removed, so that no fragment of a password remains."""
     if (size := log.stat().st_size) <= _MOST_BYTES:
         return
     with log.open("rb+") as file:

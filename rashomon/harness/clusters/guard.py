@@ -1,11 +1,10 @@
-"""Ends all processes of a local cluster when the harness has died: `python -m rashomon.harness.clusters.guard RECORD`.
+"""A guard process that stops a local cluster if the harness dies. It also removes the cluster's in-memory data.
 
-It also removes what they had stored in memory.
+    python -m rashomon.harness.clusters.guard RECORD
 
-    harness --- pipe ---> standard input of this process
-
-The pipe ends when the harness ends, even by SIGKILL. A replica that is paused can't notice that, and a program that knows
-nothing of Rashomon doesn't look. This process is never paused. `RECORD` is the file of the cluster's `ClusterRecord`.
+`RECORD` is the file of the cluster's `ClusterRecord`. The guard's standard input is a pipe from the harness, which
+closes when the harness exits, even after SIGKILL. The replicas cannot be relied on to notice that: they may be paused,
+and external programs do not watch their input. The guard is never paused.
 """
 
 from __future__ import annotations
@@ -21,18 +20,20 @@ from rashomon.harness.clusters.process_ids import identify
 from rashomon.harness.clusters.records import ClusterRecord
 
 _START_SECONDS = 0.5
-"""How long a process that the harness was just starting may take to be found."""
+"""The delay before the guard searches again, to find a process that the harness was starting when it died."""
 
 
 def start_guard(record: ClusterRecord, environment: dict[str, str]) -> subprocess.Popen[bytes]:
-    """Start the guard of a cluster. To end it, kill it: else it ends the cluster when its standard input ends."""
+    """Start the guard process of a cluster. To dismiss the guard, kill it. If its standard input closes instead, it
+    stops the cluster.
+    """
     return subprocess.Popen(
         [sys.executable, "-m", __name__, str(record.path)],
         stdin=subprocess.PIPE,
         stdout=subprocess.DEVNULL,
         stderr=subprocess.DEVNULL,
         env=environment,
-        start_new_session=True,  # what ends the harness in a terminal must not end its guard
+        start_new_session=True,  # a signal from the terminal that stops the harness must not stop the guard
     )
 
 
@@ -49,7 +50,8 @@ def main() -> None:
             return
         record.stop_children()
         time.sleep(_START_SECONDS)
-    shutil.rmtree(record.memory, ignore_errors=True)  # the next command may be far away
+    # Free the memory now, since the next command may not run for a long time.
+    shutil.rmtree(record.memory, ignore_errors=True)
 
 
 if __name__ == "__main__":

@@ -29,10 +29,11 @@ def assemble(replicas: ReplicaSet, deadline: float) -> None:
 
 
 def wait_until_healthy(replicas: ReplicaSet, deadline: float) -> None:
-    """Wait until every replica is ready and, if the system has a leader, a replica says that it leads.
+    """Wait until every replica is ready and, if the system has a leader, one replica reports the leader role.
 
-    Nobody waits long for a client that can't read the answers. A system that is starting may give odd ones, but not for
-    `_MISTAKEN_SECONDS`, or a sixth of the time that its description allows.
+    If the client cannot parse the responses, fail before the deadline. A starting system may return unusual responses,
+    so such errors are tolerated for `_MIN_CLIENT_ERROR_SECONDS` or one sixth of the startup timeout, whichever is
+    longer.
     """
     mistaken_since: float | None = None
     patience = max(_MISTAKEN_SECONDS, replicas.ready_seconds / 6)
@@ -74,7 +75,7 @@ def _is_permanent(error: OperationError) -> bool:
 
 
 def _why_silent(replicas: ReplicaSet, replica: str) -> str:
-    """Return what may explain that a replica doesn't answer, to be added to a sentence; empty if there is nothing."""
+    """Return details that may explain why a replica does not respond, to append to an error message. May be empty."""
     error, log = replicas.system.last_error, last_lines(replicas.host.end_of_log(replica), replicas.system.quoted_lines)
     said = (f" ({error})" if error else "") + (f"; the log of {replica} ends with: {log}" if log else "")
     return said + replicas.system.hint_for_silence(replica, replicas.host.listening_ports(replica))

@@ -1,15 +1,15 @@
-"""Which parts make which kind of cluster.
+"""Builds each kind of real cluster from a host and a network.
 
-| cluster | system                      | host                        | network                                     |
-|---------|-----------------------------|-----------------------------|---------------------------------------------|
-| local   | shipped                     | `hosts/processes.py`        | `networks/namespaces.py`, else `proxies.py` |
-| local   | a class in Python           | `hosts/processes.py`        | `networks/proxies.py`                       |
-| local   | described, with `run`       | `hosts/processes.py`        | `networks/namespaces.py`                    |
-| local   | described, with `compose`   | `hosts/compose_services.py` | `networks/between_containers.py`            |
-| local   | described, with `addresses` | `hosts/running.py`          | `networks/namespaces.py`, else `proxies.py` |
-| docker  | shipped                     | `hosts/containers.py`       | `networks/proxies_in_container.py`          |
+    cluster   system                       host                          network
+    local     built-in                     `hosts/processes.py`          `networks/namespaces.py`, or `proxies.py`
+    local     a `System` class             `hosts/processes.py`          `networks/proxies.py`
+    local     external, with `run`         `hosts/processes.py`          `networks/namespaces.py`
+    local     external, with `compose`     `hosts/compose_services.py`   `networks/between_containers.py`
+    local     external, with `addresses`   `hosts/running.py`            `networks/namespaces.py`, or `proxies.py`
+    docker    built-in                     `hosts/containers.py`         `networks/proxies_in_container.py`
 
-Namespaces need Linux and some rights: `else` is what other machines get.
+Network namespaces need Linux and the permission to create them. Where two networks are listed, proxies are the
+fallback.
 """
 
 from __future__ import annotations
@@ -29,19 +29,19 @@ from rashomon.harness.clusters.networks.proxies import Proxies, ProxiesToRunning
 from rashomon.harness.systems.described import DescribedSystem
 from rashomon.harness.systems.system import System
 
-# Containers are imported when they are needed, since not everybody has the docker SDK.
+# The modules for containers are imported on demand, because the Docker SDK is optional.
 
 _PORT = 8000
-"""Of each shipped replica that has a network of its own."""
+"""The port on which a built-in replica listens if it has its own network namespace."""
 
 Make = Callable[[int, System, bool], RealCluster]
-"""Makes a cluster of so many replicas of a system; the last argument says whether it can outlive this process."""
+"""A function that creates a cluster from the number of replicas, the system, and whether the cluster is detached."""
 
 
 def make_cluster(kind: str, replicas: int, system: System, detached: bool = False) -> RealCluster:
-    """Return a cluster of the kind `local` or `docker`. Raises `ClusterError` if it can't be had."""
+    """Create a `local` or `docker` cluster, without starting it. Raises `ClusterError` if such a cluster is not possible."""
     if detached and system.network_namespaces == "optional" and CLUSTER_KINDS[kind].runs_on_this_machine:
-        # Their addresses are to be reached from the user's own network, with `curl`.
+        # Use proxies, so that the user can reach the replicas from the normal network, for example with `curl`.
         return processes_behind_proxies(replicas, system, detached)
     return _maker(kind, system)(replicas, system, detached)
 

@@ -15,7 +15,10 @@ from rashomon.node.protocol import SERVER, SPARE
 
 
 class ClusterMembership:
-    """Tracks the members, and makes one change at a time. `reported_members` asks the replicas who the members are."""
+    """Tracks the members of a real cluster, and performs one membership change at a time.
+
+    `reported_members` is a function that queries the replicas for the current member list.
+    """
 
     def __init__(self, replicas: ReplicaSet, reported_members: Callable[[], tuple[str, ...] | None]) -> None:
         self._replicas = replicas
@@ -32,7 +35,7 @@ class ClusterMembership:
 
     @property
     def known_members(self) -> tuple[str, ...]:
-        """What `members` returned last; at first all that aren't spare."""
+        """The cached result of the last call to `members`. Initially, all replicas except the spares."""
         return self._known_members or tuple(replica for replica in self._replicas.names if self.part(replica) != SPARE)
 
     def members(self) -> tuple[str, ...]:
@@ -41,7 +44,9 @@ class ClusterMembership:
         return self.known_members
 
     def change_members(self, f: Literal["join", "leave"], replica: str, timeout_seconds: float) -> MemberChange:
-        """One change after the other: a newcomer may have to be started with the names of all members."""
+        """Add or remove a member. Changes are serialized, because a joining replica may have to be started with the
+        full member list.
+        """
         deadline = time.monotonic() + timeout_seconds
         if not self._changing_members.acquire(timeout=timeout_seconds):
             return MemberChange(f, replica, "failed", "another replica is joining or leaving")
@@ -71,9 +76,10 @@ class ClusterMembership:
         return change
 
     def _members_after_join(self, newcomer: str, confirmed_by: str) -> tuple[str, ...]:
-        """Return the members to start a newcomer with.
+        """Return the member list with which to start a replica that has just joined.
 
-        The replica that has confirmed the change knows them. Another one may lag, or be a former leader that is cut off.
+        The list comes from the replica that confirmed the change. Any other replica may be lagging, or may be a
+        partitioned former leader.
         """
         members = (self._replicas.status(confirmed_by) or {}).get("members") or self.members()
         self._known_members = tuple(

@@ -1,9 +1,11 @@
-"""Ports for the clusters of one machine: no two clusters get the same port.
+"""Allocates local ports so that no two clusters on a machine get the same port.
 
-The range is divided into blocks. A cluster takes whole blocks by binding the first port of each, which the kernel releases
-when the process dies, and uses the free ports behind it. So clusters of other users, and of other temporary folders, keep out
-of its way, too. All ports are below 32768: outgoing connections get higher ports, so they can't take the port of a replica
-that is down for a moment.
+The port range is divided into blocks. A cluster reserves a block by binding its first port, and then uses the other
+free ports in the block. The kernel releases the reservation when the process dies. This also works across users and
+temporary directories.
+
+All ports are below 32768. Outgoing connections use higher ports, so they cannot take the port of a replica that is
+briefly down.
 """
 
 from __future__ import annotations
@@ -17,19 +19,21 @@ from rashomon.faults.cluster import ClusterError
 
 FIRST, LAST = 20_000, 27_999
 BLOCK = 50
-"""A cluster of five needs 36 ports: two for each replica, one for each of 25 links, one for the proxy server."""
+"""The number of ports in a block. A cluster of five needs 36 ports: two per replica, one for each of 25 links, and one
+for the proxy server.
+"""
 
 
 class PortLease:
-    """`count` ports that belong to one cluster until `release`.
+    """Reserves `count` ports for one cluster until `release` is called.
 
-    Raises `ClusterError` if there are not as many left.
+    Raises `ClusterError` if there are not enough free ports.
     """
 
     def __init__(self, count: int) -> None:
         self.ports: list[int] = []
         self.files: list[int] = []
-        """The sockets that hold the blocks. A process that inherits them holds the lease as well."""
+        """The file descriptors of the sockets that reserve the blocks. A process that inherits them also holds the lease."""
         try:
             self._take(count, _blocks())
         except BaseException:
@@ -37,7 +41,7 @@ class PortLease:
             raise
 
     def release(self) -> None:
-        """Give the ports back. Idempotent."""
+        """Release the ports. Repeated calls have no effect."""
         while self.files:
             os.close(self.files.pop())
 
@@ -66,7 +70,9 @@ class PortLease:
 
 
 def _blocks() -> list[int]:
-    """Return all blocks, beginning at random, so that late connections to an earlier cluster seldom reach a new cluster."""
+    """Return the first port of every block, starting at a random block. Late connections to an old cluster then rarely
+    reach a new cluster.
+    """
     blocks = list(range(FIRST, LAST + 1, BLOCK))
     start = random.randrange(len(blocks))
     return blocks[start:] + blocks[:start]
@@ -74,7 +80,8 @@ def _blocks() -> list[int]:
 
 def _is_free(port: int) -> bool:
     with socket.socket(socket.AF_INET, socket.SOCK_STREAM) as probe:
-        # As servers do: connections that are still closing down don't count, a listener does.
+        # Use SO_REUSEADDR as servers do, so that only a listener makes the port busy, and a closing connection does
+        # not.
         probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:
             probe.bind(("127.0.0.1", port))

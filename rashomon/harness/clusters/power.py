@@ -1,17 +1,17 @@
-"""Simulates a power loss for any program: its files go back to what they were at their last syncs.
+"""Simulates a power loss for any program, by rolling its files back to their last synced state.
 
-At each start `programs/inside.py` copies the replica's directory, and runs the programs under `strace`. The directory of that
-record contains
+On each start, `programs/inside.py` copies the replica's directory and runs the programs under `strace`. The trace
+directory (`record`) contains:
 
-    synced/     the copy: everything that exists at a start counts as synced
+    synced/     the copy; everything that exists at startup counts as synced
     root        the path of the replica's directory, as its programs see it
-    mountinfo   the file systems that they see
+    mountinfo   the file systems that the programs see
     N.calls     the system calls of program number N
 
-After the kill, `tracing/` replays the calls on the copy. A file is rolled back only if the replay knows which of its changes
-were durable, and if all of its changes together produce exactly the file that the replica has left. Any other file stays as it
-is, which a real power loss may do as well, and is reported. Creating, renaming and removing files is treated as immediately
-durable.
+After the kill, `tracing/` replays the calls on the copy. A file is rolled back only if the replay knows which of its
+changes were durable, and if all its changes together reproduce exactly the file that the replica has left. Any other
+file is left unchanged, which is also a possible result of a real power loss, and is reported. Creating, renaming and
+removing files is treated as immediately durable.
 """
 
 from __future__ import annotations
@@ -38,26 +38,28 @@ from rashomon.harness.files import LEAST_FREE_BYTES
 from rashomon.harness.systems.death import last_line
 
 _MIN_STRACE_VERSION = (5, 15)
-"""The first version that prints the working directory after `AT_FDCWD`."""
+"""The first strace version that prints the working directory after `AT_FDCWD`."""
 _MAX_OUTCOMES = 16
-"""How many combinations of interrupted calls are compared with the real file."""
+"""The maximum number of combinations of interrupted system calls to try when matching the replayed file with the real
+file.
+"""
 _TIMESTAMP_SLACK_SECONDS = 0.05
-"""The times of files come from a clock that advances only once per timer tick."""
+"""The tolerance for comparing file timestamps, which come from a clock that advances only once per timer tick."""
 
 
 class Loss(NamedTuple):
     lost_bytes: int
     kept: dict[str, str]
-    """The files that may have kept what was not synced, each with the reason."""
+    """Maps each file that could not be rolled back, and so may still hold unsynced data, to the reason."""
 
 
 class _CannotRollBack(Exception):
-    """The file has to stay as it is. The message is the reason."""
+    """A file cannot be rolled back safely and must stay unchanged. The message gives the reason."""
 
 
 @cache
 def why_no_tracing() -> str | None:
-    """Return why `strace` can't note the calls of replicas on this machine, with the remedy; None if it can."""
+    """Return why `strace` cannot trace replicas on this machine and how to fix that, or None if tracing works."""
     if shutil.which(STRACE[0]) is None:
         return "strace is not installed: install it, as by `sudo apt install strace`"
     needed = ".".join(map(str, _MIN_STRACE_VERSION))
@@ -72,12 +74,12 @@ def why_no_tracing() -> str | None:
 
 
 def lose_unsynced(folder: Path, record: Path) -> Loss:
-    """Take the files of a replica that is down back to their last syncs, and remove the record.
+    """Roll the files of a stopped replica back to their last synced state, and remove the trace directory `record`.
 
-    Raises `ClusterError`, and changes nothing, if it isn't known what was synced; and `OSError`.
+    Raises `ClusterError` without changing any file if the trace is unreliable. May also raise `OSError`.
     """
     traces = sorted(record.glob("*.calls"))
-    if not traces:  # its power has failed already, or its programs had not begun
+    if not traces:  # the power loss was already applied, or the programs had not started
         return Loss(0, {})
     try:
         if shutil.disk_usage(record).free < LEAST_FREE_BYTES:
@@ -95,7 +97,7 @@ def lose_unsynced(folder: Path, record: Path) -> Loss:
 
 
 def _roll_back(replay: Replay, folder: Path, record: Path) -> Loss:
-    """Check every real file against the replay, and only then change those that have lost something."""
+    """Compare every real file with the replay, and only then roll back the files that have unsynced changes."""
     paths_by_file: defaultdict[File, list[Path]] = defaultdict(list)
     for path in _regular_files(folder):
         entry = replay.names.find(f"{replay.home_path}/{path.relative_to(folder)}")
@@ -129,7 +131,10 @@ def _regular_files(folder: Path) -> Iterator[Path]:
 
 
 def _lost_changes(file: File, paths: Sequence[Path], record: Path) -> list[FileChange]:
-    """Return the changes that the power loss undoes in a file with these real paths. Raises `_CannotRollBack`."""
+    """Return the changes that the power loss discards from a file. `paths` lists the file's hard links on disk.
+
+    Raises `_CannotRollBack` if the changes cannot be determined reliably.
+    """
     if file.unknown or file.synced is None:
         raise _CannotRollBack(file.unknown)
     real, status = paths[0], paths[0].stat()
@@ -148,7 +153,8 @@ def _lost_changes(file: File, paths: Sequence[Path], record: Path) -> list[FileC
         raise _CannotRollBack("it has a hard link that can't be followed")
     born_at = None if file.created_at is None else birth_time(real)
     if born_at and file.created_at and born_at < file.created_at - _TIMESTAMP_SLACK_SECONDS:
-        raise _CannotRollBack(NOT_CREATED)  # `O_CREAT` has opened a file that a program outside the replica had made
+        # `O_CREAT` opened an existing file that a program outside the replica had created.
+        raise _CannotRollBack(NOT_CREATED)
     apply_changes([], file.synced)
     if file.has_races and not _only_extend([*file.pending, *file.interrupted], file.synced.stat().st_size):
         # The comparison below can't reveal a wrong order of writes whose bytes were overwritten later.
@@ -162,7 +168,7 @@ def _lost_changes(file: File, paths: Sequence[Path], record: Path) -> list[FileC
 
 
 def _only_extend(changes: Sequence[FileChange], size: int) -> bool:
-    """Whether each change adds to the end of a file of this size, and leaves all earlier bytes as they are."""
+    """Return whether the changes only append to a file of the given size, without overwriting any bytes."""
     for change in changes:
         if change.offset < size:
             return False

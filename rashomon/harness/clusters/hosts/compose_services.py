@@ -1,7 +1,8 @@
-"""Replicas are services of anybody's compose file. `compose_project.py` says what is made of the file.
+"""A host whose replicas are services in a user's compose file. `compose_project.py` adapts that file for the test.
 
-With fewer replicas than the description lists, the others run undisturbed. The networks of the replicas are containers of their
-own, which outlive them: see `programs/container_network.py`.
+If a run uses fewer replicas than the description lists, the remaining services run without faults. Each replica's
+network belongs to a separate container, so that the network survives when the replica is killed (see
+`programs/container_network.py`).
 """
 
 from __future__ import annotations
@@ -35,7 +36,7 @@ from rashomon.harness.systems.system import Place, System
 
 _CONFIG_SECONDS = 60
 _UP_SECONDS = 900
-"""Images may have to be pulled or built."""
+"""The timeout for `docker compose up`. It is long because images may have to be pulled or built."""
 _STOP_SECONDS = 10.0
 _CODE = Path(rashomon.__file__).parent.parent
 _PROGRAM = (
@@ -43,11 +44,11 @@ _PROGRAM = (
     "from rashomon.harness.clusters.programs.container_network import main; main()"
 )
 PYTHON = [str(Path(sys.executable).resolve()), "-I", "-c", _PROGRAM]
-"""Runs `programs/container_network.py`, here and in containers."""
+"""The command that runs `programs/container_network.py`, both on this machine and inside containers."""
 
 
 class Services(Host):
-    """`services` has the service of each replica."""
+    """Runs replicas as services of a user's compose file. `services` maps each replica to the name of its service."""
 
     can_grow = False
 
@@ -56,15 +57,15 @@ class Services(Host):
         self._children = children
         self._system = system
         self._containers: dict[str, Container] = {}
-        """By service, as they were when they were made."""
+        """The container of each service. The states stored here are from when the containers were created."""
         self._removed_logs: dict[str, bytes] = {}
-        """By service: what containers had written that were removed with their data."""
+        """For each service, the logs of its earlier containers, which were removed to erase their data."""
         self._seeds: list[Seed] = []
         self._engine: Engine | None = None
         self.networks: dict[str, dict[str, list[str]]] = {}
-        """By replica: its address in each network, with those of the others that it reaches there."""
+        """For each replica, maps its address in each Docker network to the addresses of its peers in that network."""
 
-    # Life
+    # Life cycle
 
     def open(self) -> None:
         self._children.open()
@@ -98,7 +99,7 @@ class Services(Host):
 
     @property
     def folder(self) -> Path:
-        """Has the compose file of the project, and the sockets that lead into its networks."""
+        """The directory with the generated compose file and the sockets that connect to the replicas' networks."""
         return self._children.folder / "containers"
 
     @property
@@ -120,7 +121,7 @@ class Services(Host):
 
     def _compose(self, *arguments: str) -> None:
         try:
-            # With its mark, compose itself ends too if the harness is killed.
+            # The environment mark lets the guard process stop compose too if the harness is killed.
             run_compose(self._file, self._project, arguments, self._children.record.mark, _UP_SECONDS)
         except ClusterError as error:
             if "overlap" in str(error):
@@ -159,7 +160,9 @@ class Services(Host):
         return self._the_engine.container(container.id).state if container else "down"
 
     def start(self, place: Place, system: System) -> None:
-        """Start its container; make it first if it was removed. The first call starts all services of the file."""
+        """Start the replica's container, recreating it if it was removed. The first call starts all services in the
+        compose file.
+        """
         service = self.services[place.replica]
         if container := self._containers.get(service):
             self._the_engine.call("start", container)
@@ -222,7 +225,7 @@ class Services(Host):
         return times
 
     def _dated_log(self, service: str, container: Container | None) -> bytes:
-        """Return the log of a service, with that of its containers that were removed."""
+        """Return a service's log with timestamps, including the logs of its removed containers."""
         present = self._the_engine.log(container, dated=True) if container else b""
         return self._removed_logs.get(service, b"") + present
 
@@ -238,7 +241,9 @@ def _has_other_project(record: ClusterRecord, project: str) -> bool:
 
 
 def _holder(folder: Path, replica: str) -> dict[str, Any]:
-    """Return the service that keeps a replica's network. It runs this machine's Python, in whatever image there is."""
+    """Return the definition of the service that holds a replica's network. It mounts this machine's Python, so any
+    image works.
+    """
     machine = ["/usr", "/lib", "/lib64", "/etc/ld.so.cache", "/nix", sys.base_prefix, str(_CODE)]
     return {
         "entrypoint": [*PYTHON, "hold", replica],
@@ -258,7 +263,7 @@ def _holder(folder: Path, replica: str) -> dict[str, Any]:
 
 @contextmanager
 def _archive(folder: Path) -> Iterator[Any]:
-    """Yield the content of a folder as a tar file; an empty one if there is no such folder."""
+    """Yield a temporary tar file with the content of `directory`. The archive is empty if the directory does not exist."""
     with TemporaryFile() as file:
         with tarfile.open(fileobj=file, mode="w") as archive:
             if folder.is_dir():
@@ -271,7 +276,7 @@ def _archive(folder: Path) -> Iterator[Any]:
 
 
 def run_in_container(record: ClusterRecord, replica: str, command: Sequence[str]) -> int:
-    """Run a command in the container of a replica, with this process's terminal. Returns its exit code."""
+    """Run a command in a replica's container, attached to this terminal. Returns its exit code."""
     with Engine("start it") as engine:
         container = _find(engine, record, replica)
     terminal = ["--tty"] if sys.stdin.isatty() and sys.stdout.isatty() else []

@@ -1,8 +1,10 @@
-"""Replicas are the containers of docker-compose.yml, controlled through the docker SDK. A machine has one such cluster.
-With more than five replicas they are those of docker-compose.nine.yml.
+"""A host whose replicas are the containers of Rashomon's docker-compose.yml, controlled through the Docker SDK.
 
-Containers that run already are used, and are left running and healthy; others are started, and removed at the end. Ports
-and the token are read from the containers, so that docker-compose.yml is the only place that defines them.
+Clusters of more than five replicas use docker-compose.nine.yml. A machine can have only one such cluster.
+
+Containers that are already running are reused, and are left running and healthy. Other containers are started for the
+run and removed afterwards. The ports and the token are read from the containers, so that only docker-compose.yml
+defines them.
 """
 
 from __future__ import annotations
@@ -27,19 +29,21 @@ from rashomon.harness.systems.system import Place, System
 from rashomon.node.protocol import replica_number
 
 TOXIPROXY = "toxiproxy"
-"""The part of the compose file that has the proxies."""
+"""The name of the compose service that runs the proxy server."""
 CONTROL_PORT, API_PORT = 8001, 28474
 _HEALTHY_SECONDS = 30.0
 _STOP_SECONDS = 10.0
 
 
 class Containers(Host):
-    """Up to nine replicas."""
+    """Runs up to nine built-in replicas in Docker containers."""
 
     can_grow = False
 
     def __init__(self, replicas: Sequence[str], repairs: str = "") -> None:
-        """`repairs` is the compose project of a command that was killed: its containers are made healthy, and stay."""
+        """Create the host. `repairs` names the compose project of a killed command, whose containers are to be repaired
+        and left running.
+        """
         if len(replicas) > MAX_DOCKER_REPLICAS:
             raise ClusterError(
                 f"{compose.LARGE_FILE} has {MAX_DOCKER_REPLICAS} replicas, not {len(replicas)}: use fewer, or "
@@ -54,7 +58,7 @@ class Containers(Host):
         self._containers: dict[str, Container] = {}
         self._since = time.time()
 
-    # Life
+    # Life cycle
 
     def open(self) -> None:
         self._lock = lock_containers()
@@ -70,7 +74,7 @@ class Containers(Host):
         self._since = time.time()
 
     def _bring_up(self, project: str, parts: Sequence[str]) -> None:
-        """Start these parts, with the token of the existing containers, and resume all paused containers."""
+        """Start the given services with the same token as the existing containers, and resume all paused containers."""
         found = self.engine.containers()
         if TOXIPROXY in found and listen_port(Link(CLIENT, self.replicas[-1])) not in found[TOXIPROXY].ports:
             raise ClusterError(
@@ -86,7 +90,9 @@ class Containers(Host):
         self._containers = {part: found[part] for part in self._parts}
 
     def close(self) -> None:
-        """If this fails the record stays, and the next command tries again."""
+        """Remove the containers that this run started. If that fails, the cluster record is kept, and the next command
+        tries again.
+        """
         try:
             if self._record:
                 StartedParts.from_facts(self._record.facts).remove_started()
@@ -105,7 +111,7 @@ class Containers(Host):
         if self._record:
             self._record.remove()
             self._record = None
-        self.outlives_run = False  # nothing is left to be done
+        self.outlives_run = False  # so that shutting down skips the repair
 
     def wait_until_healthy(self) -> None:
         for part in self._containers:
@@ -124,11 +130,11 @@ class Containers(Host):
         return self._engine
 
     def container(self, part: str) -> Container:
-        """Return a container as it was when the cluster came up."""
+        """Return a container's state from when the cluster started. `inspect` returns the current state."""
         return self._containers[part]
 
     def inspect(self, part: str) -> Container:
-        """Return the present state of a container."""
+        """Return the current state of a container."""
         return self.engine.container(self._containers[part].id)
 
     # Replicas
@@ -168,7 +174,7 @@ class Containers(Host):
         for part, container in self._containers.items():
             try:
                 times[part] = save_log(self.engine.log(container, self._since, dated=True), folder / f"{part}.log")
-            except ClusterError as error:  # the other logs are still worth having
+            except ClusterError as error:  # save the remaining logs first
                 failed = error
         if failed:
             raise failed
@@ -177,15 +183,17 @@ class Containers(Host):
 
 @dataclass(frozen=True)
 class StartedParts:
-    """What a run has started. It is removed by the run, or by the next command if the run was killed."""
+    """The containers that a run has started. The run removes them when it ends, or the next command does if the run was
+    killed.
+    """
 
     project: str
     was_up: bool
-    """Whether any container ran before. If so, only `started` is removed."""
+    """Whether any container was running before the run. If so, only the services in `started` are removed."""
     started: Sequence[str]
-    """The parts that this run started."""
+    """The compose services that this run started."""
     parts: Sequence[str]
-    """The parts that it uses."""
+    """All compose services that this run uses."""
 
     def as_facts(self) -> dict[str, Any]:
         return {"project": self.project, "was_up": self.was_up, "added": [*self.started], "parts": [*self.parts]}
@@ -202,7 +210,7 @@ class StartedParts:
 
 
 def running_replicas() -> Iterator[tuple[Place, Container, int]]:
-    """Yield for every replica that has a container: its place, the container, and the port of its proxy for clients."""
+    """Yield the place, the container and the client proxy port of every replica that has a container."""
     with Engine() as engine:
         found = engine.containers()
     if TOXIPROXY not in found:
@@ -216,15 +224,15 @@ def running_replicas() -> Iterator[tuple[Place, Container, int]]:
 
 
 def _with_ports(place: Place, container: Container) -> Place:
-    """Return the place as the harness reaches it: only over the published control port."""
+    """Return `place` with the container's token and published control port. The harness can reach no other port directly."""
     port = container.ports[CONTROL_PORT]
     return replace(place, host=HOST, port=port, control_port=port, token=container.token)
 
 
 def remove_containers() -> str:
-    """Remove the containers, their network and volumes, no matter who started them. Returns what was done.
+    """Remove the containers with their network and volumes, regardless of who started them. Returns a summary.
 
-    Raises `ClusterError` while a run is using them.
+    Raises `ClusterError` if a run is using the containers.
     """
     with lock_containers():
         with Engine() as engine:

@@ -1,15 +1,17 @@
-"""THE CONTRACT of a host: how does a replica run, die, pause and log?
+"""The host interface. A host starts, kills and pauses replicas, and keeps their data and logs.
 
-A cluster (`rashomon.harness.clusters.cluster`) has one host for all of its replicas::
+A cluster (`rashomon.harness.clusters.cluster`) has one host for all its replicas::
 
     class Threads(Host):
-        def start(self, place, system): ...       # where it is, and what it is
+        def start(self, place, system): ...       # run the system's program at this place
         def kill(self, replica): ...
         def state(self, replica): ...             # "up", "down" or "paused"
 
-These three methods are enough. The others have defaults, which do nothing, or say that the host can't do it. The cluster sees
-to it that only a replica that is up is paused, and so on, and that actions on one replica take turns; those on several may come
-at the same time. Every method raises `ClusterError` if it fails.
+Only these three methods are required. The default implementations of the other methods do nothing, or raise an error
+saying that the feature is not supported. Every method raises `ClusterError` on failure.
+
+The cluster checks preconditions, for example that only a running replica is paused. It serializes the actions on each
+replica, but actions on different replicas may be concurrent.
 """
 
 from __future__ import annotations
@@ -23,60 +25,61 @@ from rashomon.faults.cluster import ClusterError, ReplicaState, WipeResult
 from rashomon.harness.systems.system import Place, System
 
 LogTimes = Mapping[str, Sequence[tuple[int, int]]]
-"""By replica: when its log got longer, as of `time.time_ns()`, and how many bytes it had then."""
+"""For each replica, a list of pairs: the Unix time in nanoseconds at which its log grew, and the log's size in bytes at
+that time.
+"""
 
 
 class Host(ABC):
     """Runs the replicas of one cluster."""
 
     outlives_run: bool = False
-    """Whether the replicas had been up before, and are to be left running and healthy. Known when the host is open."""
+    """Whether the replicas were already running before the run, and must be left running and healthy. Valid after `open`."""
 
     can_grow: bool = True
-    """Whether it can start more replicas than it began with."""
+    """Whether the host can start additional replicas after the cluster has started."""
 
-    # Life
+    # Life cycle
 
     def open(self) -> None:  # noqa: B027
-        """Prepare what replicas need before they have a network. If anything fails after that, `close` is called."""
+        """Prepare the host, before the network is opened. `close` is called if this or any later startup step fails."""
 
     def close(self) -> None:  # noqa: B027
-        """End everything that the host has started, and remove its files. Called again, it does nothing."""
+        """Stop everything that the host has started, and remove its files. Repeated calls have no effect."""
 
     def leave_running(self, facts: Mapping[str, Any]) -> None:
-        """Let replicas run on after `close` and the end of this process. `facts` are for the commands that find them then."""
+        """Let the replicas keep running after `close` and after this process exits. `facts` is stored for later commands."""
         raise ClusterError("the replicas of this cluster end with the command that started them")
 
     def facts(self) -> dict[str, Any]:
-        """Return what those commands need to know of the host."""
+        """Return the facts about this host that later commands need in order to use a detached cluster."""
         return {}
 
     def wait_until_healthy(self) -> None:  # noqa: B027
-        """Wait until replicas that outlive the run are as they were before."""
+        """Wait until the replicas that outlive the run are healthy again."""
 
     # Replicas
 
     def place(self, place: Place) -> Place:
-        """Return the place of a replica, of which only the addresses are known, with all that the host knows."""
+        """Complete a replica's `Place`, which so far has only addresses, with details from the host, such as the data
+        directory.
+        """
         return place
 
     @abstractmethod
     def start(self, place: Place, system: System) -> None:
-        """Start a replica that is down, with the data that it has, without waiting for its answer.
-
-        It may be a new one, while the others run.
-        """
+        """Start a stopped or new replica with its existing data. Do not wait for the replica to respond."""
 
     @abstractmethod
     def kill(self, replica: str) -> None:
-        """Kill a replica with SIGKILL, also a paused one, unless it is down. Returns when it has ended."""
+        """Kill a replica with SIGKILL, even if it is paused, and wait for it to exit. Do nothing if it is already down."""
 
     @abstractmethod
     def state(self, replica: str) -> ReplicaState:
-        """Return the present state of the replica, as measured."""
+        """Measure and return the current state of the replica."""
 
     def pause(self, replica: str) -> None:
-        """Pause a replica that is up. Returns when it is paused."""
+        """Pause a running replica, and wait until it is paused."""
         raise ClusterError(f"{replica} can't be paused here")
 
     def resume(self, replica: str) -> None:
@@ -84,7 +87,7 @@ class Host(ABC):
         raise ClusterError(f"{replica} can't be resumed here")
 
     def execute(self, place: Place, command: Sequence[str], variables: Mapping[str, str], seconds: float) -> str:
-        """Run a command beside a replica that is up. Returns why it did not succeed; nothing if it did."""
+        """Run a command in the environment of a running replica. Returns an error message, or an empty string on success."""
         raise ClusterError(f"nothing can be run beside {place.replica}")
 
     # Data
@@ -94,39 +97,50 @@ class Host(ABC):
         raise ClusterError(f"the data of {replica} can't be deleted from outside")
 
     def lose_unsynced(self, replica: str) -> int | None:
-        """See `rashomon.faults.cluster.Cluster`. The replica is down."""
+        """Discard the unsynced writes of a stopped replica, to simulate a power loss. See
+        `rashomon.faults.cluster.Cluster`.
+        """
         raise ClusterError("this cluster doesn't know what its replicas have synced: use a local one")
 
     def notes(self) -> list[str]:
-        """Return what the reader of a verdict should know about the work of the host, as sentences."""
+        """Return notes for the run's results, about anything that the host did that affects how to read the verdict."""
         return []
 
-    # What replicas say
+    # Exit codes and logs
 
     def exit_code(self, replica: str) -> int | None:
-        """Return the exit code of a replica that is down, as in `describe_death`; None if it never started."""
+        """Return the exit code of a stopped replica, in the format that `describe_death` expects, or None if it never
+        started.
+        """
         return None
 
     def end_of_log(self, replica: str) -> str:
-        """Return the last lines of the replica's log, which usually say why it ended; empty if there are none."""
+        """Return the last lines of the replica's log, which usually explain why it exited. Empty if there is no log."""
         return ""
 
     def save_logs(self, folder: Path) -> LogTimes:
-        """Write `<replica>.log` of every replica into the folder. Returns the times of its lines, if `log_sizes` is empty."""
+        """Write each replica's log to `<replica>.log` in `directory`.
+
+        A host whose `log_sizes` is empty returns the timestamps of the log lines instead.
+        """
         return {}
 
     def save_logs_of_start(self, folder: Path) -> None:
-        """Write all that may say why a start has failed, perhaps halfway."""
+        """Write all logs that may explain a failed start to `directory`. The cluster may be only partly started."""
         self.save_logs(folder)
 
     def paths(self, replica: str) -> tuple[Path, Path]:
-        """Return the log and the folder of a replica, if they are on this machine."""
+        """Return the paths of a replica's log file and data directory. Raises `ClusterError` if they are not on this
+        machine.
+        """
         raise ClusterError(f"the log and the files of {replica} can't be watched here")
 
     def log_sizes(self) -> dict[str, int]:
-        """Return how many bytes the log of each replica has now; without those of which it can't be known quickly."""
+        """Return the current size in bytes of each replica's log. Replicas whose log size cannot be read quickly are
+        omitted.
+        """
         return {}
 
     def listening_ports(self, replica: str) -> list[int]:
-        """Return the TCP ports at which the replica listens, at whatever address, if that can be seen."""
+        """Return the TCP ports on which the replica listens, on any address. Empty if the host cannot determine them."""
         return []

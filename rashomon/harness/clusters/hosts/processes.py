@@ -1,4 +1,4 @@
-"""Replicas are processes of this machine: without Docker, and several clusters side by side."""
+"""A host whose replicas are local processes. It needs no Docker, and several such clusters can run at the same time."""
 
 from __future__ import annotations
 
@@ -25,21 +25,21 @@ _ASSEMBLE = "assemble"
 _REPLICA = re.compile(r"n\d+")
 
 Enter = Callable[[str, Programs], list[str]]
-"""Returns the command that runs programs in the network of a replica."""
+"""A function that returns the command line for running programs in a replica's network namespace."""
 
 
 class Processes(Host):
-    """Up to 25 replicas. `enter` is given if each has a network of its own."""
+    """Runs up to 25 replicas as local processes. `enter` is given if each replica has its own network namespace."""
 
     def __init__(self, children: Children, enter: Enter | None = None) -> None:
         self._children = children
         self._enter = enter
         self._records: dict[str, Path] = {}
-        """Of the replicas that are traced."""
+        """The trace directory of each replica whose system calls are traced."""
         self._kept: dict[str, str] = {}
-        """The files that a loss of power has left as they were, with the reason."""
+        """Maps each file that a simulated power loss could not roll back to the reason."""
         self._lost_bytes: list[int] = []
-        """What each power loss of a replica has discarded."""
+        """The number of bytes that each simulated power loss has discarded."""
 
     def open(self) -> None:
         self._children.open()
@@ -169,7 +169,9 @@ class Processes(Host):
 
 
 def copy_logs(children: Children, folder: Path) -> LogTimes:
-    """Copy the logs of all processes into the folder. Returns no times: see `Host.save_logs`."""
+    """Copy the redacted logs of all processes to `directory`. Returns an empty `LogTimes`, because these logs have no
+    timestamps.
+    """
     folder.mkdir(parents=True, exist_ok=True)
     for log in children.folder.glob("*.log"):
         copy_redacted(log, folder / log.name)

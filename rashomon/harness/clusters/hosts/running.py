@@ -1,4 +1,6 @@
-"""Replicas that run already, started by somebody else: nothing is started, stopped or emptied."""
+"""A host for replicas that are already running and are not managed by Rashomon. It never starts, stops or erases a
+replica.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +22,9 @@ _CONNECT_SECONDS = 5.0
 
 
 class Running(Host):
-    """Only the clients, and what leads them to the replicas, are processes of the cluster."""
+    """A host for an existing cluster. The only processes that Rashomon runs are the clients and the forwarders to the
+    replicas.
+    """
 
     can_grow = False
 
@@ -43,7 +47,7 @@ class Running(Host):
         return {"addresses": self._addresses}
 
     def start(self, place: Place, system: System) -> None:
-        """It runs already."""
+        """Do nothing, because the replica is already running."""
 
     def kill(self, replica: str) -> None:
         raise ClusterError(f"{replica} was not started by Rashomon, so it isn't stopped either")
@@ -52,7 +56,7 @@ class Running(Host):
         self.kill(replica)
 
     def state(self, replica: str) -> ReplicaState:
-        """Return `up`: whether a replica of somebody else runs shows only in its answers."""
+        """Always return `up`. Only its responses can show whether a replica that Rashomon does not manage is running."""
         return "up"
 
     def save_logs(self, folder: Path) -> LogTimes:
@@ -60,7 +64,9 @@ class Running(Host):
 
 
 def _check_address(replica: str, address: str) -> None:
-    """Raise `ClusterError` if nothing listens there, or if there is no such host."""
+    """Raise `ClusterError` if the address's host cannot be resolved, or if the address has a port on which nothing
+    listens.
+    """
     try:
         if has_port(address):
             socket.create_connection(split_address(address), _CONNECT_SECONDS).close()

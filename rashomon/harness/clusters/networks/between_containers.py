@@ -1,9 +1,10 @@
-"""The network of replicas that are services of a compose file: `wire.py`, with devices inside their own networks.
+"""The network for replicas that are compose services. It runs the packet forwarder of `wire.py` with devices inside the
+containers.
 
-harness --- Unix socket --- clients.py [client]---+
-                                 n1's network ----+--- programs/container_network.py
-                                 n2's network ----+
-                                 ...
+    harness --- Unix socket --- clients.py [client]---+
+                                     n1's network ----+--- programs/container_network.py
+                                     n2's network ----+
+                                     ...
 """
 
 from __future__ import annotations
@@ -18,11 +19,13 @@ from rashomon.harness.clusters.networks.namespaces import Namespaces
 from rashomon.harness.systems.system import HARNESS
 
 _CLIENTS = {CLIENT: "198.18.0.1", HARNESS: "198.18.0.2"}
-"""Addresses for tests of networks (RFC 2544), which no compose file has."""
+"""The addresses of the clients and the harness. They are from the benchmarking range (RFC 2544), which compose files do
+not use.
+"""
 
 
 class NamespacesOfServices(Namespaces):
-    """The containers keep their names and addresses."""
+    """A network between compose services, in which the containers keep their usual host names and addresses."""
 
     def __init__(self, host: Services, children: Children) -> None:
         super().__init__([*host.services], children)

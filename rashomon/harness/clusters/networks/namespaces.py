@@ -1,11 +1,13 @@
-"""Replicas and clients in network namespaces of their own: every packet between them passes through one process, `wire.py`.
+"""A network in which replicas and clients have separate network namespaces, and one process (`wire.py`) forwards all
+packets.
 
     harness (clients) ----[client]----+
     harness (control) ----[harness]---+--- wire.py
     inside.py, the programs of n1 [n1]+
     ...
 
-The harness itself stays in the user's own network: `wire.py` gives it sockets that belong to other namespaces.
+The endpoints of this network, called members, are the replicas, `client` and `harness`. The harness process stays in
+the user's network namespace, and `wire.py` passes it sockets that belong to the other namespaces.
 """
 
 from __future__ import annotations
@@ -45,9 +47,10 @@ _ADDRESS = "10.77.0.{}"
 
 
 class Namespaces(ClusterNetwork):
-    """Between replicas that are processes of this machine.
+    """Connects replicas that are local processes, each in its own network namespace.
 
-    If all listen at the same `port`, their control ports follow it. Otherwise only the system knows its ports.
+    If `port` is given, every replica listens on that port and has its control port at `port + 1`. Otherwise only the
+    system knows the ports.
     """
 
     def __init__(self, replicas: Sequence[str], children: Children, port: int | None = None) -> None:
@@ -57,7 +60,7 @@ class Namespaces(ClusterNetwork):
         self._wire: WireNetwork | None = None
         self._namespaces: dict[str, int] = {}
 
-    # Life
+    # Life cycle
 
     def open(self) -> None:
         addresses = self._addresses()
@@ -65,15 +68,15 @@ class Namespaces(ClusterNetwork):
         self._start_wire(addresses)
 
     def _addresses(self) -> dict[str, str]:
-        """Return the address of each member."""
+        """Return the IP address of each network member: the replicas, `client` and `harness`."""
         return {name: _ADDRESS.format(number) for number, name in enumerate((*self.replicas, CLIENT, HARNESS), 1)}
 
     def _aliases(self) -> Mapping[str, str]:
-        """Return the members that have other names, too, by these names."""
+        """Return additional host names, each mapped to the network member that it refers to."""
         return {}
 
     def _write_names(self, hosts: Mapping[str, str]) -> None:
-        """Write the files by which programs find the members: `hosts`, and `nsswitch.conf`, by which that is read first."""
+        """Write a `hosts` file with the members' addresses, and an `nsswitch.conf` that gives this file priority over DNS."""
         folder = self._children.folder
         lines = "".join(f"{address} {name}\n" for name, address in hosts.items())
         (folder / "hosts").write_text(f"127.0.0.1 localhost\n{lines}", "ascii")
@@ -86,7 +89,7 @@ class Namespaces(ClusterNetwork):
         return [sys.executable, "-I", str(FOLDER / "wire.py"), json.dumps(addresses)]
 
     def _start_wire(self, addresses: Mapping[str, str], *options: str, files: Sequence[int] = ()) -> None:
-        """Start `wire.py` with these options; it inherits the descriptors `files`."""
+        """Start `wire.py` with the given options, and let it inherit the file descriptors `files`."""
         requests, standard_input = socket.socketpair()
         with standard_input, self._children.log_path(NETWORK).open("ab") as log:
             process = subprocess.Popen(
@@ -115,7 +118,7 @@ class Namespaces(ClusterNetwork):
     def add(self, replica: str) -> None:
         known, everyone = all_links(self.replicas), (*self.replicas, replica)
         address = _ADDRESS.format(len(self._namespaces) + 1)
-        with (self._children.folder / "hosts").open("a") as hosts:  # the programs of all members see this same file
+        with (self._children.folder / "hosts").open("a") as hosts:  # all namespaces mount this same file
             hosts.write(f"{address} {replica}\n")
         new = [link for link in all_links(everyone) if link not in known]
         self._namespaces[replica] = self.wire.add(replica, address, new)
@@ -137,7 +140,7 @@ class Namespaces(ClusterNetwork):
         return partial(self.wire.connect, member)
 
     def enter(self, member: str, programs: Programs) -> list[str]:
-        """Return the command that runs programs where the member is."""
+        """Return the command line that runs `programs` in the network namespace of `member`."""
         wire = self._children.get(NETWORK)
         assert wire is not None
         return inside_command(
@@ -183,9 +186,9 @@ class Namespaces(ClusterNetwork):
         return self.wire.ping(link, timeout_seconds)
 
     def most_requests(self) -> Mapping[str, int] | None:
-        if self._port is not None:  # the shipped clients, which make no mistakes
+        if self._port is not None:  # the built-in client does not need this check
             return None
-        packets = self.wire.client_packets()  # none has two requests: a client waits for each answer
+        packets = self.wire.client_packets()  # at most one request per packet, since a client waits for each response
         return {replica: packets.get(replica, 0) for replica in self.replicas}
 
     @property
@@ -203,11 +206,11 @@ class Namespaces(ClusterNetwork):
 
 
 class NamespacesToRunning(Namespaces):
-    """Between the clients and replicas that run already, somewhere else.
+    """Connects the clients to replicas that are already running elsewhere.
 
-        a client --- wire.py --- forward.py --- a replica at its address
+        a client --- wire.py --- forward.py --- a replica at its real address
 
-    The clients are in a network of their own, where `n1`, `n2`, ... lead to the replicas.
+    The clients run in their own network namespace, in which the host names `n1`, `n2`, ... lead to the replicas.
     """
 
     def __init__(self, addresses: Mapping[str, str], children: Children) -> None:

@@ -1,13 +1,15 @@
-"""THE CONTRACT of a network: what can be cut between replicas and clients, and measured?
+"""The network interface. A network connects replicas and clients, and can impair and measure each link.
 
-A cluster (`rashomon.harness.clusters.cluster`) has one network. It consists of directed links, `n1->n2` and `client->n1`::
+A cluster (`rashomon.harness.clusters.cluster`) has one network, which consists of directed links such as `n1->n2` and
+`client->n1`::
 
-    class Switches(Network):
-        def address(self, link): ...        # where the source of the link finds its target
+    class Switches(ClusterNetwork):
+        def address(self, link): ...        # the address at which the link's source reaches its target
         def apply(self, changes): ...       # {Link("n1", "n2"): Condition(Mode.DROP)}
-        def conditions(self): ...           # of all links
+        def conditions(self): ...           # the current condition of every link
 
-These three methods are enough. The others have defaults, which do nothing, or say that the network can't do it.
+Only these three methods are required. The default implementations of the other methods do nothing, or raise an error
+saying that the feature is not supported.
 """
 
 from __future__ import annotations
@@ -37,53 +39,64 @@ from rashomon.harness.systems.system import Place, System
 
 
 class ClusterNetwork(ABC):
-    """The links of one cluster: also a `rashomon.faults.cluster.Network`. Thread-safe, except `open` and `close`."""
+    """The links of one real cluster. Implements `rashomon.faults.cluster.Network`. Thread-safe, except for `open` and
+    `close`.
+    """
 
     restriction: str | None = None
-    """What it can't do only because this machine doesn't allow it, for people."""
+    """A message about features that the network lacks because of this machine's limitations, or None."""
 
-    # Life
+    # Life cycle
 
     def open(self) -> None:  # noqa: B027
-        """Start what carries the links. Addresses are known from now on. The host is open already."""
+        """Start the processes that carry the links, after the host has been opened. From then on, the addresses are known."""
 
     def connect(self) -> None:  # noqa: B027
-        """Let all links work, and be clear. Called when the replicas are starting."""
+        """Activate all links, without any impairment. Called while the replicas are starting."""
 
     def close(self) -> None:  # noqa: B027
-        """Let go of the links, which the host ends or leaves running. Called again, it does nothing."""
+        """Stop controlling the links. The host then stops their processes or leaves them running. Repeated calls have
+        no effect.
+        """
 
     def add(self, replica: str) -> None:
-        """Connect one more replica with all others and with the clients, while a run goes on. Its host can start it."""
+        """Create the links between a new replica and all other replicas and clients during a run, so that the host can
+        start the replica.
+        """
         raise ClusterError(f"{replica} can't join this network: start the cluster with more replicas")
 
     def facts(self) -> dict[str, Any]:
-        """Return what commands need to know of a network that is left running."""
+        """Return the facts about this network that later commands need in order to use a detached cluster."""
         return {}
 
     def lost_address(self) -> bool:
-        """Whether the start has failed because another program took an address: then it is worth another try."""
+        """Return whether the start failed because another program took one of the cluster's ports. If so, the start is
+        retried.
+        """
         return False
 
     # Addresses
 
     @abstractmethod
     def address(self, link: Link) -> str:
-        """Return where the source of the link finds its target: `127.0.0.1:21001`, or `n1`."""
+        """Return the address at which the link's source reaches its target, such as `127.0.0.1:21001` or `n1`."""
 
     def place(self, replica: str, peers: Mapping[str, str]) -> Place:
-        """Return where a replica has to listen. `peers` is where it finds the others."""
+        """Return a `Place` with the address on which the replica must listen. `peers` holds the addresses of the other
+        replicas.
+        """
         host, _, port = self.address(Link(CLIENT, replica)).rpartition(":")
         return Place(replica, host, int(port), 0, peers=peers)
 
     def connect_from(self, member: str) -> Connect:
-        """Return what opens connections from `client` or `harness` to replicas."""
+        """Return a function that opens connections to replicas from `member`, which is `client` or `harness`."""
         return socket.create_connection
 
     def run_clients(self, member: str, command: Sequence[str], variables: Mapping[str, str]) -> Path:
-        """Run a program where `client` or `harness` is. It listens at the Unix socket `<member>.sock` in its folder.
+        """Start a program in the network of `client` or `harness`, and wait for it to listen on the Unix socket
+        `<member>.sock`.
 
-        Returns the path of that socket. Raises `ProgramEnded` if the program ends before it listens.
+        Returns the path of that socket. Raises `ProgramEnded` if the program exits before it listens.
         """
         raise ClusterError("clients have no processes of their own here")
 
@@ -100,31 +113,34 @@ class ClusterNetwork(ABC):
         return None
 
     def clear(self) -> None:
-        """Clear all links. Raises `NetworkError`."""
+        """Remove all impairments from all links. Raises `NetworkError` on failure."""
         self.apply(dict.fromkeys(self.conditions(), CLEAR))
 
     # Measurements
 
     def ping(self, link: Link, timeout_seconds: float, system: System, source: Place | None) -> Ping:
-        """Measure a link. `source` is the place of the replica where it begins, which is up; None for a client.
+        """Measure a link with a ping. `source` is the place of the running replica at which the link starts, or None
+        for a client link.
 
-        By default the replica itself sends the system's ping, or this process does.
+        By default, the source replica sends the ping if the system supports that. Otherwise this process sends it.
         """
         answer = system.ping_peer(source, link.target, timeout_seconds) if source else None
         return answer or ping(system, link, self.address(link), timeout_seconds)
 
     def ping_without_replica(self, link: Link, timeout_seconds: float) -> Ping | None:
-        """Measure how long what carries a clear link takes to answer, whatever its replica does.
+        """Measure the latency of the machinery that carries a healthy link, independently of the replica at its end.
 
-        None if no replica answers the usual pings, so that they show it.
+        Returns None if the network's normal `ping` already involves no replica, and can be used instead.
         """
         return None
 
     def most_requests(self) -> Mapping[str, int] | None:
-        """Return how many requests clients can have sent to each replica at most, since the start; None if nobody counts."""
+        """Return an upper bound on the number of requests that clients have sent to each replica, or None if traffic is
+        not counted.
+        """
         return None
 
-    # Single packets
+    # Packet faults
 
     @property
     def baseline_packet_faults(self) -> PacketFaults:

@@ -1,9 +1,9 @@
-"""Links that are proxies: for machines where replicas can't have networks of their own, and for `rashomon up`.
+"""A network of TCP proxies. It is used on machines without network namespaces, and for `rashomon up`.
 
-    n1 --- a proxy --- n2         a proxy for each directed link, all of one server (`rashomon.faults.proxy`)
+    n1 --- a proxy --- n2         one proxy per directed link, all in one server (`rashomon.faults.proxy`)
     client --- a proxy --- n1
 
-A proxy carries bytes, so single packets can't be hit.
+A proxy forwards a byte stream, so faults cannot affect individual packets.
 """
 
 from __future__ import annotations
@@ -35,14 +35,14 @@ BAD_INPUT_EXIT_CODE = 3
 
 
 class ProxiedLinks(ClusterNetwork):
-    """Links behind a Toxiproxy server, wherever that runs."""
+    """The base class of networks whose links are proxies in a Toxiproxy-compatible server."""
 
     def __init__(self) -> None:
         self._links: ToxiproxyNetwork | None = None
 
     @abstractmethod
     def restart_server(self) -> None:
-        """Called by a watchdog when the proxy server has died or hangs."""
+        """Restart the proxy server. A watchdog calls this method when the server has died or hangs."""
 
     def _create(self, server_port: int, proxies: Mapping[Link, ProxyAddress]) -> None:
         """Create the proxies on the server at this port."""
@@ -71,7 +71,9 @@ class ProxiedLinks(ClusterNetwork):
         return self.links.tainted
 
     def ping_without_replica(self, link: Link, timeout_seconds: float) -> Ping:
-        """Replicas answer the pings over proxies. So the proxies' server is asked to keep the link clear instead."""
+        """Time a request to the proxy server that sets the link to healthy. A normal ping would need a response from
+        the replica.
+        """
         began = time.monotonic()
         try:
             self.links.apply({link: CLEAR})
@@ -81,14 +83,14 @@ class ProxiedLinks(ClusterNetwork):
 
 
 class Proxies(ProxiedLinks):
-    """Between replicas that are processes of this machine, each with ports of its own."""
+    """Connects replicas that are local processes through proxies. Every replica and every link has its own port."""
 
     def __init__(self, replicas: Sequence[str], children: Children) -> None:
         super().__init__()
         self.replicas = tuple(replicas)
         self._children = children
         self._ports: dict[str, int] = {}
-        """By listener: `n1`, `n1 control`, `proxy`, `n1->n2`, `client->n1`."""
+        """The port of each listener. The keys look like `n1`, `n1 control`, `proxy`, `n1->n2` and `client->n1`."""
 
     def open(self) -> None:
         listeners = [*self.replicas, *(f"{replica} control" for replica in self.replicas)]
@@ -150,9 +152,9 @@ class Proxies(ProxiedLinks):
 
 
 class ProxiesToRunning(Proxies):
-    """Between the clients and replicas that run already, somewhere else.
+    """Connects the clients, through proxies, to replicas that are already running elsewhere.
 
-    In the process of the clients, Python itself leads from `n1` to a proxy.
+    In the client process, Python's name resolution is patched so that host names such as `n1` lead to the proxies.
     """
 
     restriction = (
@@ -175,7 +177,7 @@ class ProxiesToRunning(Proxies):
         self._create(self._ports[PROXY], {link: self._proxy(link) for link in links})
 
     def connect(self) -> None:
-        """Clients have needed the links before."""
+        """Do nothing. `open` has already created the links, because the clients need them early."""
 
     def address(self, link: Link) -> str:
         return link.target
@@ -190,19 +192,22 @@ class ProxiesToRunning(Proxies):
         return Place(replica, replica, 0, 0, peers=peers)
 
     def run_clients(self, member: str, command: Sequence[str], variables: Mapping[str, str]) -> Path:
-        """The clients of the harness reach the replicas directly."""
+        """Start a client process. The process for `harness` reaches the replicas directly, and the process for `client`
+        uses the proxies.
+        """
         places = {}
         for replica in self._addresses:
             proxy = self._proxy(Link(CLIENT, replica))
             places[replica] = split_address(proxy.upstream if member == HARNESS else proxy.listen)
         in_folder = ["sh", "-c", 'cd "$0" && exec "$@"', str(self._children.folder)]
-        # A web proxy doesn't know where `n1` is. macOS has one in its settings, which only `no_proxy` overrules.
+        # A web proxy cannot resolve `n1`. On macOS, a web proxy from the system settings can be disabled only with
+        # `no_proxy`.
         direct = {**dict.fromkeys(filter(WEB_PROXY.fullmatch, os.environ), ""), "no_proxy": "*"}
         self._children.spawn(member, [*in_folder, *command, json.dumps(places)], {**variables, **direct})
         return self._children.wait_for_socket(member)
 
     def ping(self, link: Link, timeout_seconds: float, system: System, source: Place | None) -> Ping:
-        """Let a client of the system ask for the role of the replica."""
+        """Measure a link by requesting the replica's role with the system's client."""
         began = time.monotonic()
         outcome: Literal["ok", "timeout", "refused", "closed"] = "ok"
         detail = ""
@@ -220,4 +225,5 @@ class ProxiesToRunning(Proxies):
 
     def most_requests(self) -> Mapping[str, int]:
         sent = self.links.bytes_sent()
-        return {link.target: size // len(self._system.key_prefix) for link, size in sent.items()}  # each has a key
+        # Every request contains a key.
+        return {link.target: size // len(self._system.key_prefix) for link, size in sent.items()}

@@ -1,4 +1,6 @@
-"""Links between the containers of docker-compose.yml: proxies of a Toxiproxy server, which is one of the containers."""
+"""The network between the containers of docker-compose.yml. Its links are proxies in a Toxiproxy server that runs in
+another container.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +29,8 @@ class ProxiesInContainer(ProxiedLinks):
         self._is_open = False
 
     def connect(self) -> None:
-        # Listening on [::] takes IPv4 as well; real Toxiproxy restarts a proxy at each /populate that says 0.0.0.0.
+        # Listening on [::] also accepts IPv4. With 0.0.0.0, the original Toxiproxy would restart the proxy on every
+        # /populate.
         proxies = {
             link: ProxyAddress(f"[::]:{listen_port(link)}", f"{link.target}:{_PUBLIC_PORT}")
             for link in all_links(self._host.replicas)
@@ -39,17 +42,17 @@ class ProxiesInContainer(ProxiedLinks):
         super().close()
         if self._is_open:
             self._is_open = False
-            with contextlib.suppress(ClusterError):  # the container may be gone, with its proxies
+            with contextlib.suppress(ClusterError):  # the container may already have been removed
                 self._host.engine.execute(self._host.container(TOXIPROXY), _CLI, "delete", _API_PROXY)
 
     def _open_api(self) -> int:
-        """Let the proxy server's API be reached from this machine, until `close`. Returns the port."""
+        """Make the proxy server's API reachable from this machine until `close` is called. Returns the port."""
         container = self._host.container(TOXIPROXY)
         port = container.ports[API_PORT]
         create = ("create", "--listen", f"[::]:{API_PORT}", "--upstream", "127.0.0.1:8474", _API_PROXY)
         deadline = time.monotonic() + READY_SECONDS
         while True:
-            # It fails while the server is starting, and if a command that was killed has left the proxy.
+            # This fails while the server is starting, and if a killed command has left the proxy behind.
             with contextlib.suppress(ClusterError):
                 self._host.engine.execute(container, _CLI, *create)
             try:
@@ -79,10 +82,11 @@ class ProxiesInContainer(ProxiedLinks):
         return Place(replica, HOST, 0, 0, peers=peers)  # the host knows which ports are published
 
     def ping(self, link: Link, timeout_seconds: float, system: System, source: Place | None) -> Ping:
-        """Return the outcome `refused` also if Docker hides it.
+        """Ping over a link, and detect a refused connection even if Docker's port forwarding hides it.
 
-        Docker's port forwarding accepts every connection, and closes it if the container refuses. So ping the container
-        itself, if its network can be reached from here, as on Linux. Elsewhere a refusal looks like a cut.
+        Docker's port forwarding accepts every connection, and then closes it if the container refuses. In that case,
+        this method pings the container directly. That works only where the containers' network is reachable, as on
+        Linux. Elsewhere, a refused connection is reported as `closed`.
         """
         result = super().ping(link, timeout_seconds, system, source)
         if result.outcome != "closed" or source is not None:

@@ -1,4 +1,4 @@
-"""The process `wire.py`, which carries all packets of a cluster, as the harness sees it; and programs in its namespaces."""
+"""Controls `wire.py`, the process that forwards all packets of a cluster, and runs programs in its network namespaces."""
 
 from __future__ import annotations
 
@@ -34,13 +34,13 @@ from rashomon.faults.cluster import (
 from rashomon.harness.systems.death import last_line
 
 FOLDER = Path(__file__).parents[1] / "programs"
-"""Has the programs `wire.py` and `inside.py`."""
+"""The directory that contains the programs `wire.py` and `inside.py`."""
 _CALL_SECONDS = 5.0
 
 
 @cache
 def why_no_networks() -> str | None:
-    """Return why replicas can't have networks of their own on this machine, or None if they can."""
+    """Return why this machine cannot give replicas their own network namespaces, or None if it can."""
     if sys.platform != "linux":
         return "only Linux has them"
     command = [sys.executable, "-I", str(FOLDER / "wire.py"), json.dumps({"n1": "10.77.0.1"})]
@@ -71,7 +71,9 @@ def inside_command(
     interactive: bool = False,
     record: Path | None = None,
 ) -> list[str]:
-    """Return the command that runs programs in a network namespace: see `inside.py`. `network` is the pid of `wire.py`."""
+    """Return the command line that runs programs in a network namespace, using `inside.py`. `network` is the pid of
+    `wire.py`.
+    """
     wish = {
         "network": network,
         "namespace": namespace,
@@ -89,7 +91,9 @@ def inside_command(
 
 
 class WireNetwork:
-    """The links of a wired cluster: implements `rashomon.faults.cluster.Network`. Thread-safe."""
+    """Controls the links of a cluster through its `wire.py` process. Implements `rashomon.faults.cluster.Network`.
+    Thread-safe.
+    """
 
     def __init__(
         self,
@@ -98,7 +102,7 @@ class WireNetwork:
         addresses: Mapping[str, str],
         links: tuple[Link, ...],
     ) -> None:
-        """`requests` is the other end of the process's standard input."""
+        """Attach to a running `wire.py`. `requests` is the socket that is connected to its standard input."""
         self._process = process
         self._requests = requests
         self._addresses = dict(addresses)
@@ -114,7 +118,7 @@ class WireNetwork:
         threading.Thread(target=self._read_answers, name="answers of the network", daemon=True).start()
 
     def add(self, member: str, address: str, links: Iterable[Link]) -> int:
-        """Add a member with these links. Returns its namespace, as the process says it when it starts."""
+        """Add a network member with the given links. Returns the handle of its namespace, which `inside_command` takes."""
         namespace: int = self._ask(add=[member, address])["namespace"]
         with self._changing:
             self._addresses[member] = address
@@ -158,7 +162,7 @@ class WireNetwork:
         return "the process that forwards all packets has ended"
 
     def detach(self) -> None:
-        """To be called before the process is ended on purpose, or left running."""
+        """Disconnect from the forwarding process. Call this before stopping the process on purpose or leaving it running."""
         self._detached = True
         with suppress(OSError):  # the process may have ended
             self._requests.shutdown(socket.SHUT_RDWR)  # wakes threads that wait for a socket
@@ -166,7 +170,7 @@ class WireNetwork:
             self._requests.close()
 
     def packets_hit(self) -> PacketsHit:
-        """See `rashomon.faults.cluster.Cluster`."""
+        """Return how many packets on each link were affected by faults, by effect. See `rashomon.faults.cluster.Cluster`."""
         hit: PacketsHit = {}
         for name, packets in self._ask(counts=True)["counts"].items():
             link, _, what = name.partition(" ")
@@ -174,7 +178,9 @@ class WireNetwork:
         return hit
 
     def client_packets(self) -> Mapping[str, int]:
-        """Return how many packets with data the member `client` has sent to each other one, without pings and test messages."""
+        """Return the number of data packets that the clients have sent to each replica, excluding pings and probe
+        messages.
+        """
         packets: dict[str, int] = self._ask(counts=True)["requests"]
         return packets
 
@@ -209,10 +215,10 @@ class WireNetwork:
                 found = socket.socket(fileno=descriptors[0])
                 if number == struct.pack("!Q", wanted):
                     return found
-                found.close()  # it came too late for an earlier call
+                found.close()  # a late response to an earlier call
 
     def _ask(self, extra_seconds: float = 0.0, **request: Any) -> dict[str, Any]:
-        """Send a request, and return its answer. Raises `NetworkError`."""
+        """Send a request to the forwarding process and return its response. Raises `NetworkError` on failure."""
         answer: Future[dict[str, Any]] = Future()
         number = next(self._numbers)
         self._answers[number] = answer
@@ -240,7 +246,7 @@ class WireNetwork:
 
 
 def _rule(condition: Condition, packets: PacketFaults) -> dict[str, Any]:
-    """See `wire.py`. A refused or reset connection has no direction."""
+    """Convert a link's state to a rule for `wire.py`. Refusing or resetting connections always affects both directions."""
     has_no_direction = condition.mode in (Mode.RESET, Mode.REFUSE)
     streams = "both" if has_no_direction else condition.streams
     return {**asdict(packets), **asdict(condition), "mode": condition.mode.value, "streams": streams}

@@ -1,4 +1,4 @@
-"""Runs `docker compose`, or the older `docker-compose`: on the compose files of this project, or on any file."""
+"""Runs `docker compose`, or the older `docker-compose`, on Rashomon's own compose files or on a user's file."""
 
 from __future__ import annotations
 
@@ -21,15 +21,19 @@ from rashomon.harness.clusters.hosts.docker.context import engine_address
 FILE, LARGE_FILE = "docker-compose.yml", "docker-compose.nine.yml"
 _REPLICAS_IN_FILE = 5
 PROJECT = "rashomon"
-"""The name of the compose project that the harness starts. Containers that run already may have another one."""
+"""The name of the compose project that the harness starts. Containers that are already running may belong to a
+different project.
+"""
 _TAKEN = re.compile(r"([0-9.]+:\d+).*(?:address already in use|port is already allocated)")
 _UP_SECONDS = 900
-"""The first `up` may have to pull or build images."""
+"""The timeout for `docker compose up`. It is long because the first call may have to pull or build images."""
 _DOWN_SECONDS = 120
 
 
 def compose_file(services: Sequence[str] = ()) -> Path:
-    """Return the path of the file that has these services: in the checkout of this code, or in the current folder."""
+    """Return the path of Rashomon's compose file that defines these services. It is searched in the source tree and the
+    current directory.
+    """
     large = {f"n{number}" for number in range(_REPLICAS_IN_FILE + 1, MAX_DOCKER_REPLICAS + 1)}
     name = FILE if large.isdisjoint(services) else LARGE_FILE
     for folder in (Path(rashomon.__file__).resolve().parents[1], Path.cwd()):
@@ -39,7 +43,7 @@ def compose_file(services: Sequence[str] = ()) -> Path:
 
 
 def up(project: str, services: Sequence[str], environment: Mapping[str, str]) -> None:
-    """Start these services and leave running ones alone. Raises `ClusterError` with compose's own reason."""
+    """Start the given services, without restarting running services. Raises `ClusterError` with compose's error message."""
     _compose(project, ["up", "--detach", "--no-recreate", *services], environment, _UP_SECONDS, services)
 
 
@@ -67,7 +71,7 @@ def _compose(
     timeout_seconds: float,
     services: Sequence[str] = (),
 ) -> str:
-    """Run a command on this project's own file. Raises `ClusterError` with the reason, and what to do."""
+    """Run a compose command on Rashomon's own compose file. Raises `ClusterError` with the reason and advice."""
     try:
         return run_compose(compose_file(services), project, arguments, environment, timeout_seconds)
     except ClusterError as error:
@@ -77,9 +81,10 @@ def _compose(
 def run_compose(
     file: Path, project: str, arguments: Sequence[str], environment: Mapping[str, str], timeout_seconds: float
 ) -> str:
-    """Run a command on a compose file, and return its output. Raises `ClusterError` with compose's own reason if it fails.
+    """Run a compose command on `file` and return its output. Raises `ClusterError` with compose's error message on
+    failure.
 
-    Without `project`, compose finds the project's name itself.
+    If `project` is empty, compose chooses the project name.
     """
     named = ["--project-name", project] if project else []
     command = [*_command(), *named, "--file", str(file), *arguments]
@@ -93,7 +98,7 @@ def run_compose(
         errors="replace",
         env={**os.environ, **engine, **environment},
         cwd=file.parent,
-        # Ctrl-C is for the harness, which then takes down what this call brings up.
+        # Only the harness should receive Ctrl-C. It then removes the containers that this call has started.
         start_new_session=True,
     )
     try:
@@ -102,7 +107,8 @@ def run_compose(
         raise ClusterError(f"docker compose {arguments[0]} did not end within {timeout_seconds:.0f} s") from error
     finally:
         if process.poll() is None:
-            # The whole group: compose works in a process of its own, which would go on starting containers.
+            # Kill the whole process group. Compose runs in a subprocess, which would otherwise keep starting
+            # containers.
             os.killpg(process.pid, signal.SIGKILL)
             process.communicate()
     if process.returncode != 0:

@@ -1,8 +1,10 @@
-"""Makes a project of its own of anybody's compose file, in which the replicas' networks outlive them. The file isn't changed.
+"""Derives an isolated compose project from a user's compose file, without changing the file.
 
-What the machine may have running of the same file is left alone: the project has its own names, networks and volumes, and
-publishes no ports. Each replica becomes two services. `etcd1-network` has its names and addresses, and keeps them while `etcd1`
-itself is killed and started again. See `programs/container_network.py`.
+The project has its own container names, networks and volumes, and publishes no ports. It therefore does not disturb
+running containers from the same file.
+
+Each replica is split into two services. For example, `etcd1-network` holds the host names and addresses, and keeps them
+while `etcd1` is killed and restarted. See `programs/container_network.py`.
 """
 
 from __future__ import annotations
@@ -19,30 +21,35 @@ _NETWORK_KEYS = (
     *("networks", "hostname", "domainname", "extra_hosts", "links", "external_links"),
     *("dns", "dns_search", "dns_opt", "mac_address", "expose"),
 )
-"""What a service that has the network of another one can't say itself: most of it Docker refuses, the rest has no effect."""
+"""The service keys that move to the network holder. Docker rejects or ignores them in a service that shares another
+service's network.
+"""
 
 Service = dict[str, Any]
 
 
 class Seed(NamedTuple):
-    """Where a service mounts a new volume that begins with the content of a folder of this machine."""
+    """A mount of a new volume that is initialized with a copy of a directory on this machine."""
 
     service: str
     target: str
     source: Path
 
     def belongs_to(self, service: str, seeds: Sequence[Seed]) -> bool:
-        """Whether no other service mounts the volume. Only then it is removed with the service's container."""
+        """Return whether `service` is the only service that mounts this volume. Only then is the volume removed with
+        the service's container.
+        """
         return {seed.service for seed in seeds if seed.source == self.source} == {service}
 
 
 def separate_project(
     config: Mapping[str, Any], file: Path, replicas: Mapping[str, str], holder: Callable[[str], Service]
 ) -> tuple[dict[str, Any], list[Seed]]:
-    """Return the project, and the content of its volumes.
+    """Return the compose configuration of the isolated project, and the volumes that need initial content.
 
-    `config` is what `docker compose config` says of the file, and `replicas` the service of each replica. `holder` returns what
-    a service needs to keep the network of a replica. Raises `ClusterError` if a replica can't have such a network.
+    `config` is the output of `docker compose config` for `file`, and `replicas` maps each replica to its service.
+    `holder` returns the settings of the service that holds a replica's network. Raises `ClusterError` if a replica
+    cannot get such a network.
     """
     services: dict[str, Service] = {name: dict(service) for name, service in config["services"].items()}
     for replica, name in replicas.items():
@@ -58,7 +65,7 @@ def separate_project(
     volumes, seeds = _only_own(config.get("volumes")), list[Seed]()
     for name, service in list(services.items()):
         if "build" in service:
-            service.setdefault("image", f"{prefix}-{name}")  # else each run would leave an image of its own
+            service.setdefault("image", f"{prefix}-{name}")  # otherwise each run would leave another image behind
         service.pop("ports", None)
         for mode in ("network_mode", "ipc", "pid"):
             if service.get(mode) in containers:  # no container of this project has that name
@@ -89,7 +96,10 @@ def separate_project(
 
 
 def _only_own(parts: Mapping[str, Any] | None) -> dict[str, Any]:
-    """Return networks or volumes with names of this project, and without IPv6, which `container_network.py` doesn't carry."""
+    """Return networks or volumes without fixed names and `external` flags, so that they are private to the project.
+
+    IPv6 is disabled too, because `container_network.py` does not forward it.
+    """
     shared = "name", "external", "enable_ipv6"
     return {
         name: {key: value for key, value in (options or {}).items() if key not in shared}
@@ -98,13 +108,13 @@ def _only_own(parts: Mapping[str, Any] | None) -> dict[str, Any]:
 
 
 def _link_to_network(link: str, replicas: Container[str]) -> str:
-    """Return the link `service:alias`, if it leads to a replica, to the service that has its addresses."""
+    """If a `service:alias` link points to a replica, redirect it to the service that holds the replica's network."""
     service, _, alias = link.partition(":")
     return f"{service}{NETWORK_SUFFIX}:{alias or service}" if service in replicas else link
 
 
 def _split_network(service: Service, holder: Service) -> Service:
-    """Take the network out of the service. Returns a service that keeps it."""
+    """Remove the network settings from `service`, and return a new holder service with these settings."""
     sysctls = service.pop("sysctls", None) or {}
     service["sysctls"] = {name: value for name, value in sysctls.items() if not name.startswith("net.")}
     return {
@@ -113,18 +123,19 @@ def _split_network(service: Service, holder: Service) -> Service:
         "image": service["image"],
         "sysctls": {
             **{name: value for name, value in sysctls.items() if name.startswith("net.")},
-            # Packets of another replica that came by Docker's own network, such as broadcasts, are refused.
+            # Reject packets from other replicas that arrive directly over Docker's network, such as broadcasts.
             "net.ipv4.conf.all.rp_filter": "1",
         },
     }
 
 
 def _with_copies(volume: Any, service: str, folder: Path, volumes: dict[str, Any], seeds: list[Seed]) -> Any:
-    """Return the volume of a service; if it is a folder beside the file, to be written, a copy of it.
+    """Return the mount to use for `volume`. A writable bind mount of a directory next to the compose file is replaced
+    by a copy.
 
-    So no run changes the user's files, or finds what an earlier one has written there.
+    Runs therefore neither change the user's files nor see the data of earlier runs.
     """
-    if isinstance(volume, str):  # as docker-compose 1 says it
+    if isinstance(volume, str):  # the format of docker-compose 1
         source, _, rest = volume.partition(":")
         target, _, mode = rest.partition(":")
         is_written = bool(target) and "ro" not in mode.split(",")

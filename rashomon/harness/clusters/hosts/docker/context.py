@@ -1,7 +1,7 @@
-"""Finds the Docker engine that the command `docker` speaks to: that of DOCKER_HOST, or of the Docker context.
+"""Finds the Docker engine that the `docker` command uses, from DOCKER_HOST or the current Docker context.
 
-The docker SDK finds no context where there is no `config.json`, and docker-compose 1 ignores DOCKER_CONTEXT: both would use
-the default engine, and not say so. Therefore they are told the address.
+The Docker SDK ignores contexts if there is no `config.json`, and docker-compose 1 ignores DOCKER_CONTEXT. Both would
+silently use the default engine, so the harness passes them the address explicitly.
 """
 
 from __future__ import annotations
@@ -20,13 +20,15 @@ _DEFAULT_HOST = "unix:///var/run/docker.sock"
 
 class EngineAddress(NamedTuple):
     name: str
-    """How a sentence calls the engine: `the engine of the Docker context colima`."""
+    """The name of the engine in messages, such as `the engine of the Docker context colima`."""
     variables: dict[str, str]
-    """The environment variables that lead other programs to it."""
+    """The environment variables that make other programs use this engine."""
 
 
 def engine_address() -> EngineAddress:
-    """Return where `docker` finds its engine. Raises `ClusterError` if there is no such context."""
+    """Return the address of the engine that `docker` uses. Raises `ClusterError` if the selected Docker context does
+    not exist.
+    """
     if os.environ.get("DOCKER_HOST"):
         return EngineAddress("the Docker engine", {})
     folder = Path(os.environ.get("DOCKER_CONFIG") or Path.home() / ".docker")

@@ -27,16 +27,16 @@ except ImportError as error:
     raise ClusterError("the docker SDK is not installed: pip install docker") from error
 
 LABEL = "rashomon.part"
-"""On every container of the compose file: `n1` ... `n5` or `toxiproxy`."""
+"""The label on every container of Rashomon's compose file. Its value is `n1`, `n2`, ... or `toxiproxy`."""
 PROJECT, SERVICE = "com.docker.compose.project", "com.docker.compose.service"
 FOLDER = "com.docker.compose.project.working_dir"
-"""The labels that compose puts on what it makes."""
-_EMPTY_ARCHIVE_BYTES = 1536  # the folder's own entry, and the end
+"""The label in which compose records the directory of a container's compose file."""
+_EMPTY_ARCHIVE_BYTES = 1536  # the entry of the directory itself, and the end marker
 
 
 @dataclass(frozen=True)
 class Container:
-    """The present state of one container."""
+    """A snapshot of the state of one container."""
 
     id: str
     part: str
@@ -49,7 +49,7 @@ class Container:
     ports: Mapping[int, int]
     """The port on 127.0.0.1 for each published port of the container."""
     addresses: Mapping[str, str]
-    """Its IP address in each network; empty while it is down."""
+    """The container's IP address in each Docker network. The addresses are empty while the container is down."""
     token: str
     """The RASHOMON_TOKEN of a replica; empty for the proxy server."""
 
@@ -81,7 +81,7 @@ class Engine:
             return bool(self._client.api.images(name))
 
     def containers(self) -> dict[str, Container]:
-        """Return the containers of docker-compose.yml by part, running or not.
+        """Return the containers of Rashomon's docker-compose.yml by service name, whether running or not.
 
         Raises `ClusterError` if two compose projects have such containers.
         """
@@ -97,7 +97,7 @@ class Engine:
         return {container.part: container for container in found}
 
     def folders(self) -> list[str]:
-        """Return the folders of the docker-compose.yml files that have containers, running or not."""
+        """Return the directories of the docker-compose.yml files that have containers, whether running or not."""
         with _as_cluster_error("the containers could not be listed"):
             listed = self._client.api.containers(all=True, filters={"label": LABEL})
             return sorted({entry["Labels"].get(FOLDER, "") for entry in listed})
@@ -121,9 +121,9 @@ class Engine:
                 raise ClusterError(f"{what}: {redact(output.decode('utf-8', 'replace')).strip()}")
 
     def log(self, container: Container, since: float = 1, dated: bool = False) -> bytes:
-        """Return what the container has written since a time in seconds, as of `time.time()`.
+        """Return the container's output since `since`, a Unix time in seconds.
 
-        If `dated`, each line begins with its time and a blank: see `save_log`.
+        With `dated`, each line starts with a timestamp and a space, which `save_log` parses.
         """
         with _as_cluster_error(f"the log of {container.part} could not be read"):
             return bytes(self._client.api.logs(container.id, since=int(since), timestamps=dated))
@@ -141,12 +141,14 @@ class Engine:
             return {entry["Labels"][SERVICE]: self.container(entry["Id"]) for entry in listed}
 
     def fill(self, container: Container, target: str, archive: IO[bytes]) -> None:
-        """Unpack a tar archive in a container that is not up."""
+        """Unpack a tar archive at `target` in a container that is not running."""
         with _as_cluster_error(f"{target} of {container.part} could not be filled"):
             self._client.api.put_archive(container.id, target, archive)
 
     def remove_with_data(self, container: Container) -> int:
-        """Remove a container that is down, and the volumes that it alone has. Returns how many bytes it had written."""
+        """Remove a stopped container, and the volumes that no other container uses. Returns the size of the removed
+        data in bytes.
+        """
         api = self._client.api
         with _as_cluster_error(f"the data of {container.part} could not be removed"):
             (entry,) = api.containers(all=True, size=True, filters={"id": container.id})
@@ -158,7 +160,7 @@ class Engine:
                     size += max(0, stored - _EMPTY_ARCHIVE_BYTES)
             api.remove_container(container.id, v=True)
             for volume in volumes:
-                with contextlib.suppress(NotFound):  # it had no name, and was removed with the container
+                with contextlib.suppress(NotFound):  # an anonymous volume was already removed with the container
                     api.remove_volume(volume)
         return size
 
@@ -176,9 +178,9 @@ class Engine:
 
 
 def save_log(dated: bytes, file: Path) -> list[tuple[int, int]]:
-    """Write a log into a file, without the times before its lines, and without passwords and tokens.
+    """Write a timestamped container log to `file`, without the timestamps and with secrets redacted.
 
-    Returns for each line when it was written, as of `time.time_ns()`, and how many bytes the file has up to its end.
+    Returns a pair for each line: its Unix time in nanoseconds, and the size of the file up to the end of that line.
     """
     times, written, size = [], 0, 0
     with file.open("wb") as log:
@@ -194,7 +196,7 @@ def save_log(dated: bytes, file: Path) -> list[tuple[int, int]]:
 
 
 def _parse_container(raw: Mapping[str, Any]) -> Container:
-    """Read the answer of `docker inspect`."""
+    """Parse the output of `docker inspect`."""
     labels = raw["Config"]["Labels"]
     bindings: Mapping[str, Any] = raw["HostConfig"]["PortBindings"] or {}
     state = raw["State"]
@@ -214,7 +216,7 @@ def _parse_container(raw: Mapping[str, Any]) -> Container:
 
 @contextlib.contextmanager
 def _as_cluster_error(what: str) -> Iterator[None]:
-    """Raise every error of the SDK as a `ClusterError` of one sentence."""
+    """Convert errors from the Docker SDK into a one-line `ClusterError` that starts with `failure`."""
     try:
         yield
     except NotFound as error:
