@@ -79,8 +79,8 @@ def _clean_up_detached(record: ClusterRecord) -> list[str]:
     The data is kept if the cluster belongs to another directory that still exists. Its user may still want the files,
     or its processes may run in a container and be invisible from here.
     """
-    is_of_others = record.folder not in ("", present_folder()) and Path(record.folder).is_dir()
-    if not record.traits.runs_on_this_machine or record.is_alive or is_of_others:
+    belongs_elsewhere = record.folder not in ("", present_folder()) and Path(record.folder).is_dir()
+    if not record.traits.runs_on_this_machine or record.is_alive or belongs_elsewhere:
         return []
     try:
         remove_cluster(record)

@@ -65,7 +65,7 @@ from rashomon.harness.systems.system import Place, System
 
 _log = logging.getLogger(__name__)
 
-_STARTS = 3
+_MAX_START_ATTEMPTS = 3
 
 
 @final
@@ -97,12 +97,12 @@ class RealCluster:
         return self
 
     def _start(self) -> None:
-        for attempt in range(1, _STARTS + 1):
+        for attempt in range(1, _MAX_START_ATTEMPTS + 1):
             try:
                 self._start_parts()
                 return
             except ClusterError:
-                if attempt == _STARTS or not self.network.lost_address():
+                if attempt == _MAX_START_ATTEMPTS or not self.network.lost_address():
                     raise
                 self._take_down()
 
@@ -310,8 +310,8 @@ class RealCluster:
     def full_folder(self) -> Path | None:
         """Return the directory with the replicas' logs and data if its disk is known to be full, or None otherwise."""
         with suppress(OSError, ClusterError):
-            folder = self.host.paths(self.replicas[0])[0].parent
-            return folder if shutil.disk_usage(folder).free < LEAST_FREE_BYTES else None
+            directory = self.host.paths(self.replicas[0])[0].parent
+            return directory if shutil.disk_usage(directory).free < LEAST_FREE_BYTES else None
         return None
 
     # Links

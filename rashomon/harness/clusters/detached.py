@@ -102,12 +102,12 @@ def down(kind: str | None = None, say: Say = _say_nothing) -> list[str]:
             f"no cluster of this folder is up, only containers of {describe_origin(record)}: `rashomon down "
             "--cluster docker` removes them"
         ]
-    meant = _kind_of(kind, record)
-    if meant is None or (record is None and not meant.is_shared):
+    detached_kind = _kind_of(kind, record)
+    if detached_kind is None or (record is None and not detached_kind.is_shared):
         return _nothing_is_up(kind, failed)
-    _say_whose(meant, record, say)
+    _announce_cluster(detached_kind, record, say)
     failed_starts.forget(own=True)
-    return [meant.stop(record)]
+    return [detached_kind.stop(record)]
 
 
 def _nothing_is_up(kind: str | None, failed: Sequence[str]) -> list[str]:
@@ -121,11 +121,11 @@ def _nothing_is_up(kind: str | None, failed: Sequence[str]) -> list[str]:
 
 def _describe_failed_start() -> list[str]:
     """Return a line about the latest failed start in this directory, or an empty list if there was no failed start."""
-    found = [start for start in failed_starts.failed_starts() if start.folder == present_folder()]
-    if not found:
+    starts = [start for start in failed_starts.failed_starts() if start.folder == present_folder()]
+    if not starts:
         return []
-    where = ": `rashomon logs` shows it" if any(any(start.path.glob("*.log")) for start in found) else ""
-    return [f"the last start in this folder has failed ({found[0].title}){where}"]
+    where = ": `rashomon logs` shows it" if any(any(start.path.glob("*.log")) for start in starts) else ""
+    return [f"the last start in this folder has failed ({starts[0].title}){where}"]
 
 
 # Selecting the cluster
@@ -136,10 +136,10 @@ def _choose(kind: str | None) -> ClusterRecord | None:
 
     Raises `ClusterError` if this directory has no cluster and there are several clusters in other directories.
     """
-    found = _left_running(kind)
-    if found and found[0].folder != present_folder() and len(found) > 1:
-        raise _several(found)
-    return found[0] if found else None
+    clusters = _left_running(kind)
+    if clusters and clusters[0].folder != present_folder() and len(clusters) > 1:
+        raise _ambiguous_cluster_error(clusters)
+    return clusters[0] if clusters else None
 
 
 def _kind_of(kind: str | None, record: ClusterRecord | None) -> DetachedKind | None:
@@ -152,26 +152,32 @@ def _left_running(kind: str | None) -> list[ClusterRecord]:
     """Return the clusters that `rashomon up` left running. Clusters of the current directory come first, and local
     before Docker.
     """
-    found = [record for record in records() if record.owner is None and kind in (None, record.kind)]
-    found = [record for record in found if record.kind in DETACHED_KINDS and DETACHED_KINDS[record.kind].is_up(record)]
-    return sorted(found, key=lambda record: (record.folder != present_folder(), DETACHED_KINDS[record.kind].is_shared))
+    clusters = [record for record in records() if record.owner is None and kind in (None, record.kind)]
+    clusters = [
+        record for record in clusters if record.kind in DETACHED_KINDS and DETACHED_KINDS[record.kind].is_up(record)
+    ]
+    return sorted(
+        clusters, key=lambda record: (record.folder != present_folder(), DETACHED_KINDS[record.kind].is_shared)
+    )
 
 
-def _list(found: Iterable[ClusterRecord | FailedStart]) -> str:
-    return "; ".join(sorted(set(map(describe_origin, found))))
+def _list(clusters: Iterable[ClusterRecord | FailedStart]) -> str:
+    return "; ".join(sorted(set(map(describe_origin, clusters))))
 
 
-def _say_whose(kind: DetachedKind | None, record: ClusterRecord | None, say: Say, only_of_others: bool = False) -> None:
+def _announce_cluster(
+    kind: DetachedKind | None, record: ClusterRecord | None, say: Say, only_if_elsewhere: bool = False
+) -> None:
     if record is None:
         if kind is not None and (unrecorded := kind.describe_unrecorded()):
             say(unrecorded)
     elif record.folder != present_folder():
         say(f"no cluster of this folder is up, so this is that of {describe_origin(record)}")
-    elif not only_of_others:
+    elif not only_if_elsewhere:
         say(f"the {record.kind} cluster of {describe_origin(record)}")
 
 
-def _several(found: Sequence[ClusterRecord | FailedStart]) -> ClusterError:
+def _ambiguous_cluster_error(found: Sequence[ClusterRecord | FailedStart]) -> ClusterError:
     is_gone = any(not Path(one.folder).is_dir() for one in found)
     return ClusterError(
         f"nothing was started in this folder, and in several others: {_list(found)}: call the command in the folder that you "
@@ -197,7 +203,7 @@ def run_inside(replica: str, command: Sequence[str], say: Say = _say_nothing, on
         here = f", only {describe_origin(record)}" if record else ""
         raise ClusterError(f"no system that is described in a file is up{here}: `rashomon up my.yaml` starts one")
     _check_replica(record, replica)
-    _say_whose(DETACHED_KINDS[record.kind], record, say, only_of_others)
+    _announce_cluster(DETACHED_KINDS[record.kind], record, say, only_of_others)
     if "compose_project" in record.facts:
         from rashomon.harness.clusters.hosts.compose_services import run_in_container
 
@@ -232,21 +238,21 @@ def read_logs(replica: str | None = None, last: bool = False, say: Say = _say_no
     source = _choose_logs(last)
     if isinstance(source, FailedStart):
         say(f"{describe_origin(source)}: this start did not succeed")
-        found = source.logs()
+        logs = source.logs()
     else:
         if source.owner is None:
-            _say_whose(DETACHED_KINDS[source.kind], source, say)
+            _announce_cluster(DETACHED_KINDS[source.kind], source, say)
         else:
             say(f"{describe_origin(source)}: this start or run is still going on")
-        found = _logs_of_cluster(source)
-        if replica is not None and "replicas" in source.facts and replica not in found:
+        logs = _logs_of_cluster(source)
+        if replica is not None and "replicas" in source.facts and replica not in logs:
             _check_replica(source, replica)
     if replica is None:
-        return found
-    if replica not in found:
-        others = f"; there are those of {', '.join(found)}" if found else ", nor of any other member"
+        return logs
+    if replica not in logs:
+        others = f"; there are those of {', '.join(logs)}" if logs else ", nor of any other member"
         raise ClusterError(f"there is no log of {replica}{others}")
-    return {replica: found[replica]}
+    return {replica: logs[replica]}
 
 
 def _choose_logs(last: bool) -> ClusterRecord | FailedStart:
@@ -255,12 +261,12 @@ def _choose_logs(last: bool) -> ClusterRecord | FailedStart:
         record for record in records() if record.traits.runs_on_this_machine and record.owner is not None
     ]
     starts += [start for start in failed_starts.failed_starts() if any(start.path.glob("*.log"))]
-    found = [*up, *starts]
-    if own := [one for one in found if one.folder == present_folder()]:
+    sources = [*up, *starts]
+    if own := [source for source in sources if source.folder == present_folder()]:
         return own[0]
     others = up or starts
-    if len({one.folder for one in others}) > 1:
-        raise _several(others)
+    if len({source.folder for source in others}) > 1:
+        raise _ambiguous_cluster_error(others)
     if not others:
         raise ClusterError("no cluster is up, and no start has failed: `rashomon up my.yaml` starts one")
     return others[0]
@@ -268,13 +274,13 @@ def _choose_logs(last: bool) -> ClusterRecord | FailedStart:
 
 def _logs_of_cluster(record: ClusterRecord) -> dict[str, str]:
     """Return the current logs of a running cluster, by name, with secrets redacted."""
-    found = failed_starts.read_logs(record.data)
+    logs = failed_starts.read_logs(record.data)
     if "compose_project" in record.facts:
         from rashomon.harness.clusters.hosts.compose_services import logs_of_containers
 
-        found = {**logs_of_containers(record), **found}
+        logs = {**logs_of_containers(record), **logs}
     processes = [process.pid for process in (record.owner, *record.children.values()) if process and is_alive(process)]
-    return {name: redact_as(processes, log) for name, log in found.items()}
+    return {name: redact_as(processes, log) for name, log in logs.items()}
 
 
 # Status
@@ -285,16 +291,16 @@ def _describe_system(record: ClusterRecord) -> list[str]:
     system = described_system(record.facts["system"])()
     system.status_socket_path = record.data / "harness.sock"
 
-    def answer(replica: str) -> str:
+    def describe_role(replica: str) -> str:
         status = system.status(Place(replica, replica, 0, 0))
         return "does not answer" if status is None else status["role"] or "answers"
 
     if addresses := record.facts.get("addresses"):
-        return [f"{replica:<4}{address}  {answer(replica)}" for replica, address in addresses.items()]
+        return [f"{replica:<4}{address}  {describe_role(replica)}" for replica, address in addresses.items()]
     lines = []
     for replica in record.facts["replicas"]:
         state = replica_state(record, replica)
-        lines.append(f"{replica:<4}{state:<7}{answer(replica) if state == 'up' else ''}".rstrip())
+        lines.append(f"{replica:<4}{state:<7}{describe_role(replica) if state == 'up' else ''}".rstrip())
     return [
         *lines,
         "",
@@ -306,14 +312,14 @@ def _describe_system(record: ClusterRecord) -> list[str]:
 def describe(kind: str | None = None, say: Say = _say_nothing) -> list[str]:
     """Return the address, role and state of each replica, as lines to print."""
     record = _choose(kind)
-    meant = _kind_of(kind, record)
-    _say_whose(meant, record, say)
+    detached_kind = _kind_of(kind, record)
+    _announce_cluster(detached_kind, record, say)
     if record is not None and "namespaces" in record.facts:
         return _describe_system(record)
-    found = meant.replicas(record) if meant else []
-    if not found:
+    replicas = detached_kind.replicas(record) if detached_kind else []
+    if not replicas:
         return _nothing_is_up(kind, _describe_failed_start())
-    return [*(_line(replica) for replica in found), "", *_example(found)]
+    return [*(_line(replica) for replica in replicas), "", *_example(replicas)]
 
 
 def _line(replica: DetachedReplica) -> str:
@@ -331,9 +337,9 @@ def _line(replica: DetachedReplica) -> str:
     return start + ", ".join(words)
 
 
-def _example(found: Iterable[DetachedReplica]) -> list[str]:
+def _example(replicas: Iterable[DetachedReplica]) -> list[str]:
     """Return lines with an example `curl` command. Its request body contains the run name that a replica reports."""
-    for replica in found:
+    for replica in replicas:
         status = replica.status()
         if status and status.get("run"):
             operation = {"f": "write", "key": "x", "value": 1}

@@ -81,12 +81,12 @@ class DetachedProcesses(DetachedKind):
         if record is None:
             return []
         ports, token = record.facts["ports"], record.facts["token"]
-        found = []
+        replicas = []
         for replica in record.facts["replicas"]:
             state = replica_state(record, replica)
             place = Place(replica, "127.0.0.1", ports[replica], ports[f"{replica} control"], token=token)
-            found.append(DetachedReplica(place, f"http://127.0.0.1:{ports[f'client->{replica}']}", state))
-        return found
+            replicas.append(DetachedReplica(place, f"http://127.0.0.1:{ports[f'client->{replica}']}", state))
+        return replicas
 
     def stop(self, record: ClusterRecord | None) -> str:
         assert record is not None
@@ -106,9 +106,9 @@ class DetachedContainers(DetachedKind):
     def check_available(self, other: ClusterRecord | None) -> None:
         if not _find_containers():
             return
-        folders = _folders_of_containers()
-        owner = describe_origin(other) if other else f"containers of {_list_files(folders)}" if folders else ""
-        there = other.folder if other else "" if _is_here(folders) else next(iter(folders), "")
+        directories = _folders_of_containers()
+        owner = describe_origin(other) if other else f"containers of {_list_files(directories)}" if directories else ""
+        there = other.folder if other else "" if _is_here(directories) else next(iter(directories), "")
         raise ClusterError(
             f"a docker cluster is up already{f' ({owner})' if owner else ''}, and as its ports are fixed, a machine can have "
             f"only one: call `rashomon down --cluster docker`{f' in {there}' if there else ''}, or add --cluster local"
@@ -161,10 +161,10 @@ def kind_without_record() -> DetachedKind | None:
 
 def describe_foreign_containers() -> list[str]:
     """Return a line about the containers of other directories, if there are any."""
-    folders = _folders_of_containers()
+    directories = _folders_of_containers()
     return (
-        [f"not of this folder: the containers of {_list_files(folders)} (--cluster docker means them)"]
-        if folders
+        [f"not of this folder: the containers of {_list_files(directories)} (--cluster docker means them)"]
+        if directories
         else []
     )
 
@@ -204,13 +204,15 @@ def _folders_of_containers() -> list[str]:
         return []
 
 
-def _is_here(folders: Iterable[str]) -> bool:
+def _is_here(directories: Iterable[str]) -> bool:
     """Return whether the current directory is in or below one of `directories`, so that `docker compose` would find
     that file.
     """
     here = Path(os.path.realpath(present_folder()))
-    return any(here.is_relative_to(os.path.realpath(folder)) for folder in folders if folder)
+    return any(here.is_relative_to(os.path.realpath(directory)) for directory in directories if directory)
 
 
-def _list_files(folders: Iterable[str]) -> str:
-    return " and ".join(str(Path(folder) / "docker-compose.yml") for folder in folders) or "docker-compose.yml"
+def _list_files(directories: Iterable[str]) -> str:
+    return (
+        " and ".join(str(Path(directory) / "docker-compose.yml") for directory in directories) or "docker-compose.yml"
+    )

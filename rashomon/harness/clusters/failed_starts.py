@@ -21,7 +21,7 @@ from rashomon.harness.clusters.records import present_folder, state_folder
 from rashomon.harness.systems.death import first_error_of
 from rashomon.harness.systems.redact import redact
 
-_MOST_STARTS = 10
+_MAX_STARTS = 10
 """The number of failed starts to keep, across all directories. Older entries are removed."""
 _MOST_BYTES = 1024**2
 """The maximum size of a saved log. Of a longer log, equal parts from the beginning and the end are kept."""
@@ -70,18 +70,18 @@ def keep(title: str, save_logs: Callable[[Path], Any] | None = None) -> FailedSt
     except (ClusterError, OSError):
         return None  # do not hide the error of the start itself
     _remove([start for start in failed_starts() if start.folder == folder and start.by_hand == by_hand], own=False)
-    for old in sorted(_root().iterdir())[:-_MOST_STARTS]:
+    for old in sorted(_root().iterdir())[:-_MAX_STARTS]:
         shutil.rmtree(old, ignore_errors=True)
     return FailedStart(path, folder, title, by_hand)
 
 
 def failed_starts() -> list[FailedStart]:
     """Return the saved failed starts, newest first."""
-    found = []
+    starts = []
     for path in sorted(_root().iterdir(), reverse=True):
         with suppress(OSError, ValueError, TypeError):  # another command is removing it, or has not written it yet
-            found.append(FailedStart(path, **json.loads((path / _FACTS).read_text("utf-8"))))
-    return found
+            starts.append(FailedStart(path, **json.loads((path / _FACTS).read_text("utf-8"))))
+    return starts
 
 
 def forget(own: bool = False) -> list[FailedStart]:
@@ -104,10 +104,10 @@ def forget_notes() -> bool:
 
 
 def _remove(starts: Sequence[FailedStart], own: bool) -> list[FailedStart]:
-    gone = [start for start in starts if own or not start.path.name.endswith(f"-{os.getpid()}")]
-    for start in gone:
+    removed = [start for start in starts if own or not start.path.name.endswith(f"-{os.getpid()}")]
+    for start in removed:
         shutil.rmtree(start.path, ignore_errors=True)
-    return gone
+    return removed
 
 
 def explain(start: FailedStart, error: ClusterError, option: str = "") -> str:

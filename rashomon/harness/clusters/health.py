@@ -10,7 +10,7 @@ from rashomon.harness.clusters.waiting import POLL_SECONDS
 from rashomon.harness.history.operation_errors import OperationError
 from rashomon.harness.systems.death import last_lines
 
-_MISTAKEN_SECONDS = 5.0
+_MIN_CLIENT_ERROR_SECONDS = 5.0
 _MANY_REPLICAS = 5
 
 
@@ -35,8 +35,8 @@ def wait_until_healthy(replicas: ReplicaSet, deadline: float) -> None:
     so such errors are tolerated for `_MIN_CLIENT_ERROR_SECONDS` or one sixth of the startup timeout, whichever is
     longer.
     """
-    mistaken_since: float | None = None
-    patience = max(_MISTAKEN_SECONDS, replicas.ready_seconds / 6)
+    unreadable_since: float | None = None
+    tolerance_seconds = max(_MIN_CLIENT_ERROR_SECONDS, replicas.ready_seconds / 6)
     while True:
         errors = {
             replica: replicas.system.last_error
@@ -54,8 +54,8 @@ def wait_until_healthy(replicas: ReplicaSet, deadline: float) -> None:
         if deaths:
             raise ClusterError(deaths[0].sentence, replica=deaths[0].replica)
         if not unreadable:
-            mistaken_since = None
-        elif time.monotonic() - (mistaken_since := mistaken_since or time.monotonic()) > patience:
+            unreadable_since = None
+        elif time.monotonic() - (unreadable_since := unreadable_since or time.monotonic()) > tolerance_seconds:
             raise ClusterError(f"the client can't read the answers of {', '.join(unreadable)}: {errors[unreadable[0]]}")
         if time.monotonic() > deadline:
             lacking = f"no replica became {replicas.leader_role}, only {', '.join(sorted(set(map(str, roles))))}"
@@ -77,5 +77,5 @@ def _is_permanent(error: OperationError) -> bool:
 def _why_silent(replicas: ReplicaSet, replica: str) -> str:
     """Return details that may explain why a replica does not respond, to append to an error message. May be empty."""
     error, log = replicas.system.last_error, last_lines(replicas.host.end_of_log(replica), replicas.system.quoted_lines)
-    said = (f" ({error})" if error else "") + (f"; the log of {replica} ends with: {log}" if log else "")
-    return said + replicas.system.hint_for_silence(replica, replicas.host.listening_ports(replica))
+    details = (f" ({error})" if error else "") + (f"; the log of {replica} ends with: {log}" if log else "")
+    return details + replicas.system.hint_for_silence(replica, replicas.host.listening_ports(replica))

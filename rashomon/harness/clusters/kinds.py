@@ -43,10 +43,10 @@ def make_cluster(kind: str, replicas: int, system: System, detached: bool = Fals
     if detached and system.network_namespaces == "optional" and CLUSTER_KINDS[kind].runs_on_this_machine:
         # Use proxies, so that the user can reach the replicas from the normal network, for example with `curl`.
         return processes_behind_proxies(replicas, system, detached)
-    return _maker(kind, system)(replicas, system, detached)
+    return _factory_for(kind, system)(replicas, system, detached)
 
 
-def _maker(kind: str, system: System) -> Make:
+def _factory_for(kind: str, system: System) -> Make:
     if isinstance(system, DescribedSystem):
         if system.is_attached:
             return running_behind_proxies if wire_process.why_no_networks() else running_replicas

@@ -58,19 +58,19 @@ class ClusterMembership:
     def _change_members(self, f: Literal["join", "leave"], replica: str, deadline: float) -> MemberChange:
         change, members = MemberChange(f, replica), self.members()
         others = [other for other in self._replicas.names if other not in members]
-        questions = ask_until_confirmed(change, [*members, *others])
-        question = next(questions)
+        requests = ask_until_confirmed(change, [*members, *others])
+        request = next(requests)
         with self._replicas.changing_membership(replica):
             with suppress(StopIteration):
-                while (seconds := deadline - time.monotonic() - question.delay_seconds) > 0:
-                    time.sleep(question.delay_seconds)
-                    place, other = self._replicas.places[question.replica], self._replicas.places[replica]
+                while (seconds := deadline - time.monotonic() - request.delay_seconds) > 0:
+                    time.sleep(request.delay_seconds)
+                    place, other = self._replicas.places[request.replica], self._replicas.places[replica]
                     outcome = self._replicas.system.change_members(place, f, other, min(seconds, ASK_SECONDS))
-                    question = questions.send(outcome)
+                    request = requests.send(outcome)
             if change.outcome is None:
                 change.outcome = "failed"
             elif self._replicas.system.starts_anew(
-                replica, self._members_after_join(replica, question.replica) if f == "join" else ()
+                replica, self._members_after_join(replica, request.replica) if f == "join" else ()
             ):
                 self._replicas.start_anew(replica)
         return change

@@ -96,11 +96,11 @@ def lose_unsynced(folder: Path, record: Path) -> Loss:
         shutil.rmtree(record, ignore_errors=True)
 
 
-def _roll_back(replay: Replay, folder: Path, record: Path) -> Loss:
+def _roll_back(replay: Replay, directory: Path, record: Path) -> Loss:
     """Compare every real file with the replay, and only then roll back the files that have unsynced changes."""
     paths_by_file: defaultdict[File, list[Path]] = defaultdict(list)
-    for path in _regular_files(folder):
-        entry = replay.names.find(f"{replay.home_path}/{path.relative_to(folder)}")
+    for path in _regular_files(directory):
+        entry = replay.names.find(f"{replay.home_path}/{path.relative_to(directory)}")
         unexpected = File(unknown=replay.names.doubtful.get(path.name, NOT_CREATED))
         paths_by_file[entry if isinstance(entry, File) else unexpected].append(path)
     kept: dict[str, str] = {}
@@ -109,7 +109,7 @@ def _roll_back(replay: Replay, folder: Path, record: Path) -> Loss:
         try:
             lost = _lost_changes(file, paths, record)
         except _CannotRollBack as reason:
-            kept |= {str(path.relative_to(folder)): str(reason) for path in paths}
+            kept |= {str(path.relative_to(directory)): str(reason) for path in paths}
             continue
         if lost and file.synced:
             apply_changes([change for change in file.pending if change.is_durable], file.synced)
@@ -123,8 +123,8 @@ def _roll_back(replay: Replay, folder: Path, record: Path) -> Loss:
     return Loss(lost_bytes, kept)
 
 
-def _regular_files(folder: Path) -> Iterator[Path]:
-    for parent, _, names in os.walk(folder):
+def _regular_files(directory: Path) -> Iterator[Path]:
+    for parent, _, names in os.walk(directory):
         for name in names:
             if stat.S_ISREG((path := Path(parent, name)).lstat().st_mode):
                 yield path

@@ -114,7 +114,7 @@ class Services(Host):
         """Write the compose file of the project."""
         file = (self._system.path.parent / self._system.description.compose).resolve()
         config = yaml.safe_load(run_compose(file, "", ["config"], self._system.option_variables, _CONFIG_SECONDS))
-        project, self._seeds = separate_project(config, file, self.services, partial(_holder, self.folder))
+        project, self._seeds = separate_project(config, file, self.services, partial(_network_holder, self.folder))
         self._file.write_text(json.dumps(project, default=str), "utf-8")
         if any("build" in service for service in project["services"].values()):
             self._compose("build")
@@ -125,13 +125,13 @@ class Services(Host):
             run_compose(self._file, self._project, arguments, self._children.record.mark, _UP_SECONDS)
         except ClusterError as error:
             if "overlap" in str(error):
-                others = [one.folder for one in records() if _has_other_project(one, self._project)]
+                others = [record.folder for record in records() if _has_other_project(record, self._project)]
                 there = f", such as the cluster that was started in {others[0]}" if others else ""
                 raise ClusterError(
                     f"the compose file fixes addresses (`ipam`) that are taken: stop what has them{there} ({error})"
                 ) from error
             services = json.loads(self._file.read_text("utf-8"))["services"].values()
-            missing = [one["image"] for one in services if not self._the_engine.has_image(one["image"])]
+            missing = [service["image"] for service in services if not self._the_engine.has_image(service["image"])]
             if missing:
                 raise ClusterError(
                     f"the image {missing[0]} is not on this machine, and can't be pulled: {error}"
@@ -140,17 +140,23 @@ class Services(Host):
 
     def _find_addresses(self) -> None:
         holders = self._the_engine.services(self._project)
-        found = {replica: holders[service + NETWORK_SUFFIX].addresses for replica, service in self.services.items()}
+        addresses_by_replica = {
+            replica: holders[service + NETWORK_SUFFIX].addresses for replica, service in self.services.items()
+        }
         for replica, service in self.services.items():
-            if not all(found[replica].values()):
+            if not all(addresses_by_replica[replica].values()):
                 log = self._the_engine.end_of_log(holders[service + NETWORK_SUFFIX])
                 raise ClusterError(f"{replica} can't have a network of its own: {last_line(log)}", replica=replica)
         self.networks = {
             replica: {
-                address: [others[network] for peer, others in found.items() if peer != replica and network in others]
+                address: [
+                    others[network]
+                    for peer, others in addresses_by_replica.items()
+                    if peer != replica and network in others
+                ]
                 for network, address in addresses.items()
             }
-            for replica, addresses in found.items()
+            for replica, addresses in addresses_by_replica.items()
         }
 
     # Replicas
@@ -170,10 +176,10 @@ class Services(Host):
         services = ["--no-deps", service] if self._containers else []
         if seeds := [seed for seed in self._seeds if not self._containers or seed.belongs_to(service, self._seeds)]:
             self._compose("up", "--no-start", "--no-recreate", *services)
-            made = self._the_engine.services(self._project)
+            containers = self._the_engine.services(self._project)
             for seed in seeds:
                 with _archive(seed.source) as archive:
-                    self._the_engine.fill(made[seed.service], seed.target, archive)
+                    self._the_engine.fill(containers[seed.service], seed.target, archive)
         self._compose("up", "--detach", "--no-recreate", *services)
         self._containers = self._the_engine.services(self._project)
 
@@ -216,12 +222,12 @@ class Services(Host):
     def save_logs(self, folder: Path) -> LogTimes:
         copy_logs(self._children, folder)
         names = {service: replica for replica, service in self.services.items()}
-        found = self._the_engine.services(self._project)
+        containers = self._the_engine.services(self._project)
         times = {}
-        for service in found.keys() | self._removed_logs.keys():
+        for service in containers.keys() | self._removed_logs.keys():
             if not service.endswith(NETWORK_SUFFIX):
                 name = names.get(service, service)
-                times[name] = save_log(self._dated_log(service, found.get(service)), folder / f"{name}.log")
+                times[name] = save_log(self._dated_log(service, containers.get(service)), folder / f"{name}.log")
         return times
 
     def _dated_log(self, service: str, container: Container | None) -> bytes:
@@ -240,7 +246,7 @@ def _has_other_project(record: ClusterRecord, project: str) -> bool:
     return "compose_project" in record.facts and record.name != project
 
 
-def _holder(folder: Path, replica: str) -> dict[str, Any]:
+def _network_holder(directory: Path, replica: str) -> dict[str, Any]:
     """Return the definition of the service that holds a replica's network. It mounts this machine's Python, so any
     image works.
     """
@@ -249,10 +255,10 @@ def _holder(folder: Path, replica: str) -> dict[str, Any]:
         "entrypoint": [*PYTHON, "hold", replica],
         "command": [],
         "user": "0",
-        "working_dir": str(folder),
+        "working_dir": str(directory),
         "volumes": [
             *(f"{path}:{path}:ro" for path in dict.fromkeys(machine) if Path(path).exists()),
-            f"{folder}:{folder}",
+            f"{directory}:{directory}",
         ],
         "cap_add": ["NET_ADMIN"],
         "devices": ["/dev/net/tun"],
@@ -262,12 +268,12 @@ def _holder(folder: Path, replica: str) -> dict[str, Any]:
 
 
 @contextmanager
-def _archive(folder: Path) -> Iterator[Any]:
+def _archive(directory: Path) -> Iterator[Any]:
     """Yield a temporary tar file with the content of `directory`. The archive is empty if the directory does not exist."""
     with TemporaryFile() as file:
         with tarfile.open(fileobj=file, mode="w") as archive:
-            if folder.is_dir():
-                archive.add(folder, ".")
+            if directory.is_dir():
+                archive.add(directory, ".")
         file.seek(0)
         yield file
 
@@ -288,8 +294,8 @@ def run_in_container(record: ClusterRecord, replica: str, command: Sequence[str]
 def logs_of_containers(record: ClusterRecord) -> dict[str, str]:
     """Return the log of each replica that has a container."""
     with Engine("start it") as engine:
-        found = engine.services(record.facts["compose_project"])
-        services = {replica: found.get(service) for replica, service in record.facts["services"].items()}
+        containers = engine.services(record.facts["compose_project"])
+        services = {replica: containers.get(service) for replica, service in record.facts["services"].items()}
         return {
             replica: engine.log(container).decode("utf-8", "replace")
             for replica, container in services.items()

@@ -63,10 +63,10 @@ class Containers(Host):
     def open(self) -> None:
         self._lock = lock_containers()
         self._engine = engine = Engine()
-        found = engine.containers()
-        stopped = [part for part in self._parts if part not in found or found[part].state == "down"]
-        project = self._repairs or next((container.project for container in found.values()), compose.PROJECT)
-        self.outlives_run = bool(self._repairs) or any(container.state != "down" for container in found.values())
+        containers = engine.containers()
+        stopped = [part for part in self._parts if part not in containers or containers[part].state == "down"]
+        project = self._repairs or next((container.project for container in containers.values()), compose.PROJECT)
+        self.outlives_run = bool(self._repairs) or any(container.state != "down" for container in containers.values())
         if not self._repairs:
             started = StartedParts(project, self.outlives_run, stopped, self._parts)
             self._record = ClusterRecord.begin("docker", **started.as_facts())
@@ -75,19 +75,19 @@ class Containers(Host):
 
     def _bring_up(self, project: str, parts: Sequence[str]) -> None:
         """Start the given services with the same token as the existing containers, and resume all paused containers."""
-        found = self.engine.containers()
-        if TOXIPROXY in found and listen_port(Link(CLIENT, self.replicas[-1])) not in found[TOXIPROXY].ports:
+        containers = self.engine.containers()
+        if TOXIPROXY in containers and listen_port(Link(CLIENT, self.replicas[-1])) not in containers[TOXIPROXY].ports:
             raise ClusterError(
                 f"the containers that are there have no place for {self.replicas[-1]}: remove them with `rashomon down`"
             )
-        for container in found.values():
+        for container in containers.values():
             if container.state == "paused":
                 self.engine.call("unpause", container)
         if parts:
-            tokens = [container.token for container in found.values() if container.token]
+            tokens = [container.token for container in containers.values() if container.token]
             compose.up(project, parts, {"RASHOMON_TOKEN": tokens[0] if tokens else secrets.token_hex(16)})
-            found = self.engine.containers()
-        self._containers = {part: found[part] for part in self._parts}
+            containers = self.engine.containers()
+        self._containers = {part: containers[part] for part in self._parts}
 
     def close(self) -> None:
         """Remove the containers that this run started. If that fails, the cluster record is kept, and the next command
@@ -212,14 +212,14 @@ class StartedParts:
 def running_replicas() -> Iterator[tuple[Place, Container, int]]:
     """Yield the place, the container and the client proxy port of every replica that has a container."""
     with Engine() as engine:
-        found = engine.containers()
-    if TOXIPROXY not in found:
+        containers = engine.containers()
+    if TOXIPROXY not in containers:
         return
-    for part in sorted(found.keys() - {TOXIPROXY}, key=replica_number):
+    for part in sorted(containers.keys() - {TOXIPROXY}, key=replica_number):
         yield (
-            _with_ports(Place(part, HOST, 0, 0), found[part]),
-            found[part],
-            found[TOXIPROXY].ports[listen_port(Link(CLIENT, part))],
+            _with_ports(Place(part, HOST, 0, 0), containers[part]),
+            containers[part],
+            containers[TOXIPROXY].ports[listen_port(Link(CLIENT, part))],
         )
 
 
@@ -236,9 +236,11 @@ def remove_containers() -> str:
     """
     with lock_containers():
         with Engine() as engine:
-            found = engine.containers()
-        compose.down(next((container.project for container in found.values()), compose.PROJECT))
-    return f"removed {len(found)} containers, their network and volumes" if found else "no docker cluster is up"
+            containers = engine.containers()
+        compose.down(next((container.project for container in containers.values()), compose.PROJECT))
+    return (
+        f"removed {len(containers)} containers, their network and volumes" if containers else "no docker cluster is up"
+    )
 
 
 def lock_containers() -> IO[str]:

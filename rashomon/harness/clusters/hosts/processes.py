@@ -52,13 +52,13 @@ class Processes(Host):
 
     def place(self, place: Place) -> Place:
         children = self._children
-        folder, ends_with_stdin = children.folder / place.replica, self._enter is None and not children.is_detached
-        return replace(place, folder=folder, token=children.token, ends_with_stdin=ends_with_stdin)
+        directory, ends_with_stdin = children.folder / place.replica, self._enter is None and not children.is_detached
+        return replace(place, folder=directory, token=children.token, ends_with_stdin=ends_with_stdin)
 
     def start(self, place: Place, system: System) -> None:
         programs = system.programs_at(place)
-        if not (folder := self._children.folder / place.replica).exists():
-            folder.mkdir()
+        if not (directory := self._children.folder / place.replica).exists():
+            directory.mkdir()
         if programs.record is not None:
             if problem := power.why_no_tracing():
                 raise ClusterError(f"`power: true` needs strace for this system, but {problem}")
@@ -95,21 +95,21 @@ class Processes(Host):
         return last_words_of(self._children.end_of_log(_ASSEMBLE), 3) or "it prints no reason"
 
     def empty(self, replica: str) -> WipeResult:
-        folder = self._children.folder / replica
-        before = _size_bytes(folder)
-        shutil.rmtree(folder, ignore_errors=True)
-        shutil.rmtree(folder.with_name(f"{replica}.tmp"), ignore_errors=True)  # `Place.temporary`
+        directory = self._children.folder / replica
+        before = _size_bytes(directory)
+        shutil.rmtree(directory, ignore_errors=True)
+        shutil.rmtree(directory.with_name(f"{replica}.tmp"), ignore_errors=True)  # `Place.temporary`
         if replica in self._records:
             shutil.rmtree(self._records[replica], ignore_errors=True)
-        return WipeResult(before, _size_bytes(folder))
+        return WipeResult(before, _size_bytes(directory))
 
     def lose_unsynced(self, replica: str) -> int:
-        folder = self._children.folder / replica
+        directory = self._children.folder / replica
         try:
             if replica in self._records:
-                loss = power.lose_unsynced(folder, self._records[replica])
+                loss = power.lose_unsynced(directory, self._records[replica])
             else:
-                loss = power.Loss(lose_unsynced(folder), {})
+                loss = power.Loss(lose_unsynced(directory), {})
         except (OSError, ClusterError) as error:
             raise ClusterError(f"{replica} can't lose what it has not synced: {error}") from error
         self._kept.update({f"{replica}/{name}": reason for name, reason in loss.kept.items()})
@@ -142,8 +142,8 @@ class Processes(Host):
 
     def save_logs(self, folder: Path) -> LogTimes:
         copy_logs(self._children, folder)
-        for acts in self._children.folder.glob("*/acts.jsonl"):
-            shutil.copyfile(acts, folder / f"{acts.parent.name}.acts.jsonl")
+        for action_log in self._children.folder.glob("*/acts.jsonl"):
+            shutil.copyfile(action_log, folder / f"{action_log.parent.name}.acts.jsonl")
         return {}
 
     def save_logs_of_start(self, folder: Path) -> None:

@@ -38,5 +38,5 @@ class NamespacesOfServices(Namespaces):
         return {service: replica for replica, service in self._host.services.items()}
 
     def _wire_command(self, addresses: Mapping[str, str]) -> list[str]:
-        wish = {"folder": str(self._host.folder), "addresses": _CLIENTS, "containers": self._host.networks}
-        return [*PYTHON, json.dumps(wish)]
+        config = {"folder": str(self._host.folder), "addresses": _CLIENTS, "containers": self._host.networks}
+        return [*PYTHON, json.dumps(config)]

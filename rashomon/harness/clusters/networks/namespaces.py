@@ -77,13 +77,13 @@ class Namespaces(ClusterNetwork):
 
     def _write_names(self, hosts: Mapping[str, str]) -> None:
         """Write a `hosts` file with the members' addresses, and an `nsswitch.conf` that gives this file priority over DNS."""
-        folder = self._children.folder
+        directory = self._children.folder
         lines = "".join(f"{address} {name}\n" for name, address in hosts.items())
-        (folder / "hosts").write_text(f"127.0.0.1 localhost\n{lines}", "ascii")
+        (directory / "hosts").write_text(f"127.0.0.1 localhost\n{lines}", "ascii")
         with suppress(FileNotFoundError):
             order = Path("/etc/nsswitch.conf").read_text("utf-8", "replace")
             others = [line for line in order.splitlines() if not line.lstrip().startswith("hosts:")]
-            (folder / "nsswitch.conf").write_text("\n".join([*others, "hosts: files dns", ""]), "utf-8")
+            (directory / "nsswitch.conf").write_text("\n".join([*others, "hosts: files dns", ""]), "utf-8")
 
     def _wire_command(self, addresses: Mapping[str, str]) -> list[str]:
         return [sys.executable, "-I", str(FOLDER / "wire.py"), json.dumps(addresses)]
@@ -116,13 +116,13 @@ class Namespaces(ClusterNetwork):
             self._wire = None
 
     def add(self, replica: str) -> None:
-        known, everyone = all_links(self.replicas), (*self.replicas, replica)
+        known, replicas = all_links(self.replicas), (*self.replicas, replica)
         address = _ADDRESS.format(len(self._namespaces) + 1)
         with (self._children.folder / "hosts").open("a") as hosts:  # all namespaces mount this same file
             hosts.write(f"{address} {replica}\n")
-        new = [link for link in all_links(everyone) if link not in known]
+        new = [link for link in all_links(replicas) if link not in known]
         self._namespaces[replica] = self.wire.add(replica, address, new)
-        self.replicas = everyone
+        self.replicas = replicas
 
     def facts(self) -> dict[str, Any]:
         return {"namespaces": self._namespaces}

@@ -124,8 +124,8 @@ class ClusterNetwork(ABC):
 
         By default, the source replica sends the ping if the system supports that. Otherwise this process sends it.
         """
-        answer = system.ping_peer(source, link.target, timeout_seconds) if source else None
-        return answer or ping(system, link, self.address(link), timeout_seconds)
+        result = system.ping_peer(source, link.target, timeout_seconds) if source else None
+        return result or ping(system, link, self.address(link), timeout_seconds)
 
     def ping_without_replica(self, link: Link, timeout_seconds: float) -> Ping | None:
         """Measure the latency of the machinery that carries a healthy link, independently of the replica at its end.
@@ -144,19 +144,19 @@ class ClusterNetwork(ABC):
 
     @property
     def baseline_packet_faults(self) -> PacketFaults:
-        raise _cannot_hit_packets()
+        raise _packet_faults_unsupported()
 
     def set_packet_faults(self, changes: Mapping[Link, PacketFaults]) -> None:
-        raise _cannot_hit_packets()
+        raise _packet_faults_unsupported()
 
     def probe_delivery(self, link: Link, messages: int) -> DeliveryStats:
-        raise _cannot_hit_packets()
+        raise _packet_faults_unsupported()
 
     def packets_hit(self) -> PacketsHit | None:
         return None
 
 
-def _cannot_hit_packets() -> ClusterError:
+def _packet_faults_unsupported() -> ClusterError:
     return ClusterError("this cluster cannot lose, repeat or delay single messages: use a simulated one")
 
 

@@ -103,11 +103,11 @@ class Proxies(ProxiedLinks):
 
     def add(self, replica: str) -> None:
         known = all_links(self.replicas)
-        everyone = (*self.replicas, replica)
-        new = [link for link in all_links(everyone) if link not in known]
+        replicas = (*self.replicas, replica)
+        new = [link for link in all_links(replicas) if link not in known]
         self._ports |= self._children.lease_ports([replica, f"{replica} control", *map(str, new)])
         self.links.add({link: self._proxy(link) for link in new})
-        self.replicas = everyone
+        self.replicas = replicas
 
     def _proxy(self, link: Link) -> ProxyAddress:
         return ProxyAddress(f"{HOST}:{self._ports[str(link)]}", f"{HOST}:{self._ports[link.target]}")
@@ -195,15 +195,15 @@ class ProxiesToRunning(Proxies):
         """Start a client process. The process for `harness` reaches the replicas directly, and the process for `client`
         uses the proxies.
         """
-        places = {}
+        address_by_replica = {}
         for replica in self._addresses:
             proxy = self._proxy(Link(CLIENT, replica))
-            places[replica] = split_address(proxy.upstream if member == HARNESS else proxy.listen)
-        in_folder = ["sh", "-c", 'cd "$0" && exec "$@"', str(self._children.folder)]
+            address_by_replica[replica] = split_address(proxy.upstream if member == HARNESS else proxy.listen)
+        in_directory = ["sh", "-c", 'cd "$0" && exec "$@"', str(self._children.folder)]
         # A web proxy cannot resolve `n1`. On macOS, a web proxy from the system settings can be disabled only with
         # `no_proxy`.
         direct = {**dict.fromkeys(filter(WEB_PROXY.fullmatch, os.environ), ""), "no_proxy": "*"}
-        self._children.spawn(member, [*in_folder, *command, json.dumps(places)], {**variables, **direct})
+        self._children.spawn(member, [*in_directory, *command, json.dumps(address_by_replica)], {**variables, **direct})
         return self._children.wait_for_socket(member)
 
     def ping(self, link: Link, timeout_seconds: float, system: System, source: Place | None) -> Ping:

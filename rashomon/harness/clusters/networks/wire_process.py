@@ -74,7 +74,7 @@ def inside_command(
     """Return the command line that runs programs in a network namespace, using `inside.py`. `network` is the pid of
     `wire.py`.
     """
-    wish = {
+    config = {
         "network": network,
         "namespace": namespace,
         "hosts": str(hosts),
@@ -87,7 +87,7 @@ def inside_command(
         "record": str(record or ""),
         "interactive": interactive,
     }
-    return [sys.executable, "-I", str(FOLDER / "inside.py"), json.dumps(wish)]
+    return [sys.executable, "-I", str(FOLDER / "inside.py"), json.dumps(config)]
 
 
 class WireNetwork:
@@ -173,8 +173,8 @@ class WireNetwork:
         """Return how many packets on each link were affected by faults, by effect. See `rashomon.faults.cluster.Cluster`."""
         hit: PacketsHit = {}
         for name, packets in self._ask(counts=True)["counts"].items():
-            link, _, what = name.partition(" ")
-            hit.setdefault(link, {})[what] = packets
+            link, _, effect = name.partition(" ")
+            hit.setdefault(link, {})[effect] = packets
         return hit
 
     def client_packets(self) -> Mapping[str, int]:
@@ -187,10 +187,10 @@ class WireNetwork:
     def ping(self, link: Link, timeout_seconds: float) -> Ping:
         began = time.monotonic()
         try:
-            answer = self._ask(timeout_seconds, ping=[link.source, link.target, timeout_seconds])
+            response = self._ask(timeout_seconds, ping=[link.source, link.target, timeout_seconds])
         except NetworkError as error:
             return Ping(link, "unprobed", time.monotonic() - began, str(error))
-        return Ping(link, answer["outcome"], answer["seconds"])
+        return Ping(link, response["outcome"], response["seconds"])
 
     def connect(self, source: str, address: tuple[str, int], timeout_seconds: float) -> socket.socket:
         """Open a TCP connection from one member to `(member, port)`. Raises `OSError`."""
@@ -212,19 +212,19 @@ class WireNetwork:
                 number, descriptors, _, _ = socket.recv_fds(self._requests, 8, 1)
                 if not number:
                     raise ConnectionError("the process that forwards all packets has ended")
-                found = socket.socket(fileno=descriptors[0])
+                received = socket.socket(fileno=descriptors[0])
                 if number == struct.pack("!Q", wanted):
-                    return found
-                found.close()  # a late response to an earlier call
+                    return received
+                received.close()  # a late response to an earlier call
 
     def _ask(self, extra_seconds: float = 0.0, **request: Any) -> dict[str, Any]:
         """Send a request to the forwarding process and return its response. Raises `NetworkError` on failure."""
-        answer: Future[dict[str, Any]] = Future()
+        response: Future[dict[str, Any]] = Future()
         number = next(self._numbers)
-        self._answers[number] = answer
+        self._answers[number] = response
         try:
             self._send(id=number, **request)
-            return answer.result(_CALL_SECONDS + extra_seconds)
+            return response.result(_CALL_SECONDS + extra_seconds)
         except FutureTimeoutError as error:
             raise NetworkError(f"the network did not answer within {_CALL_SECONDS:g} s") from error
         except OSError as error:
@@ -238,11 +238,11 @@ class WireNetwork:
 
     def _read_answers(self) -> None:
         assert self._process.stdout is not None
-        with self._process.stdout as answers:
-            for line in answers:
-                answer = json.loads(line)
-                if future := self._answers.get(answer.pop("id")):
-                    future.set_result(answer)
+        with self._process.stdout as responses:
+            for line in responses:
+                response = json.loads(line)
+                if future := self._answers.get(response.pop("id")):
+                    future.set_result(response)
 
 
 def _rule(condition: Condition, packets: PacketFaults) -> dict[str, Any]:

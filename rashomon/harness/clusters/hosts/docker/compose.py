@@ -36,9 +36,9 @@ def compose_file(services: Sequence[str] = ()) -> Path:
     """
     large = {f"n{number}" for number in range(_REPLICAS_IN_FILE + 1, MAX_DOCKER_REPLICAS + 1)}
     name = FILE if large.isdisjoint(services) else LARGE_FILE
-    for folder in (Path(rashomon.__file__).resolve().parents[1], Path.cwd()):
-        if (folder / name).is_file():
-            return folder / name
+    for directory in (Path(rashomon.__file__).resolve().parents[1], Path.cwd()):
+        if (directory / name).is_file():
+            return directory / name
     raise ClusterError(f"there is no {name} here: run the command in a checkout of Rashomon")
 
 
@@ -102,7 +102,7 @@ def run_compose(
         start_new_session=True,
     )
     try:
-        output, complaints = process.communicate(timeout=timeout_seconds)
+        output, error_output = process.communicate(timeout=timeout_seconds)
     except subprocess.TimeoutExpired as error:
         raise ClusterError(f"docker compose {arguments[0]} did not end within {timeout_seconds:.0f} s") from error
     finally:
@@ -112,7 +112,7 @@ def run_compose(
             os.killpg(process.pid, signal.SIGKILL)
             process.communicate()
     if process.returncode != 0:
-        raise ClusterError(f"docker compose {arguments[0]} failed: {_reason(complaints)}")
+        raise ClusterError(f"docker compose {arguments[0]} failed: {_reason(error_output)}")
     return output
 
 

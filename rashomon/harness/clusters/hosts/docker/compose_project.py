@@ -62,7 +62,7 @@ def separate_project(
     names = {service: replica for replica, service in replicas.items()}
     containers = {f"container:{service.get('container_name')}": f"service:{name}" for name, service in services.items()}
     prefix = config.get("name") or re.sub(r"[^a-z0-9_-]", "", file.parent.name.lower())
-    volumes, seeds = _only_own(config.get("volumes")), list[Seed]()
+    volumes, seeds = _without_shared_settings(config.get("volumes")), list[Seed]()
     for name, service in list(services.items()):
         if "build" in service:
             service.setdefault("image", f"{prefix}-{name}")  # otherwise each run would leave another image behind
@@ -91,11 +91,11 @@ def separate_project(
         if name in names:
             services[name + NETWORK_SUFFIX] = _split_network(service, holder(names[name]))
             service["network_mode"] = f"service:{name}{NETWORK_SUFFIX}"
-    own = {"services": services, "volumes": volumes, "networks": _only_own(config.get("networks"))}
-    return {**{key: value for key, value in config.items() if key != "name"}, **own}, seeds
+    isolated = {"services": services, "volumes": volumes, "networks": _without_shared_settings(config.get("networks"))}
+    return {**{key: value for key, value in config.items() if key != "name"}, **isolated}, seeds
 
 
-def _only_own(parts: Mapping[str, Any] | None) -> dict[str, Any]:
+def _without_shared_settings(parts: Mapping[str, Any] | None) -> dict[str, Any]:
     """Return networks or volumes without fixed names and `external` flags, so that they are private to the project.
 
     IPv6 is disabled too, because `container_network.py` does not forward it.
@@ -129,7 +129,7 @@ def _split_network(service: Service, holder: Service) -> Service:
     }
 
 
-def _with_copies(volume: Any, service: str, folder: Path, volumes: dict[str, Any], seeds: list[Seed]) -> Any:
+def _with_copies(volume: Any, service: str, directory: Path, volumes: dict[str, Any], seeds: list[Seed]) -> Any:
     """Return the mount to use for `volume`. A writable bind mount of a directory next to the compose file is replaced
     by a copy.
 
@@ -143,7 +143,7 @@ def _with_copies(volume: Any, service: str, folder: Path, volumes: dict[str, Any
         source, target = volume.get("source", ""), volume["target"]
         is_written = volume["type"] == "bind" and not volume.get("read_only", False)
     path = Path(source)
-    if not is_written or not path.is_absolute() or not path.is_relative_to(folder) or path.is_file():
+    if not is_written or not path.is_absolute() or not path.is_relative_to(directory) or path.is_file():
         return volume
     seeds.append(Seed(service, target, path))
     name = f"copy-{[seed.source for seed in seeds].index(path)}"

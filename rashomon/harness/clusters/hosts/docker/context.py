@@ -31,21 +31,21 @@ def engine_address() -> EngineAddress:
     """
     if os.environ.get("DOCKER_HOST"):
         return EngineAddress("the Docker engine", {})
-    folder = Path(os.environ.get("DOCKER_CONFIG") or Path.home() / ".docker")
+    directory = Path(os.environ.get("DOCKER_CONFIG") or Path.home() / ".docker")
     name = os.environ.get("DOCKER_CONTEXT")
     if not name:
         with suppress(OSError, ValueError, AttributeError):  # `docker` ignores a broken file too
-            name = json.loads((folder / "config.json").read_bytes()).get("currentContext")
+            name = json.loads((directory / "config.json").read_bytes()).get("currentContext")
     if not name or name == "default":
         return EngineAddress("the Docker engine", _variables(_DEFAULT_HOST))
     identifier = hashlib.sha256(name.encode()).hexdigest()
     try:
-        context = json.loads((folder / "contexts" / "meta" / identifier / "meta.json").read_bytes())
+        context = json.loads((directory / "contexts" / "meta" / identifier / "meta.json").read_bytes())
         endpoint = context["Endpoints"]["docker"]
         host, is_verified = endpoint["Host"], not endpoint.get("SkipTLSVerify")
     except (OSError, ValueError, LookupError, TypeError, AttributeError) as error:
         raise ClusterError(f"there is no Docker context {name!r}: choose another with `docker context use`") from error
-    certificates = folder / "contexts" / "tls" / identifier / "docker"
+    certificates = directory / "contexts" / "tls" / identifier / "docker"
     variables = _variables(host, str(certificates), is_verified) if certificates.is_dir() else _variables(host)
     return EngineAddress(f"the engine of the Docker context {name} ({host})", variables)
 

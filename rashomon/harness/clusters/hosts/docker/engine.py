@@ -61,9 +61,9 @@ class Container:
 class Engine:
     """The calls to the Docker engine that a cluster needs. Every error is raised as `ClusterError`."""
 
-    def __init__(self, remedy: str = "start it, or use --cluster local") -> None:
+    def __init__(self, advice: str = "start it, or use --cluster local") -> None:
         address = engine_address()
-        with _as_cluster_error(f"{address.name} does not answer; {remedy}"):
+        with _as_cluster_error(f"{address.name} does not answer; {advice}"):
             # It asks for the engine's version, so the engine has to be there.
             self._client = docker.from_env(timeout=30, environment={**os.environ, **address.variables})
 
@@ -87,14 +87,14 @@ class Engine:
         """
         with _as_cluster_error("the containers could not be listed"):
             listed = self._client.api.containers(all=True, filters={"label": LABEL})
-            found = [self.container(entry["Id"]) for entry in listed]
-        projects = sorted({container.project for container in found})
+            containers = [self.container(entry["Id"]) for entry in listed]
+        projects = sorted({container.project for container in containers})
         if len(projects) > 1:
             raise ClusterError(
                 f"the compose file is up more than once, as {' and '.join(projects)}: "
                 f"take one down with `docker compose -p {projects[-1]} down -v`"
             )
-        return {container.part: container for container in found}
+        return {container.part: container for container in containers}
 
     def folders(self) -> list[str]:
         """Return the directories of the docker-compose.yml files that have containers, whether running or not."""
@@ -113,12 +113,12 @@ class Engine:
 
     def execute(self, container: Container, *command: str, environment: dict[str, str] | None = None) -> None:
         """Run a command in a container that is up. Raises `ClusterError` if it fails."""
-        what = f"{command[0]} failed in {container.part}"
-        with _as_cluster_error(what):
+        failure = f"{command[0]} failed in {container.part}"
+        with _as_cluster_error(failure):
             process = self._client.api.exec_create(container.id, command, environment=environment)["Id"]
             output = bytes(self._client.api.exec_start(process))
             if self._client.api.exec_inspect(process)["ExitCode"]:
-                raise ClusterError(f"{what}: {redact(output.decode('utf-8', 'replace')).strip()}")
+                raise ClusterError(f"{failure}: {redact(output.decode('utf-8', 'replace')).strip()}")
 
     def log(self, container: Container, since: float = 1, dated: bool = False) -> bytes:
         """Return the container's output since `since`, a Unix time in seconds.
@@ -215,14 +215,14 @@ def _parse_container(raw: Mapping[str, Any]) -> Container:
 
 
 @contextlib.contextmanager
-def _as_cluster_error(what: str) -> Iterator[None]:
+def _as_cluster_error(failure: str) -> Iterator[None]:
     """Convert errors from the Docker SDK into a one-line `ClusterError` that starts with `failure`."""
     try:
         yield
     except NotFound as error:
-        raise ClusterError(f"{what}: the container is gone; somebody removed it") from error
+        raise ClusterError(f"{failure}: the container is gone; somebody removed it") from error
     except (APIError, DockerException, requests.RequestException) as error:
-        raise ClusterError(f"{what}: {_reason(error)}") from error
+        raise ClusterError(f"{failure}: {_reason(error)}") from error
 
 
 def _reason(error: BaseException) -> str:
