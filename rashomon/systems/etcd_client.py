@@ -1,4 +1,4 @@
-"""A client of etcd, over its HTTP gateway. `serializable` reads come from the replica's own copy, which may be old."""
+"""A client for etcd that uses its HTTP gateway. With `serializable`, reads use the replica's local copy and may be stale."""
 
 from __future__ import annotations
 

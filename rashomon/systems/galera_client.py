@@ -1,4 +1,4 @@
-"""A client of a MariaDB Galera Cluster, where each replica takes reads and writes."""
+"""A client for a MariaDB Galera Cluster, in which every replica accepts reads and writes."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ from pymysql.constants import CLIENT
 class Galera:
     def connect(self, host: str, timeout: float) -> None:
         limits: dict[str, Any] = {"connect_timeout": timeout, "read_timeout": timeout, "write_timeout": timeout}
-        # Without `ssl_disabled`, PyMySQL reads all certificates of the machine for each connection, in 0.1 s.
+        # Without `ssl_disabled`, PyMySQL spends 0.1 s per connection loading the machine's certificates.
         limits["ssl_disabled"] = True
-        # FOUND_ROWS: an UPDATE counts a row also if its value stays the same.
+        # With FOUND_ROWS, an UPDATE counts a matching row even if its value does not change.
         self.connection = pymysql.connect(host=host, autocommit=True, client_flag=CLIENT.FOUND_ROWS, **limits)
         if self.execute("SHOW STATUS LIKE 'wsrep_ready'")[1] != ("wsrep_ready", "ON"):
             raise ConnectionError(f"{host} is not ready: it has no majority, or lacks data")
@@ -36,6 +36,6 @@ class Galera:
         self.connection.close()
 
     def execute(self, statement: str, *values: Any) -> tuple[int, Any]:
-        """Return the number of rows, and the first one."""
+        """Execute a statement, and return the row count and the first row."""
         with self.connection.cursor() as cursor:
             return cursor.execute(statement, values), cursor.fetchone()

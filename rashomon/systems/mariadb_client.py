@@ -1,4 +1,4 @@
-"""A client of MariaDB."""
+"""A client for a single MariaDB server, with support for transactions."""
 
 from __future__ import annotations
 
@@ -23,9 +23,9 @@ class MariaDB:
 
     def connect(self, host: str, timeout: float) -> None:
         limits: dict[str, Any] = {"connect_timeout": timeout, "read_timeout": timeout, "write_timeout": timeout}
-        # Without `ssl_disabled`, PyMySQL reads all certificates of the machine for each connection, in 0.1 s.
+        # Without `ssl_disabled`, PyMySQL spends 0.1 s per connection loading the machine's certificates.
         limits["ssl_disabled"] = True
-        # FOUND_ROWS: an UPDATE counts a row also if its value stays the same.
+        # With FOUND_ROWS, an UPDATE counts a matching row even if its value does not change.
         self.connection = pymysql.connect(host=host, autocommit=True, client_flag=CLIENT.FOUND_ROWS, **limits)
         self.execute(f"SET SESSION TRANSACTION ISOLATION LEVEL {self.options['isolation']}")
 
@@ -48,7 +48,7 @@ class MariaDB:
             self.execute("COMMIT")
             return done
         except BaseException as error:
-            # After a lock time-out MariaDB has rolled back a single statement: a COMMIT would keep the others.
+            # A lock timeout rolls back only one statement, so a later COMMIT would keep the other statements.
             with suppress(pymysql.Error):  # the connection may be broken
                 self.execute("ROLLBACK")
             if isinstance(error, pymysql.OperationalError) and error.args[0] == ER.LOCK_DEADLOCK:
@@ -56,7 +56,7 @@ class MariaDB:
             raise
 
     def step(self, f: str, key: str, value: Any) -> Any:
-        """Execute one step of a transaction, and return what was read."""
+        """Execute one step of a transaction. Returns the result of a read, or None for a write."""
         if f == "r":
             rows = self.execute("SELECT value FROM main.kv WHERE name = %s", key.encode())[1]
             return json.loads(rows[0][0]) if rows else None
@@ -73,6 +73,6 @@ class MariaDB:
         self.connection.close()
 
     def execute(self, statement: str, *values: Any) -> tuple[int, Sequence[tuple[Any, ...]]]:
-        """Return the number of rows, and the rows."""
+        """Execute a statement, and return the row count and the rows."""
         with self.connection.cursor() as cursor:
             return cursor.execute(statement, values), cursor.fetchall()

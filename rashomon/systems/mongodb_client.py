@@ -1,4 +1,4 @@
-"""A client of a replica set of MongoDB. As a program, it makes a replica set of the hosts that it is given."""
+"""A client for a MongoDB replica set. When run as a script, it initiates a replica set from the hosts in its arguments."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ NOT_YET_INITIALIZED = 94
 
 
 class Changed(Exception):
-    """The key had another value, as far as the primary knew: so nothing was written."""
+    """A compare-and-set wrote nothing, because the primary had a different value for the key."""
 
 
 class MongoDB:
@@ -24,9 +24,10 @@ class MongoDB:
     options: dict[str, Any]
 
     def connect(self, host: str, timeout: float) -> None:
-        """Stay with the replica that says it is the primary. The client's own one is asked first.
+        """Connect to the replica that claims to be the primary, trying `host` first.
 
-        One that is down ends the attempt. So the others are in random order, and the next attempt may do without it.
+        A replica that is down makes the whole attempt fail. The other replicas are therefore tried in random order, so
+        that a later attempt can reach the primary before that replica.
         """
         self.host, self.timeout = host, timeout
         for replica in sorted(os.environ["REPLICAS"].split(), key=lambda replica: (replica != host, random.random())):

@@ -1,4 +1,4 @@
-"""A client of a key-value bucket in NATS JetStream. As a program, it creates the bucket, with up to five copies."""
+"""A client for a NATS JetStream key-value bucket. When run as a script, it creates the bucket with up to five replicas."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ STREAM_NOT_FOUND = 10059
 
 
 class Changed(Exception):
-    """The key had another value, as far as the client knows: so nothing was written."""
+    """A compare-and-set wrote nothing, because the client read a different value for the key."""
 
 
 class Nats:
@@ -37,7 +37,8 @@ class Nats:
         found, revision = await self.look(key)
         if found != old:
             raise Changed
-        # Another revision in between is no proof that nothing happened: an old leader may refuse what the new one does.
+        # A revision conflict does not prove that nothing happened, because an old leader may reject a write that the
+        # new leader applies.
         await self.bucket.update(plain(key), str(new).encode(), last=revision)
         return True
 
@@ -60,7 +61,9 @@ class Nats:
 
 
 def plain(key: str) -> str:
-    """Return the key in characters that NATS takes anywhere in a key: `a.b c` becomes `a=2Eb=20c`."""
+    """Escape a key so that it contains only characters that NATS allows anywhere in a key. For example, `a.b c` becomes
+    `a=2Eb=20c`.
+    """
     return quote(key, safe="/").replace("%", "=").replace(".", "=2E").replace("~", "=7E")
 
 

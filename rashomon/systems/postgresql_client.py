@@ -1,4 +1,4 @@
-"""A client of PostgreSQL. As Patroni's manual advises, it lets libpq find the primary among all replicas."""
+"""A client for PostgreSQL. As Patroni's manual recommends, it gives libpq all replicas and lets libpq find the primary."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ class PostgreSQL:
     not_done = (errors.ReadOnlySqlTransaction, errors.SerializationFailure, errors.DeadlockDetected)
     options: dict[str, Any]
     waiting: tuple[psycopg.Connection, float] | None = None
-    """The connection that an answer is awaited on, and until when."""
+    """The connection on which the client is waiting for a response, and the deadline for that response."""
     closed: Event | None = None
 
     def connect(self, host: str, timeout: float) -> None:
@@ -36,10 +36,10 @@ class PostgreSQL:
             for server in (self.primary, self.nearest):
                 server.execute(f"SET default_transaction_isolation = '{self.level(server)}'")
         if self.options.get("commits") == "mixed" and random.random() < 0.5:
-            self.primary.execute("SET synchronous_commit = local")  # don't wait for standbys
+            self.primary.execute("SET synchronous_commit = local")  # do not wait for standbys
 
     def open(self, hosts: str, **options: Any) -> psycopg.Connection:
-        # libpq takes whole seconds, at least two; 0 would be no limit.
+        # libpq accepts only whole seconds, with a minimum of 2. A value of 0 would mean no timeout.
         options |= {"connect_timeout": max(2, math.ceil(self.timeout))}
         options |= {"port": 5432, "dbname": "postgres", "user": "postgres"}
         return psycopg.connect(host=hosts, autocommit=True, **options)
@@ -66,7 +66,8 @@ class PostgreSQL:
     def level(self, server: psycopg.Connection) -> str:
         level: str = self.options["isolation"].lower()
         is_standby = server is not self.primary
-        return "repeatable read" if is_standby and level == "serializable" else level  # the strongest that it has
+        # The strongest level on a standby.
+        return "repeatable read" if is_standby and level == "serializable" else level
 
     def transaction(self, steps: Iterable[list[Any]]) -> list[list[Any]]:
         if not self.options["local_reads"]:
@@ -76,7 +77,7 @@ class PostgreSQL:
         server = self.nearest if only_reads else self.primary
         if len(steps) > 1 and (not only_reads or self.level(server) == "read committed"):
             return self.execute(server, steps)
-        with self.limit(server):  # one statement is a transaction, and leaves the servers time for more of them
+        with self.limit(server):  # a single statement is atomic and cheaper, so the servers can run more transactions
             if len(steps) == 1:
                 return [[f, key, step(server, f, key, value)] for f, key, value in steps]
             keys = [key for _, key, _ in steps]
@@ -103,7 +104,7 @@ class PostgreSQL:
 
     @contextmanager
     def limit(self, server: psycopg.Connection) -> Iterator[None]:
-        """End the connection if the block takes too long: libpq would wait for an answer for ever."""
+        """Disconnect from `server` if the block exceeds the timeout. libpq itself would wait for a response forever."""
         if self.closed is None:
             self.closed = Event()
             Thread(target=self.watch, args=(self.closed,), daemon=True).start()
@@ -114,7 +115,9 @@ class PostgreSQL:
             self.waiting = None
 
     def watch(self, closed: Event) -> None:
-        """Look now and then whether the limit is over: a timer for each block would take longer than most answers."""
+        """Check periodically whether the deadline has passed. Starting a timer for each request would take longer than
+        most requests.
+        """
         while not closed.wait(self.timeout / 8):
             waiting = self.waiting
             if waiting is not None and monotonic() > waiting[1]:
@@ -128,7 +131,7 @@ class PostgreSQL:
 
 
 def step(server: psycopg.Connection, f: str, key: str, value: Any) -> Any:
-    """Execute one step of a transaction, and return what was read."""
+    """Execute one step of a transaction. Returns the result of a read, or None for a write."""
     if f == "r":
         found = server.execute("SELECT value FROM kv WHERE key = %s", [key]).fetchone()
         return found and found[0]
@@ -142,6 +145,8 @@ def step(server: psycopg.Connection, f: str, key: str, value: Any) -> Any:
 
 
 def disconnect(server: psycopg.Connection) -> None:
-    """End the connection while another thread waits for an answer. libpq forbids `close` then."""
+    """Shut down a connection while another thread is waiting for a response on it. libpq does not allow `close` in that
+    state.
+    """
     with suppress(psycopg.Error, OSError), socket.socket(fileno=os.dup(server.fileno())) as connection:
         connection.shutdown(socket.SHUT_RDWR)

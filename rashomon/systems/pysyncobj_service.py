@@ -19,8 +19,8 @@ PEERS = [f"{name}:4321" for name in os.environ["REPLICAS"].split() if name != ME
 class ReplicatedStore(SyncObjConsumer):  # type: ignore[misc]  # PySyncObj has no annotations
     def __init__(self) -> None:
         super().__init__()
-        self.data: dict[str, Any] = {}  # snapshots have only what is set after `super().__init__()`
-        self.other_data = random.Random(1).randbytes(STATE_KB * 1000)  # so that a snapshot takes its time
+        self.data: dict[str, Any] = {}  # snapshots include only attributes set after `super().__init__()`
+        self.other_data = random.Random(1).randbytes(STATE_KB * 1000)  # padding that makes snapshots slow
 
     @replicated  # type: ignore[untyped-decorator]
     def read(self, key: str) -> Any:
@@ -43,7 +43,7 @@ files = {"journalFile": "journal", "fullDumpFile": "dump"}
 settings = SyncObjConf(connectionRetryTime=0.5, logCompactionMinEntries=SNAPSHOT_ENTRIES, **files)
 replica = SyncObj(f"{ME}:4321", PEERS, settings, consumers=[store])
 app = Flask(__name__)
-app.url_map.merge_slashes = False  # a key may begin with one
+app.url_map.merge_slashes = False  # a key may begin with a slash
 
 
 @app.get("/kv/<path:key>")

@@ -1,6 +1,7 @@
-"""A client of Redis with Sentinel. It asks the Sentinel beside its replica who is the primary, and talks to that one.
+"""A client for Redis with Sentinel. It gets the primary's address from its replica's Sentinel, and sends operations
+there.
 
-With `sentinel: false` it talks to the replica itself, which reads its own copy if it is a backup.
+With `sentinel: false`, it talks to its own replica instead. If that replica is a backup, reads use its local copy.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ class Redis:
     options: dict[str, Any]
 
     def connect(self, host: str, timeout: float) -> None:
-        # Without `retry`, redis-py sends an operation up to eleven times by itself.
+        # Without `retry`, redis-py would send an operation up to eleven times.
         options: dict[str, Any] = {
             "socket_timeout": timeout,
             "socket_connect_timeout": timeout,

@@ -1,7 +1,9 @@
-"""A client of Tarantool with one master, n1. With `local_reads` a replica reads its own copy, which may be old.
+"""A client for Tarantool with a single master, n1. With `local_reads`, reads use the replica's local copy and may be
+stale.
 
-A write can be read before it is in the master's log, and is gone if the master is killed then. So each read writes something
-itself: the log is in order, so by the time of the answer it has all that was read.
+Tarantool makes a write visible before it is in the master's log, so a kill can lose a write that was already read. Each
+read therefore also performs a dummy write. The log is written in order, so when that write is acknowledged, the log
+contains everything that the read saw.
 """
 
 from __future__ import annotations
@@ -27,7 +29,9 @@ COMPARE_AND_SET = """
 
 
 class Changed(Exception):
-    """The key had another value, or the same one written in another way: so nothing was written."""
+    """A compare-and-set wrote nothing, because the key had a different value, or the same value in a different JSON
+    encoding.
+    """
 
 
 class Tarantool:

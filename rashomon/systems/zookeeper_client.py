@@ -1,6 +1,8 @@
-"""A client of ZooKeeper. A read comes from the replica's own copy; `sync` lets it catch up with the leader before.
+"""A client for ZooKeeper. Reads use the replica's local copy. With the option `sync`, the replica first catches up with
+the leader.
 
-A leader that was replaced, and doesn't know it yet, answers `sync` too. With `majority_reads` a majority confirms each read.
+A former leader that does not yet know that it was replaced also responds to `sync`, so such reads can still be stale.
+With `majority_reads`, a majority confirms each read.
 """
 
 from __future__ import annotations
@@ -50,12 +52,16 @@ class ZooKeeper:
         self.zookeeper.close()
 
     def look(self, key: str) -> tuple[int | None, int]:
-        """Return the value in the replica's copy, and its version. A node without a value has never been written."""
+        """Return the key's value and version from the replica's local copy. An empty znode means that the key was never
+        written.
+        """
         data, status = self.wait(self.zookeeper.get_async(path(key)))
         return int(data) if data else None, status.version
 
     def confirm(self, key: str, old: int | None = None, new: int | None = None) -> int | None:
-        """Return the value that a majority confirms. If it is `old`, and `new` is given, a transaction replaces it."""
+        """Return the key's value after a majority has confirmed it. If it equals `old` and `new` is given, replace it
+        atomically.
+        """
         while True:
             try:
                 found, version = self.look(key)
@@ -80,4 +86,4 @@ class ZooKeeper:
 
 
 def path(key: str) -> str:
-    return "/" + quote(key, safe="")  # a slash would be a folder, which isn't there
+    return "/" + quote(key, safe="")  # an unescaped slash would refer to a parent znode that does not exist

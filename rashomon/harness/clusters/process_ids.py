@@ -1,4 +1,4 @@
-"""Processes identified by pid and start time, because the system reuses pids.
+"""Identifies processes by pid and start time, because the operating system reuses pids.
 
 The start time is read from /proc on Linux, and with `ps` on other systems.
 """
@@ -19,27 +19,27 @@ _PROC = Path("/proc")
 
 
 class ProcessId(NamedTuple):
-    """Identifies a process. No later process is equal to it, even with the same pid."""
+    """Identifies a process uniquely. A later process that reuses the pid has a different start time."""
 
     pid: int
     started: str
-    """The start time, in a form that depends on the system."""
+    """The start time of the process, in a format that depends on the operating system."""
 
 
 class _ProcessInfo(NamedTuple):
     state: str
-    """A letter: `R`, `S`, `T` (stopped), `Z` (dead, not yet reaped), ..."""
+    """The process state as a letter: `R` (running), `S` (sleeping), `T` (stopped), `Z` (zombie), and so on."""
     started: str
 
 
 def identify(pid: int) -> ProcessId | None:
-    """Return the process that has this pid now; None if there is none."""
+    """Return the identity of the process that currently has this pid, or None if there is no such process."""
     info = _process_info(pid)
     return ProcessId(pid, info.started) if info else None
 
 
 def is_alive(process: ProcessId) -> bool:
-    """Return whether the process still runs. A zombie doesn't."""
+    """Return whether the process is still running. A zombie counts as dead."""
     info = _process_info(process.pid)
     return info is not None and info.started == process.started and info.state not in "ZX"
 
@@ -63,18 +63,20 @@ def kill(process: ProcessId) -> bool:
 
 
 def find_marked(mark: str) -> list[ProcessId]:
-    """Return the processes of this user with `mark` (`NAME=value`) in their environment. Empty where there is no /proc."""
+    """Return this user's processes that have `mark` (`NAME=value`) in their environment. Empty on systems without /proc."""
     found, entry = [], mark.encode()
     for folder in _PROC.glob("[0-9]*"):
-        with contextlib.suppress(OSError):  # it has ended, or is another user's
+        with contextlib.suppress(OSError):  # the process has exited, or belongs to another user
             if entry in (folder / "environ").read_bytes().split(b"\0") and (process := identify(int(folder.name))):
                 found.append(process)
     return found
 
 
 def allow_open_files(needed: int) -> None:
-    """Let this process, and all that it starts, open so many files at a time. Raises `ClusterError` if the system refuses."""
-    import resource  # not on Windows, where simulated runs work all the same
+    """Raise the open file limit of this process and its future children to `needed`. Raises `ClusterError` if that is
+    not allowed.
+    """
+    import resource  # imported here because Windows lacks it, and simulated runs must work there
 
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if soft == resource.RLIM_INFINITY or soft >= needed:
@@ -97,14 +99,17 @@ def _info_from_proc(pid: int) -> _ProcessInfo | None:
         text = (_PROC / str(pid) / "stat").read_text("utf-8", "replace")
     except OSError:
         return None
-    # `pid (name) state ppid ...`: the name may hold blanks and brackets, so count from its last bracket (see proc(5)).
+    # The format is `pid (name) state ppid ...`. The name may contain spaces and parentheses, so split at the last `)`.
+    # See proc(5).
     fields = text.rpartition(")")[2].split()
     return _ProcessInfo(fields[0], f"{_boot()}+{fields[19]}")
 
 
 @cache
 def _boot() -> str:
-    """Start times are relative to the boot of the machine, so the id of that boot is a part of them."""
+    """Return the ID of the current boot. Process start times are relative to the boot, so they are unique only together
+    with this ID.
+    """
     return (_PROC / "sys" / "kernel" / "random" / "boot_id").read_text("ascii").strip()
 
 

@@ -1,10 +1,12 @@
-"""Records of running clusters, so that a command can clean up after an earlier one that was killed (`cleanup.py`).
+"""Records of running clusters, which let a command clean up after an earlier command that was killed (see
+`cleanup.py`).
 
 A cluster writes its record before it starts anything, adds every process that it starts, and removes the record when it
-ends.
+stops.
 
-Each user has one folder under the system's temporary folder: `records/<name>.json`, and `data/<name>/` with the replicas'
-journals and logs. A record without an owner belongs to a cluster that `rashomon up` left running.
+Each user has a state directory under the system's temporary directory. It contains `records/<name>.json`, and
+`data/<name>/` with the replicas' journals and logs. A record without an owner belongs to a cluster that `rashomon up`
+left running.
 """
 
 from __future__ import annotations
@@ -34,7 +36,7 @@ _MEMORY = Path("/dev/shm")
 
 
 def state_folder() -> Path:
-    """Return this user's folder, and make it if needed. Raises `ClusterError` if other users have access to it."""
+    """Return this user's state directory, and create it if needed. Raises `ClusterError` if other users can access it."""
     folder = Path(tempfile.gettempdir()) / f"rashomon-{os.getuid()}"
     try:
         folder.mkdir(mode=0o700, exist_ok=True)
@@ -51,7 +53,7 @@ def state_folder() -> Path:
 
 
 def present_folder() -> str:
-    """Return the folder in which the command was called; empty if it was removed meanwhile."""
+    """Return the command's working directory, or an empty string if that directory has been deleted."""
     try:
         return str(Path.cwd())
     except OSError:
@@ -60,16 +62,16 @@ def present_folder() -> str:
 
 @dataclass
 class ClusterRecord:
-    """What is needed to clean up after one cluster. Changes of its fields are written by `save`."""
+    """The information needed to clean up after one cluster. Call `save` to write changes to disk."""
 
     name: str
     kind: str
     owner: ProcessId | None
-    """The process of the harness; None for a cluster that was left running on purpose."""
+    """The harness process that owns the cluster, or None for a cluster that was left running on purpose."""
     children: dict[str, ProcessId] = field(default_factory=dict)
-    """The processes of the cluster by name: `n1`, `proxy`."""
+    """The processes of the cluster, by name (such as `n1` or `proxy`)."""
     facts: dict[str, Any] = field(default_factory=dict)
-    """JSON values that this kind of cluster needs in addition for cleaning up."""
+    """Additional JSON values that later commands need in order to use or clean up this kind of cluster."""
     _writing: threading.Lock = field(default_factory=threading.Lock, repr=False, compare=False)
 
     @classmethod
@@ -82,22 +84,22 @@ class ClusterRecord:
 
     @property
     def traits(self) -> ClusterKind:
-        """The traits of its kind. A kind that only another version of Rashomon knows has none."""
+        """The traits of the cluster's kind. A kind that this version of Rashomon does not know gets the default traits."""
         return CLUSTER_KINDS.get(self.kind, ClusterKind())
 
     @property
     def folder(self) -> str:
-        """Where the command was called that started the cluster; empty if an earlier version of Rashomon did it."""
+        """The working directory of the command that started the cluster. Empty in records from older versions of Rashomon."""
         return str(self.facts.get("folder", ""))
 
     @property
     def title(self) -> str:
-        """What people call its system."""
+        """The name of the cluster's system in messages."""
         return str(self.facts.get("title") or Path(self.facts.get("system", "a cluster")).name)
 
     @property
     def is_alive(self) -> bool:
-        """Whether any of its processes still runs."""
+        """Whether any process of the cluster is still running."""
         return any(is_alive(process) for process in self.children.values())
 
     @property
@@ -106,12 +108,12 @@ class ClusterRecord:
 
     @property
     def data(self) -> Path:
-        """The folder for the cluster's files. It is removed together with the record."""
+        """The directory for the cluster's files. It is removed together with the record."""
         return _subfolder("data") / self.name
 
     @property
     def memory(self) -> Path:
-        """A folder that Linux keeps in memory. `data` may be a link to it."""
+        """The path of the cluster's in-memory directory under /dev/shm. `data` may be a symbolic link to it."""
         return _MEMORY / f"rashomon-{os.getuid()}-{self.name}"
 
     def add_process(self, name: str, pid: int) -> None:
@@ -152,11 +154,13 @@ class ClusterRecord:
 
     @property
     def mark(self) -> dict[str, str]:
-        """Environment variables for every process of the cluster, by which those are found that a replica itself starts."""
+        """An environment variable that marks every process of the cluster. It is inherited, so processes started by
+        replicas can be found too.
+        """
         return {_MARK: self.name}
 
     def stop_children(self) -> int:
-        """Kill every process that is still alive, paused ones too, and return their number."""
+        """Kill all remaining processes of the cluster, including paused processes. Returns the number of processes killed."""
         killed, deadline = set[ProcessId](), time.monotonic() + _STOP_SECONDS
         while time.monotonic() < deadline:
             known = {*self.children.values(), *find_marked(f"{_MARK}={self.name}")}
@@ -169,7 +173,7 @@ class ClusterRecord:
 
     @classmethod
     def load(cls, path: Path) -> ClusterRecord:
-        """Read a record. Raises `ValueError`, `KeyError` or `TypeError` if the file isn't one."""
+        """Read a record from a file. Raises `ValueError`, `KeyError` or `TypeError` if the file is not a valid record."""
         value = json.loads(path.read_text("utf-8"))
         owner = ProcessId(*value["owner"]) if value["owner"] else None
         children = {name: ProcessId(*process) for name, process in value["children"].items()}
@@ -189,18 +193,15 @@ def records() -> Iterator[ClusterRecord]:
 
 
 def find_detached(kind: str) -> ClusterRecord | None:
-    """Return the record of the cluster of that kind that `rashomon up` left running, or None.
-
-    That of the present folder comes before those of others.
-    """
+    """Return the record of a detached cluster of this kind, or None. A cluster of the current directory is preferred."""
     found = [record for record in records() if record.kind == kind and record.owner is None]
     return min(found, key=lambda record: record.folder != present_folder(), default=None)
 
 
 def try_lock(name: str) -> IO[str] | None:
-    """Take the lock of that name, or return None if another process of this user has it.
+    """Acquire the named lock, or return None if another process of this user holds it.
 
-    The lock is released when the returned file is closed, or when this process ends.
+    The lock is released when the returned file is closed, or when this process exits.
     """
     lock = (state_folder() / f"{name}.lock").open("w")
     try:

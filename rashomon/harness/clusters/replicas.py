@@ -15,9 +15,9 @@ from rashomon.harness.systems.death import Death, describe_death
 from rashomon.harness.systems.system import Place, System
 
 _READY_SECONDS = 20.0
-_READY_SECONDS_PER_REPLICA = 1.0  # in addition: they all start at once
+_READY_SECONDS_PER_REPLICA = 1.0  # extra time per replica, because all replicas start at once
 _RESTART_SECONDS = 5.0
-"""How long a restarted replica is waited for if it may need others, which are down or cut off."""
+"""The time to wait for a restarted replica that may depend on other replicas, which could be down or partitioned."""
 
 
 class ReplicaSet:
@@ -32,23 +32,27 @@ class ReplicaSet:
         """Whether a run has begun. Until then, a restart counts as the replica's first start."""
         self._down_on_purpose: set[str] = set()
         self._dead: set[str] = set()
-        """Replicas that are down because they died on their own."""
+        """The replicas that are down because they exited unexpectedly."""
         self._unreported_deaths: list[Death] = []
         self._skewed: set[str] = set()
         self._last_statuses: dict[str, dict[str, Any] | None] = {}
         self._changing: set[str] = set()
-        """Replicas that join or leave now. A program may end when it is no member any more, which is no crash."""
+        """The replicas that are currently joining or leaving. A program may exit when it is removed, which does not
+        count as a crash.
+        """
         self._locks = {replica: threading.RLock() for replica in names}
         """Held while a replica is killed, restarted, paused or resumed."""
 
     @property
     def ready_seconds(self) -> float:
-        """How long a replica may take to answer, and the cluster to become healthy."""
+        """The startup timeout in seconds, both for one replica to respond and for the cluster to become healthy."""
         return self.system.ready_seconds or _READY_SECONDS + _READY_SECONDS_PER_REPLICA * len(self.names)
 
     @property
     def leader_role(self) -> str | None:
-        """The role of the replica that leads. None if the system has no leader, or if it may be one that isn't used here."""
+        """The role that the leader reports. None if the system has no leader, or if the run uses only some replicas and
+        may not include the leader.
+        """
         return self.system.leader_role if self.system.replicas in (None, len(self.names)) else None
 
     def start_all(self, places: Mapping[str, Place]) -> None:
@@ -78,12 +82,12 @@ class ReplicaSet:
         return status
 
     def last_status(self, replica: str) -> dict[str, Any] | None:
-        """Return what `status` returned last, without asking: a run asks twice a second. None after a kill."""
+        """Return the cached result of the last `status` call, which a run makes twice a second. Returns None after a kill."""
         return self._last_statuses.get(replica)
 
     def kill(self, replica: str) -> None:
         with self._locks[replica]:
-            self._notice_death(replica)  # otherwise nobody would learn that it had crashed just before
+            self._notice_death(replica)  # the kill must not hide a crash that happened just before it
             self._down_on_purpose.add(replica)
             self.host.kill(replica)
             self._last_statuses.pop(replica, None)
@@ -123,7 +127,7 @@ class ReplicaSet:
         if unnoticed and self.system.changes_members:
             raise ClusterError(f"{replica} notices that it has lost its data: only simulated replicas don't")
         with self._locks[replica]:
-            # A replica that erases its data itself has to be up for that, so it may still answer for some milliseconds.
+            # A replica must be up to erase its own data, so it may serve requests for a few more milliseconds.
             if self.system.begin_run_erases and self.state(replica) != "up":
                 self.kill(replica)
                 self.restart(replica)
@@ -149,12 +153,14 @@ class ReplicaSet:
         with self._locks[replica]:
             self.kill(replica)
             self.host.empty(replica)
-            # All replicas are emptied, so the next run founds a new cluster.
+            # All replicas are being erased, so the next start forms a new cluster.
             self.places[replica] = replace(self.places[replica], start=0)
             self.restart(replica)
 
     def start_anew(self, replica: str) -> None:
-        """Start a replica that has joined or left, with an empty folder; not if a fault keeps it down."""
+        """Erase and restart a replica that has joined or left. If a fault has killed the replica, erase it but leave it
+        down.
+        """
         with self._locks[replica]:
             is_killed = replica in self._down_on_purpose
             self.kill(replica)
@@ -163,7 +169,10 @@ class ReplicaSet:
                 self.restart(replica)
 
     def wait_until_ready(self, replica: str) -> None:
-        """Raises `ClusterError` if the replica dies, or isn't ready in time."""
+        """Wait until a replica is ready. Raises `ClusterError` if it exits.
+
+        A timeout is also an error, unless the system's replicas may depend on each other (`System.needs_others`).
+        """
 
         def is_ready() -> bool:
             if death := self._death_of(replica):
@@ -177,16 +186,18 @@ class ReplicaSet:
     # Deaths
 
     def deaths(self) -> list[Death]:
-        """Return the replicas that died on their own (not by `kill`) since the last call."""
+        """Return the replicas that have exited unexpectedly since the last call. Replicas stopped by `kill` are not
+        included.
+        """
         for replica in self.names:
-            # A replica that is being killed or restarted is looked at by `kill` and `restart`.
+            # Skip a replica that is being killed or restarted. `kill` and `restart` check it themselves.
             if self._locks[replica].acquire(blocking=False):
                 try:
                     self._notice_death(replica)
                 finally:
                     self._locks[replica].release()
         deaths = []
-        while self._unreported_deaths:  # other threads may add to them meanwhile
+        while self._unreported_deaths:  # other threads may append concurrently
             deaths.append(self._unreported_deaths.pop(0))
         return deaths
 
@@ -199,7 +210,7 @@ class ReplicaSet:
 
     @contextmanager
     def changing_membership(self, replica: str) -> Iterator[None]:
-        """Report no death of this replica within the block."""
+        """Ignore an exit of this replica within the block, because a program may exit when it leaves the cluster."""
         self._changing.add(replica)
         try:
             yield
@@ -207,7 +218,7 @@ class ReplicaSet:
             self._changing.discard(replica)
 
     def _notice_death(self, replica: str) -> None:
-        """Remember for `deaths` if the replica has died on its own. To be called with its lock."""
+        """If the replica has exited unexpectedly, record that for `deaths`. The caller must hold the replica's lock."""
         if replica in self._dead or replica in self._down_on_purpose or replica in self._changing:
             return
         if death := self._death_of(replica):
@@ -215,7 +226,7 @@ class ReplicaSet:
             self._unreported_deaths.append(death)
 
     def _death_of(self, replica: str) -> Death | None:
-        """Return why a replica is down that was not killed; None if it isn't down."""
+        """Describe the exit of a replica, or return None if the replica is not down."""
         if self.state(replica) != "down":
             return None
         code, log, system = self.host.exit_code(replica), self.host.end_of_log(replica), self.system

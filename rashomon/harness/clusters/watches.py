@@ -1,6 +1,6 @@
-"""Watches of a replica on this machine: the new lines of its log, and the changes of the files in its folder.
+"""Watches a local replica for new log lines and for file changes in its directory.
 
-`poll` never waits. It returns what has happened since it was called last, or since the watch was made.
+`poll` never blocks. It returns the events since the previous call, or since the watch was created.
 """
 
 from __future__ import annotations
@@ -16,25 +16,27 @@ from pathlib import Path
 from rashomon.faults.cluster import ClusterError
 
 _MOST_BYTES = 256 * 1024
-"""Of one `poll`, and of one line: a replica that floods its log must not use up the harness's time or memory."""
+"""The size limit for one `poll` and for one log line, so that a replica that floods its log cannot exhaust the harness."""
 
-# Of <sys/inotify.h>.
+# Constants from <sys/inotify.h>.
 _CHANGES = {0x100: "created", 0x2: "written", 0x80: "replaced", 0x40: "removed", 0x200: "removed"}
 _NEW_NAME, _IS_FOLDER, _WATCH_ENDED, _OVERFLOW = 0x100 | 0x80, 0x40000000, 0x8000, 0x4000
 _EVENT = struct.Struct("iIII")
 
 
 class LogWatch:
-    """Reads the lines that a log gets from now on."""
+    """Reads the lines that are appended to a log after the watch was created."""
 
     def __init__(self, path: Path) -> None:
         self._file = path.open("rb", buffering=0)
         size = self._file.seek(0, os.SEEK_END)
         self._is_in_old_line = size > 0 and os.pread(self._file.fileno(), 1, size - 1) != b"\n"
-        """Its rest is left out: that may be a part of a secret, which nobody would recognize."""
+        """Whether the watch started in the middle of a line. The rest of that line is skipped, because a partial secret
+        could not be redacted.
+        """
         self._unfinished = b""
         self.is_behind = False
-        """Whether the last `poll` has left something for the next one."""
+        """Whether the last `poll` hit the size limit, so that more data may be waiting."""
 
     def poll(self) -> list[str]:
         new = self._file.read(_MOST_BYTES)
@@ -51,16 +53,17 @@ class LogWatch:
 
 
 class FolderWatch:
-    """Reports the changes in a folder and all folders below it, as `("replaced", "data/dump")`. Needs Linux.
+    """Reports file changes in a directory tree as pairs such as `("replaced", "data/dump")`. Uses inotify, and so needs
+    Linux.
 
-    Raises `ClusterError` if the machine allows no more watches.
+    Raises `ClusterError` if the system's inotify limits are reached.
     """
 
     def __init__(self, folder: Path) -> None:
         self._libc = ctypes.CDLL(None, use_errno=True)
         self._root = folder
         self._folders: dict[int, Path] = {}
-        """By the number of their watch, relative to the root."""
+        """Maps each inotify watch descriptor to its directory, relative to the root."""
         self.is_behind = False
         self._inotify = self._libc.inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC)
         if self._inotify < 0:
@@ -75,12 +78,12 @@ class FolderWatch:
         return ClusterError(f"files can't be watched ({os.strerror(ctypes.get_errno())}): raise fs.inotify.{limit}")
 
     def _watch(self, folder: Path) -> Iterator[Path]:
-        """Watch a folder and those below it. Yields what they contain already."""
+        """Watch a directory and its subdirectories. Yields the paths that they already contain."""
         number = self._libc.inotify_add_watch(self._inotify, bytes(self._root / folder), sum(_CHANGES))
         if number < 0:
             if ctypes.get_errno() == errno.ENOSPC:
                 raise self._refusal("max_user_watches")
-            return  # it is gone again
+            return  # the directory has already been removed
         self._folders[number] = folder
         with suppress(OSError):
             for entry in list(os.scandir(self._root / folder)):
@@ -90,7 +93,7 @@ class FolderWatch:
 
     def poll(self) -> list[tuple[str, str]]:
         changes = []
-        if Path() not in self._folders.values():  # the fault `wipe` removes the root, and the next start makes it again
+        if Path() not in self._folders.values():  # the `wipe` fault removes the root, and the next start recreates it
             changes += [("created", str(path)) for path in self._watch(Path())]
         try:
             events = os.read(self._inotify, _MOST_BYTES)
@@ -103,7 +106,7 @@ class FolderWatch:
             start += _EVENT.size + length
             name = os.fsdecode(events[start - length : start].rstrip(b"\0"))
             if mask & _OVERFLOW:
-                list(self._watch(Path()))  # new folders may have been missed
+                list(self._watch(Path()))  # new directories may have been missed
             elif mask & _WATCH_ENDED:
                 self._folders.pop(number, None)
             elif number in self._folders and (change := _CHANGES.get(mask & ~_IS_FOLDER)):

@@ -1,16 +1,19 @@
-"""The network of a cluster whose replicas are containers: `wire.py`, with devices inside the containers' own networks.
+"""The packet forwarder for replicas in containers. It extends `wire.py` with devices inside the containers' networks.
 
     Docker's network -- [eth0] n1 [rashomon0] ---+
     Docker's network -- [eth0] n2 [rashomon0] ---+--- this process
                                client [eth0] ----+
 
-A container keeps its names and addresses. Only the routes to the other replicas and to the clients lead through the new device.
+A container keeps its host names and addresses. Only its routes to the other replicas and to the clients use the new
+device.
 
-A replica consists of two containers, which share one network. The first runs `hold`, and keeps the network while the second,
-the user's own, is killed and started again. So the devices are there before the replica's program, and outlive it. `hold` makes
-whatever has to be made inside the network, and passes the open files to this process, which may belong to an ordinary user.
+Each replica consists of two containers that share one network namespace. The holder container runs `hold`, and keeps
+the network alive while the user's container is killed and restarted. The devices therefore exist before the replica's
+program starts, and outlive it. `hold` creates devices and sockets inside the network and passes their descriptors to
+the forwarder, which needs no privileges.
 
-Both programs import only the standard library: `python -m rashomon.harness.clusters.programs.container_network ARGUMENT`.
+The forwarder and `hold` import only the standard library. Both are started with `python -m
+rashomon.harness.clusters.programs.container_network ARGUMENT`.
 """
 
 from __future__ import annotations
@@ -35,10 +38,12 @@ _START_SECONDS = 30.0
 
 
 class ContainerNetwork(PacketForwarder):
-    """`addresses` are those of the members that are no containers.
+    """A packet forwarder whose replicas are containers.
 
-    `containers` has the addresses of each container, one for each of its networks, with those that it reaches there:
-    `{"n1": {"172.18.0.2": ["172.18.0.3"]}}`. A socket of that name, in the present folder, leads to its `hold`.
+    `addresses` has the addresses of the members that are not containers. `containers` maps each container to its
+    address in each Docker network, and that address to the peers in that network:
+    `{"n1": {"172.18.0.2": ["172.18.0.3"]}}`. Each container's `hold` process listens on a Unix socket in the current
+    directory that is named after the replica.
     """
 
     def __init__(self, addresses: dict[str, str], containers: dict[str, dict[str, list[str]]]) -> None:
@@ -75,14 +80,14 @@ class ContainerNetwork(PacketForwarder):
 
     def answer(self, request: dict[str, Any]) -> None:
         super().answer(request)
-        if "rules" in request:  # they hold for all networks that two replicas share
+        if "rules" in request:  # a link's rule applies in every network that the two replicas share
             for source, target in itertools.permutations(self.names, 2):
                 link = self.addresses[self.names[source]], self.addresses[self.names[target]]
                 if link in self.rules:
                     self.rules[source, target] = self.rules[link]
 
     def _ask(self, name: str, **request: Any) -> int:
-        """Let `hold` open something in the network of this container. Returns its descriptor."""
+        """Make the container's `hold` process open a device or socket in its network, and return the descriptor."""
         holder = self.holders[name]
         holder.sendall(json.dumps(request).encode() + b"\n")
         _, files, _, _ = socket.recv_fds(holder, 1, 1)
@@ -92,7 +97,7 @@ class ContainerNetwork(PacketForwarder):
 
 
 def _connect(name: str) -> socket.socket:
-    """Connect to `hold` of this container, which may just be starting."""
+    """Connect to the `hold` process of a container, and retry while it is still starting."""
     deadline = time.monotonic() + _START_SECONDS
     while True:
         connection = socket.socket(socket.AF_UNIX)
@@ -108,10 +113,12 @@ def _connect(name: str) -> socket.socket:
 
 
 def hold(name: str) -> None:
-    """Keep the network of this container, and open files in it for the process that connects, until that one ends."""
+    """Keep this container's network alive, and open devices and sockets in it for the forwarder until the forwarder
+    disconnects.
+    """
     with socket.socket(socket.AF_UNIX) as listener:
         listener.bind(name)
-        Path(name).chmod(0o666)  # its folder is the user's alone
+        Path(name).chmod(0o666)  # safe, because only the user can access the directory
         listener.listen()
         connection, _ = listener.accept()
     with connection, connection.makefile("rb") as requests:
@@ -122,7 +129,9 @@ def hold(name: str) -> None:
 
 
 def _open(device: str = "", address: str = "", routes: tuple[str, ...] = (), port: int = 0, kind: int = 0) -> int:
-    """Return the descriptor of a new device with routes, of a socket that listens at a port, or of another socket."""
+    """Open a listening socket (with `port`), another socket (with `kind`), or a new device with `routes`, and return
+    its descriptor.
+    """
     if port:
         return socket.create_server(("0.0.0.0", port), backlog=256).detach()
     if kind:
@@ -134,7 +143,7 @@ def _open(device: str = "", address: str = "", routes: tuple[str, ...] = (), por
 
 
 def _add_route(device: str, address: str) -> None:
-    """Let packets to this address leave by the device, with its address as their source."""
+    """Add a route that sends packets for `address` through `device`, with the device's address as their source."""
     name = ctypes.create_string_buffer(device.encode())
     target = struct.pack("HH4s8x", socket.AF_INET, 0, socket.inet_aton(address))
     # `struct rtentry` of the kernel's <linux/route.h>

@@ -1,11 +1,12 @@
-"""Forwards connections from the network of the clients to a cluster that runs already, somewhere else.
+"""Forwards connections from the clients' network namespace to a cluster that is already running elsewhere.
 
     a client --- wire.py --- a port of n1, in its namespace --- this process --- the real address of n1
 
-`wire.py` opens a port as soon as a client asks for it, and sends the listening socket here. This process stays in the user's
-own network, so it can reach the real address. It ends with `wire.py`. Its arguments are the addresses as a JSON object,
-`{"n1": "127.0.0.1:22379"}`, and the descriptor of the socket to `wire.py`. An address without a port stands for the port that
-the client has asked for.
+When a client first connects to a port, `wire.py` opens that port and sends the listening socket to this process. This
+process stays in the user's network namespace, so it can reach the real address. It exits when `wire.py` exits.
+
+The arguments are the replicas' addresses as a JSON object, such as `{"n1": "127.0.0.1:22379"}`, and the descriptor of
+the socket to `wire.py`. If an address has no port, the port that the client connected to is used.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ from rashomon.faults.proxy.toxics import STREAMS
 
 async def serve(addresses: dict[str, str], wire: socket.socket) -> None:
     loop = asyncio.get_running_loop()
-    servers = []  # the loop itself would let them be collected
+    servers = []  # the event loop keeps only weak references to tasks
     wire_ended = asyncio.Event()
 
     def take_listener() -> None:

@@ -1,32 +1,33 @@
-"""Runs the programs of one member of a wired cluster, inside its network namespace, and keeps them together.
+"""Runs and supervises the programs of one network member (a replica or the clients) inside its network namespace.
 
-    the harness --- this process --- its child, process 1 of a process namespace --- the programs, and all that they start
+    the harness --- this process --- its child, PID 1 of a PID namespace --- the programs and their descendants
 
-Nothing can leave a process namespace, not even a daemon, and the kernel kills everything in it when process 1 ends. Process 1
-ends with this process, and this process with the harness or its guard. So a replica of several programs is killed, paused
-and resumed as one, and none of them is ever left over.
+No process can leave a PID namespace, not even a daemon, and the kernel kills all its processes when PID 1 exits. PID 1
+dies with this process, which is in turn stopped by the harness or its guard. A replica with several programs is
+therefore killed, paused and resumed as a unit, and leaves no process behind.
 
-    SIGTERM     kill all programs; returns when they are gone
-    SIGTSTP     pause all programs, then this process
-    SIGCONT     resume them
+    SIGTERM     kill all programs, and exit once they have exited
+    SIGTSTP     pause all programs, and then this process
+    SIGCONT     resume the programs
 
-The process is started as a script, and imports only the standard library. Its argument is a JSON object:
+This file runs as a script and imports only the standard library. Its argument is a JSON object with these keys:
 
     network         the pid of `wire.py`
-    namespace       the descriptor by which that process holds the member's network namespace
-    hosts           a file that the programs see as `/etc/hosts`, also with their own host name. `nsswitch.conf` beside it lets
-                    them look there first, whatever the order of the machine is
-    folder          where they run
-    user            the user that they run as; empty for the present one. Another user may have no access to the parents of the
-                    folder, so it is mounted on /mnt
-    prepare         a shell script for an empty folder; may be empty
-    run             the programs: commands by name. The member is down as soon as one of them has ended
-    temporary       a folder that the programs see as `/tmp`. They also have a `/dev/shm` of their own, which ends with them.
-                    If empty, they see those of the machine
-    variables       the names of the environment variables that are meant for the programs. The others are the caller's, and
-                    some of them make no sense here: see `suitable_environment`
-    record          a new folder for what `rashomon.harness.clusters.power` needs: the programs run under `strace`. May be empty
-    interactive     whether the program uses this process's standard input, and the keys of its terminal
+    namespace       the descriptor of the member's network namespace in `wire.py`
+    hosts           the file that the programs see as `/etc/hosts`, which also gives their host name. An `nsswitch.conf`
+                    next to it gives this file priority over DNS
+    folder          the working directory
+    user            the user that runs the programs; empty for the current user. Another user may be unable to enter
+                    the parents of the working directory, so it is mounted on /mnt
+    prepare         a shell script that initializes an empty working directory; may be empty
+    run             the command of each program, by name. The member is down as soon as any program exits
+    temporary       the directory that the programs see as `/tmp`. They also get a private `/dev/shm`, which is discarded
+                    when they exit. If empty, they use the machine's `/tmp` and `/dev/shm`
+    variables       the names of the environment variables that were set for the programs. Other variables are inherited
+                    from the caller, and `suitable_environment` adapts them
+    record          if not empty, the programs run under `strace`, and this new directory receives the trace for
+                    `rashomon.harness.clusters.power`
+    interactive     whether the program is attached to this process's standard input and terminal
 """
 
 from __future__ import annotations
@@ -58,21 +59,23 @@ _SIGNALS = {signal.SIGTERM, signal.SIGTSTP, signal.SIGCONT, signal.SIGCHLD}
 PREPARE_FAILED = 70
 """The exit code if the script `prepare` fails."""
 CANNOT_START = 127
-"""The exit code if a program can't be started, as of a shell."""
+"""The exit code if a program cannot be started. Shells use the same code."""
 
 WEB_PROXY = re.compile("(http|https|ftp|all|socks|ws|wss|grpc)_proxy", re.IGNORECASE)
-"""The variables that send requests to a web proxy."""
+"""Matches the names of environment variables that configure a web proxy."""
 _TEMPORARY = ("TMPDIR", "TMP", "TEMP", "TEMPDIR")
 _OF_THE_SESSION = re.compile("XDG_.*|DBUS_SESSION_BUS_ADDRESS")
-"""The variables that name folders and sockets which only the user of a session can open."""
+"""Matches the names of variables that refer to directories and sockets of the login session, which other users cannot
+open.
+"""
 _NAME_CACHE = "/var/run/nscd"
-"""Where the machine's cache of names answers, if it has one. glibc asks it before all else, and it knows of no `n1`."""
+"""The socket directory of the name service cache (nscd). glibc queries this cache first, and the cache does not know `n1`."""
 _OPEN = "/tmp/rashomon-here"
-"""Where another user finds the folder of the description, if its own place is closed to that user."""
+"""The mount point for the description's directory, if the programs' user cannot access its real path."""
 _PLAIN = "/tmp/rashomon-{}"
-"""Where programs also find a folder whose path has blanks."""
+"""The path of a symbolic link that stands in for a directory whose real path contains spaces or wildcards."""
 _SPLIT = re.compile(r"[\s*?[]")
-"""What a shell splits or replaces in a variable without quotes."""
+"""Matches the characters that a shell splits on or expands in an unquoted variable."""
 _JAVA_OPTIONS = ("JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "_JAVA_OPTIONS")
 _JAVA_PROXY = re.compile(r"""(["']?)-D(?:(?:https?|ftp)\.proxy|socksProxy)Host=[^\s"']*\1""")
 
@@ -85,11 +88,13 @@ _TRACED = (
 _TRACED_RAW = "execve execveat close read readv preadv2"
 """Calls whose arguments strace prints as plain numbers. Reads matter only because they move the offset of later writes."""
 _DISABLED = "io_setup io_uring_setup"
-"""strace can't see asynchronous I/O. These calls fail as on a kernel without it, so programs fall back to ordinary calls."""
+"""System calls for asynchronous I/O, which strace cannot follow. They fail with ENOSYS, so programs fall back to
+ordinary calls.
+"""
 
 
 def _call_set(*names: str) -> str:
-    return ",".join(f"?{call}" for call in " ".join(names).split())  # `?`: not every processor has each call
+    return ",".join(f"?{call}" for call in " ".join(names).split())  # `?` ignores calls that this architecture lacks
 
 
 STRACE = [
@@ -99,7 +104,9 @@ STRACE = [
 ]
 _LAST_CALLS_BYTES = 4096
 _END_STRACE = '"$@"; echo $? > "$0"; kill -KILL $PPID'
-"""A replica is down as soon as its program has ended, but strace would wait for all of the program's children."""
+"""A wrapper script that kills strace when the program exits. Otherwise strace would keep the replica alive until all
+its children exit.
+"""
 
 _libc = ctypes.CDLL(None, use_errno=True)
 
@@ -111,7 +118,7 @@ def _check(result: int, action: str) -> None:
 
 
 def enter(network: int, namespace: int) -> None:
-    """Enter the network namespace, with the user namespace that it belongs to."""
+    """Enter a network namespace of `wire.py`. An unprivileged process first enters the user namespace that owns it."""
     with contextlib.ExitStack() as files:
         network_file = files.enter_context(Path(f"/proc/{network}/fd/{namespace}").open())
         if os.geteuid() != 0:
@@ -121,17 +128,18 @@ def enter(network: int, namespace: int) -> None:
 
 
 def isolate(hosts: str, folder_on_mnt: str | None, temporary: str) -> None:
-    """Let children live in a process namespace, and see `hosts` as `/etc/hosts`, and folders as `/mnt` and `/tmp`.
+    """Put future children in a new PID namespace, and mount their private `/etc/hosts`, `/mnt` and `/tmp`.
 
-    Shared memory is their own too: what killed programs leave there would stay for ever, and replicas could meet in it. So is
-    the host name: nobody here could look up that of the machine.
+    They also get private shared memory, because segments left by killed programs would leak, and replicas could
+    interfere through them. They get their own host name, because the machine's name cannot be resolved inside the
+    namespace.
     """
     namespaces = _CLONE_NEWNS | _CLONE_NEWPID | _CLONE_NEWIPC | _CLONE_NEWUTS
     _check(_libc.unshare(namespaces), "cannot make a process namespace")
     _check(_libc.mount(None, b"/", None, _MS_REC | _MS_PRIVATE, None), "cannot make mounts private")
     _check(_libc.mount(hosts.encode(), b"/etc/hosts", None, _MS_BIND, None), "cannot replace /etc/hosts")
     order = Path(hosts).with_name("nsswitch.conf")
-    if order.exists():  # machines without one, such as Alpine, look into /etc/hosts anyway
+    if order.exists():  # systems without this file, such as Alpine, read /etc/hosts first anyway
         _check(_libc.mount(bytes(order), b"/etc/nsswitch.conf", None, _MS_BIND, None), "cannot replace nsswitch.conf")
     if Path(_NAME_CACHE).exists():
         _check(_libc.mount(b"tmpfs", _NAME_CACHE.encode(), b"tmpfs", 0, None), f"cannot hide {_NAME_CACHE}")
@@ -145,7 +153,7 @@ def isolate(hosts: str, folder_on_mnt: str | None, temporary: str) -> None:
 
 
 def _name_of_member(hosts: str) -> str | None:
-    """Return the host name for the address of this network namespace; None if the file has none."""
+    """Return the host name that the file `hosts` gives for this network namespace's address, or None if it has no entry."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as control:
         answer = fcntl.ioctl(control, _SIOCGIFADDR, struct.pack("40s", b"eth0"))  # a `struct ifreq` of <linux/if.h>
     address = socket.inet_ntoa(answer[20:24])
@@ -154,12 +162,13 @@ def _name_of_member(hosts: str) -> str | None:
 
 
 def suitable_environment(caller: Mapping[str, str], wish: Mapping[str, Any]) -> dict[str, str]:
-    """Return the environment of the programs: that of the caller, but for what makes no sense here.
+    """Return the programs' environment: the caller's environment, without the settings that do not work inside the
+    namespace.
 
-    A member's network leads to no web proxy, so nothing is lost without one. To list the members in `no_proxy` would not be
-    enough: they also know each other by address, and not every program understands a network there.
+    Web proxy settings are cleared, because the namespace cannot reach a web proxy. Listing the members in `no_proxy`
+    would not be enough, since members also use IP addresses, and not every program accepts an address range there.
 
-    What scripts may name is emptied, not removed, because `sh -u` ends if a variable isn't set.
+    Variables that scripts might use are emptied instead of removed, because `sh -u` fails on an unset variable.
     """
     found = {**caller, "HOSTNAME": socket.gethostname()}
     for name, value in caller.items():
@@ -170,7 +179,8 @@ def suitable_environment(caller: Mapping[str, str], wish: Mapping[str, Any]) -> 
         elif name in _JAVA_OPTIONS:
             found[name] = _JAVA_PROXY.sub("", value)
         elif name in _TEMPORARY and wish["temporary"]:
-            found[name] = "/tmp"  # in another folder replicas would meet, and another user may have no right to write
+            # Replicas would share any other directory, and another user might not be able to write to it.
+            found[name] = "/tmp"
         elif name == "NOTIFY_SOCKET" or (wish["user"] and _OF_THE_SESSION.fullmatch(name)):
             del found[name]
     if wish["user"]:
@@ -179,10 +189,10 @@ def suitable_environment(caller: Mapping[str, str], wish: Mapping[str, Any]) -> 
 
 
 def _mount_on_tmp(folder: Path) -> None:
-    """Let children see `folder` as `/tmp`, and in it the files and folders that are in `/tmp` now.
+    """Mount `directory` on `/tmp`, and keep the files and directories that are currently in `/tmp` visible there.
 
-    Replicas would meet in `/tmp`: many programs have a socket there, or a file that is named after their process id, and these
-    ids are the same in every process namespace.
+    Replicas would collide in a shared `/tmp`. Many programs create a socket there, or a file named after their pid, and
+    pids repeat across PID namespaces.
     """
     folder.mkdir(exist_ok=True)
     folder.chmod(0o1777)
@@ -190,7 +200,7 @@ def _mount_on_tmp(folder: Path) -> None:
         if entry.name.startswith("hsperfdata_"):  # where Java names files after process ids
             continue
         place = folder / entry.name
-        with contextlib.suppress(OSError):  # it is gone by now, or nobody may read it
+        with contextlib.suppress(OSError):  # the entry has been deleted, or is unreadable
             if entry.is_symlink():
                 place.symlink_to(Path(entry).readlink())
                 continue
@@ -205,12 +215,12 @@ def _mount_on_tmp(folder: Path) -> None:
 
 
 def supervise(first: int, lifeline: int) -> NoReturn:
-    """Pass signals on to process 1, and end as it ends. `lifeline` is a pipe that it answers on."""
+    """Forward signals to PID 1 of the namespace, and exit when it exits. PID 1 confirms each pause on the pipe `lifeline`."""
     while True:
         match signal.sigwait(_SIGNALS):
             case signal.SIGTERM:
                 os.kill(first, signal.SIGKILL)
-                os.waitpid(first, 0)  # returns when every process of the namespace is gone
+                os.waitpid(first, 0)  # returns when every process in the namespace has exited
                 signal.pthread_sigmask(signal.SIG_UNBLOCK, _SIGNALS)
                 os.kill(os.getpid(), signal.SIGKILL)
             case signal.SIGTSTP:
@@ -231,8 +241,8 @@ def _exit_code(status: int) -> int:
 
 
 def run_programs(wish: dict[str, Any], lifeline: int) -> NoReturn:
-    """Be process 1: run the programs until one of them ends."""
-    # Refused in some containers, where most programs do without.
+    """Act as PID 1 of the namespace: start the programs, and exit as soon as any of them exits."""
+    # Some containers do not allow this mount, but most programs work without it.
     if _libc.mount(b"proc", b"/proc", b"proc", 0, None) and wish["record"]:
         sys.exit("strace needs a /proc of the replica's own, which can't be mounted here: leave out `power`")
     user: Callable[[], None] = _user_switch(wish["user"])
@@ -243,7 +253,7 @@ def run_programs(wish: dict[str, Any], lifeline: int) -> NoReturn:
     if wish["temporary"]:
         environment |= _without_blanks(environment)
 
-    started = []  # a Popen object that is forgotten would take the exit code of its process with it
+    started = []  # keep the Popen objects, since garbage collection would reap their processes and lose the exit codes
 
     def start(command: list[str], files: Sequence[int] = ()) -> int:
         try:
@@ -264,7 +274,7 @@ def run_programs(wish: dict[str, Any], lifeline: int) -> NoReturn:
 
     unfinished = Path(f"{wish['folder']}.unfinished")
     if wish["prepare"] and (unfinished.exists() or not any(Path(folder).iterdir())):
-        _empty(Path(folder))  # a replica that was killed during `prepare` has half of its files
+        _empty(Path(folder))  # a kill during an earlier `prepare` may have left partial files
         unfinished.touch()
         _, status = os.waitpid(start(["sh", "-euc", wish["prepare"]]), 0)
         if status:
@@ -338,7 +348,7 @@ def _begin_record(record: Path, folder: str) -> None:
 
 
 def _open_for_all(path: Path) -> int:
-    """Return the descriptor of a new file that another user can open again by it."""
+    """Create a file that any user can reopen through `/proc/self/fd`, and return its descriptor."""
     descriptor = os.open(path, os.O_RDWR | os.O_CREAT)
     os.fchmod(descriptor, 0o666)
     return descriptor
@@ -353,13 +363,13 @@ def _empty(folder: Path) -> None:
 
 
 def _signal_all(number: signal.Signals) -> None:
-    """Send a signal to all processes of this namespace but this one."""
+    """Send a signal to all other processes in this PID namespace."""
     with contextlib.suppress(ProcessLookupError):
         os.kill(-1, number)
 
 
 def _user_switch(name: str) -> Callable[[], None]:
-    """Return what a child does before it becomes a program: it takes signals again, and becomes the wanted user."""
+    """Return a `preexec_fn` that unblocks signals in a child and, if `name` is not empty, switches to that user."""
     try:
         wanted = pwd.getpwnam(name) if name else None
     except KeyError:
@@ -377,7 +387,7 @@ def _user_switch(name: str) -> Callable[[], None]:
             os.setgid(wanted.pw_gid)
             os.setuid(wanted.pw_uid)
             return
-        # An ordinary user can't become another one, but can be called so in a user namespace.
+        # An unprivileged user cannot switch users, but can map its ID to another user's ID in a user namespace.
         try:
             _check(_libc.unshare(_CLONE_NEWUSER), "cannot make a user namespace")
             for file, text in (("uid_map", f"{wanted.pw_uid} 0 1"), ("gid_map", f"{wanted.pw_gid} 0 1")):
@@ -390,7 +400,9 @@ def _user_switch(name: str) -> Callable[[], None]:
 
 
 def _where_open(folder: str, user: Callable[[], None]) -> str:
-    """Return where another user finds this folder: its parents may be closed, as `/root` is. Then it is mounted elsewhere."""
+    """Return a path at which another user can access `directory`. If a parent such as `/root` blocks access, mount it
+    elsewhere.
+    """
 
     def can_enter(path: str) -> bool:
         return subprocess.run(["test", "-x", path], preexec_fn=user, check=False).returncode == 0
@@ -403,9 +415,12 @@ def _where_open(folder: str, user: Callable[[], None]) -> str:
 
 
 def _without_blanks(environment: Mapping[str, str]) -> dict[str, str]:
-    """Return paths to the same files for `$HERE` and `$PYTHON` if theirs have blanks: scripts name them without quotes."""
+    """Return replacements for `$HERE` and `$PYTHON` if their paths contain spaces or wildcards, because scripts use
+    them unquoted.
+    """
     found = {}
-    for name, above in (("HERE", 0), ("PYTHON", 2)):  # a Python has to be found in its virtual environment
+    # Link the whole virtual environment, so that Python still finds it.
+    for name, above in (("HERE", 0), ("PYTHON", 2)):
         path = Path(environment.get(name, ""))
         if _SPLIT.search(str(path)) and len(path.parts) > above:
             parts = path.parts[len(path.parts) - above :]
@@ -438,7 +453,7 @@ def main() -> None:
     os.close(to_first)
     _libc.prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
     if select.select([from_parent], [], [], 0)[0]:
-        os._exit(1)  # the parent had ended before it was watched
+        os._exit(1)  # the parent exited before PR_SET_PDEATHSIG took effect
     run_programs(wish, to_parent)
 
 

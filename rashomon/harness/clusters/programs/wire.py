@@ -1,34 +1,36 @@
-"""The network of a wired cluster, as a program: every packet of every member passes through this process.
+"""A user-space network. This process forwards every packet between the members of a cluster (replicas, clients,
+harness).
 
-    n1  [eth0]---+                        each member has a network namespace of its own, whose only device (TUN) ends here
+    n1  [eth0]---+                        each member has its own network namespace, with a TUN device that ends here
     n2  [eth0]---+--- this process
     client [eth0]+
 
-So a system under test needs no proxy, no special settings, and no address that it tells others leads past this process. The
-kernel needs neither netem nor nftables. An ordinary user may run it: the namespaces then belong to a user namespace.
+A system under test needs no proxy settings, and cannot bypass this process by advertising its address. The kernel needs
+neither netem nor nftables. An unprivileged user can run it, in which case the namespaces belong to a user namespace.
 
-A rule belongs to a directed link, which is all connections that its source has opened. Packets without a connection (UDP)
-belong to the link from their sender to their receiver.
+Each rule applies to a directed link, which covers all TCP connections that the link's source has opened to its target.
+UDP packets belong to the link from their sender to their receiver.
 
-The process is started as a script, imports only the standard library, and ends when its standard input ends. Its arguments:
+This file runs as a script, imports only the standard library, and exits when its standard input is closed. Its
+arguments are:
 
     {"n1": "10.77.0.1", ...}    the address of each member
-    stay                        don't end with standard input
-    forwarder=5                 the replicas run elsewhere: the descriptor of a socket to `forward.py`, which leads there
+    stay                        keep running after standard input is closed
+    forwarder=5                 the descriptor of a socket to `forward.py`, if the replicas run elsewhere
 
-When the network is up it prints `{"namespaces": {"n1": 7}}`, if `/proc/<pid>/fd/7` is the namespace of n1. Then each line of
-input is a request, and gets a line with the same `id`:
+When the network is up, the process prints `{"namespaces": {"n1": 7}}`, which means that `/proc/<pid>/fd/7` is the
+namespace of n1. Each input line is then a request, and gets a response line with the same `id`:
 
-    {"id": 1, "rules": {"n1->n2": {"mode": "drop", ...}}}     all rules, which replace those before; a rule has all fields of
-                                                              `Condition` and `PacketFaults` in `rashomon.faults.cluster`
-    {"id": 2, "ping": ["n1", "n2", 0.5]}                      a connection from n1 to n2, and an echo
-    {"id": 3, "probe": ["n1", "n2", 100, 0.2]}                100 test messages, which may be up to 0.2 s late
-    {"id": 4, "counts": true}                                 packets by link and what was done to them; and how many of the
-                                                              client's packets had something to say to each other member
-    {"id": 5, "socket": "client"}                             a TCP socket in the namespace of `client`. In place of an answer
-                                                              it is sent over standard input, which has to be a Unix socket,
-                                                              with the id as 8 bytes
-    {"id": 6, "add": ["n4", "10.77.0.6"]}                     one more member; the answer has the descriptor of its namespace
+    {"id": 1, "rules": {"n1->n2": {"mode": "drop", ...}}}     replace all rules; a rule has all fields of `Condition` and
+                                                              `PacketFaults` in `rashomon.faults.cluster`
+    {"id": 2, "ping": ["n1", "n2", 0.5]}                      connect from n1 to n2, and wait up to 0.5 s for an echo
+    {"id": 3, "probe": ["n1", "n2", 100, 0.2]}                send 100 probe messages, which may be delayed by 0.2 s
+    {"id": 4, "counts": true}                                 count the affected packets by link and effect, and the
+                                                              client's data packets by destination
+    {"id": 5, "socket": "client"}                             open a TCP socket in the namespace of `client`; instead of a
+                                                              response line, the socket and the id (8 bytes) are sent over
+                                                              standard input, which must be a Unix socket
+    {"id": 6, "add": ["n4", "10.77.0.6"]}                     add a member, and return the descriptor of its namespace
 """
 
 from __future__ import annotations
@@ -55,27 +57,27 @@ from typing import Any, NoReturn
 
 CLONE_NEWUSER, CLONE_NEWNET = 0x10000000, 0x40000000
 MTU = 65_000
-"""Large packets make transfers fast: the work of this process is per packet."""
+"""The MTU of the virtual devices. It is large because the cost of forwarding is per packet."""
 ECHO_PORT = 7
 _ECHO = struct.pack("!H", ECHO_PORT)
 _CLIENT = "client"
 _PING = b"p" * 60
-_PROBE_SECONDS = 0.2  # how long a test message may take on a busy machine
+_PROBE_SECONDS = 0.2  # extra time for a probe message on a busy machine
 
 _TCP, _UDP, _SYN, _RST, _ACK = 6, 17, 0x02, 0x04, 0x10
 _TUNSETIFF, _IFF_TUN, _IFF_NO_PI = 0x400454CA, 0x0001, 0x1000
 _SIOCSIFFLAGS, _SIOCSIFADDR, _SIOCSIFNETMASK, _SIOCSIFMTU = 0x8914, 0x8916, 0x891C, 0x8922
 _IFF_UP = 0x1
-_BATCH = 64  # packets that are read from one member before the next one gets its turn
+_BATCH = 64  # maximum packets read from one member before serving the next member
 _MOST_CONNECTIONS = 500_000
-_MOST_BACKLOG_SECONDS = 1.0  # of a slow link; what comes later is lost, as in a router whose buffer is full
+_MOST_BACKLOG_SECONDS = 1.0  # queue limit of a bandwidth-limited link; further packets are dropped
 
 Address = bytes
 Rule = dict[str, Any]
 
 
 class PacketForwarder:
-    """Forwards packets between the members, by the rules."""
+    """Forwards packets between the network members, and applies each link's rule to them."""
 
     def __init__(self, addresses: dict[str, str], forwarder: int | None = None) -> None:
         self.forwarder = None if forwarder is None else socket.socket(fileno=forwarder)
@@ -83,32 +85,41 @@ class PacketForwarder:
         self.addresses = {name: address for address, name in self.names.items()}
         self.epoll = select.epoll()
         self.handlers: dict[int, Callable[[], None]] = {}
-        """By descriptor: what to do when it can be read or written."""
+        """The function to call for each file descriptor when it becomes readable or writable."""
         self.namespaces: dict[str, int] = {}
         self.devices: dict[Address, int] = {}
         self.rules: dict[tuple[Address, Address], Rule] = {}
         self.free_at: dict[tuple[Address, Address, bool], float] = {}
-        """When a slow link has passed on all that it was given, by link and whether it is the way back."""
+        """The time at which each bandwidth-limited link will have sent its queued packets. The key is (source, target,
+        is response).
+        """
         self.opened: dict[bytes, None] = {}
-        """The connections, as both addresses and both ports, that of the side first that opened it."""
+        """The known TCP connections, oldest first. A key holds both addresses and both ports, with the connecting side
+        first.
+        """
         self.counts: Counter[str] = Counter()
-        """Packets of the members by link and what was done to them, without pings and test messages."""
+        """The number of affected packets by link and effect, such as `n1->n2 lost`. Pings and probe messages are not
+        counted.
+        """
         self.requests: Counter[Address] = Counter()
-        """The client's packets that are more than headers, by where they go: at most as many requests were sent there."""
+        """The number of data packets that the client has sent to each address. This is an upper bound on the number of
+        requests.
+        """
         self.is_measurement = False
-        """Whether the present packet belongs to a ping or is a test message."""
+        """Whether the packet being forwarded belongs to a ping or a probe."""
         self.probe_ports: set[bytes] = set()
         self.timers: list[tuple[float, int, Callable[[], None]]] = []
         self.numbers = itertools.count()
 
-    # Set-up
+    # Setup
 
     def create(self) -> None:
-        """Create a namespace with one device for each member. This process stays in the last one."""
+        """Create a network namespace with one device for each member. This process remains in the last namespace."""
         for address, name in self.names.items():
             self.create_namespace(name, address)
         if self.forwarder:
-            self.watch(self.forwarder.fileno(), lambda: os._exit(1))  # it never says anything, so it has ended
+            # It never writes, so a readable socket means that it has exited.
+            self.watch(self.forwarder.fileno(), lambda: os._exit(1))
 
     def create_namespace(self, name: str, address: Address) -> None:
         _unshare(CLONE_NEWNET)
@@ -120,7 +131,7 @@ class PacketForwarder:
         self.watch(listener.fileno(), partial(self.echo, listener))
 
     def add(self, name: str, address: str) -> int:
-        """Add a member while the others talk. Returns the descriptor of its namespace."""
+        """Add a member to the running network. Returns the descriptor of its namespace."""
         packed = socket.inet_aton(address)
         self.names[packed], self.addresses[name] = name, packed
         self.create_namespace(name, packed)
@@ -146,7 +157,7 @@ class PacketForwarder:
                 return
             target = devices.get(packet[16:20])
             if target is None or packet[0] >> 4 != 4:
-                continue  # IPv6, or an address that nobody has
+                continue  # IPv6, or an unknown address
             start = (packet[0] & 15) * 4
             if is_client and self.is_request(packet, start):
                 self.requests[packet[16:20]] += 1
@@ -161,7 +172,9 @@ class PacketForwarder:
                     write(target, packet)
 
     def is_request(self, packet: bytes, start: int) -> bool:
-        """Whether a packet of the client may hold one or several requests: it has data, and is no measurement."""
+        """Return whether a packet from the client may contain a request, that is, it carries data and is not a ping or
+        a probe.
+        """
         port = packet[start + 2 : start + 4]
         if packet[9] == _TCP:
             return port != _ECHO and len(packet) > start + (packet[start + 12] >> 4) * 4
@@ -174,10 +187,11 @@ class PacketForwarder:
             del self.opened[next(iter(self.opened))]
 
     def open_port(self, target: Address, port: bytes, forwarder: socket.socket) -> None:
-        """Listen at a port of a replica that runs elsewhere, and let the forwarder accept the connections."""
+        """Listen on a port of a replica that runs elsewhere, and pass the listening socket to `forward.py`."""
         name, number = self.names[target], int.from_bytes(port)
         set_namespace(self.namespaces[name])
-        with suppress(OSError), socket.create_server(("0.0.0.0", number), backlog=256) as listener:  # else it is open
+        # Fails if already open.
+        with suppress(OSError), socket.create_server(("0.0.0.0", number), backlog=256) as listener:
             socket.send_fds(forwarder, [f"{name} {number}".encode()], [listener.fileno()])
 
     def forward_by_rules(self, packet: bytes, start: int, target: int) -> None:
@@ -213,9 +227,10 @@ class PacketForwarder:
     def obstruct(
         self, packet: bytes, start: int, target: int, link: tuple[Address, Address], is_answer: bool, rule: Rule
     ) -> float | None:
-        """Do to the packet what the mode of its link says.
+        """Apply the link's mode (drop, refuse, reset, latency or a bandwidth limit) to a packet.
 
-        Returns when it may go on, 0 for at once, or None if it doesn't.
+        Returns the time at which to deliver the packet, 0 to deliver it immediately, or None if the caller must not
+        deliver it.
         """
         mode = rule["mode"]
         if mode == "clear":
@@ -232,7 +247,7 @@ class PacketForwarder:
             has_data = len(packet) > start + (packet[start + 12] >> 4) * 4
             if not has_data or is_answer or random.random() >= rule["share"]:
                 return 0.0
-            # Every second request arrives all the same: so half of the operations that fail by it have been executed.
+            # Deliver every second request despite the reset, so that half of the affected operations take effect.
             self.count(link, "reset")
             _write(self.devices[link[0]], _reset(packet, start))
             arrives = self.counts[f"{self.names[link[0]]}->{self.names[link[1]]} reset"] % 2
@@ -263,7 +278,7 @@ class PacketForwarder:
         return socket.socket(socket.AF_INET, kind)
 
     def echo(self, listener: socket.socket) -> None:
-        """Accept a connection, and send back the first thing that it says."""
+        """Accept a connection, echo the first data that arrives on it, and close it."""
         try:
             connection, _ = listener.accept()
         except OSError:
@@ -279,7 +294,9 @@ class PacketForwarder:
         self.watch(connection.fileno(), answer)
 
     def ping(self, source: str, target: str, timeout_seconds: float, done: Callable[[str, float], None]) -> None:
-        """Open a connection from one member to the other, and wait for an echo: `ok`, `timeout`, `refused` or `closed`."""
+        """Connect from `source` to `target` and wait for an echo. Calls `done` with `ok`, `timeout`, `refused` or
+        `closed`, and the duration.
+        """
         began = time.monotonic()
         connection = self.open_socket(source)
         connection.setblocking(False)
@@ -319,9 +336,10 @@ class PacketForwarder:
     def probe(
         self, source: str, target: str, messages: int, late_seconds: float, done: Callable[[dict[str, int]], None]
     ) -> None:
-        """Send test messages from one member to the other, one every millisecond, and count what becomes of them.
+        """Send one UDP probe message per millisecond from `source` to `target`, and count the lost, duplicated and late
+        messages.
 
-        The mode of the link doesn't affect them. Late are those that a later one has overtaken.
+        The link's mode does not affect probe messages. A message is late if a later message has overtaken it.
         """
         receiver = self.open_socket(target, socket.SOCK_DGRAM)
         receiver.setblocking(False)
@@ -362,7 +380,7 @@ class PacketForwarder:
     # Requests
 
     def serve(self) -> NoReturn:
-        """Forward packets and answer requests until standard input ends."""
+        """Forward packets and handle requests until standard input is closed."""
         pending = b""
 
         def read_requests() -> None:
@@ -387,7 +405,9 @@ class PacketForwarder:
                 heapq.heappop(self.timers)[2]()
 
     def send_socket(self, member: str, number: int) -> None:
-        """Send a new socket. Its connections come from this member, since a socket never leaves its namespace."""
+        """Send the harness a new socket from this member's namespace. A socket keeps its namespace, so its connections
+        come from the member.
+        """
         with self.open_socket(member) as made, socket.socket(fileno=os.dup(0)) as receiver:
             socket.send_fds(receiver, [struct.pack("!Q", number)], [made.fileno()])
 
@@ -429,7 +449,9 @@ def _write(device: int, packet: bytes) -> None:
 
 
 def _reset(packet: bytes, start: int, forward: bool = False) -> bytes:
-    """Return a TCP packet that ends the connection: in answer to `packet`, or in its place with `forward` (RFC 9293, 3.5.2)."""
+    """Return a TCP reset packet (RFC 9293, 3.5.2). It is a reply to `packet`, or with `forward` a replacement for
+    `packet`.
+    """
     source, target = packet[12:16], packet[16:20]
     ports, sequence, acknowledged = (
         packet[start : start + 4],
@@ -451,7 +473,7 @@ def _reset(packet: bytes, start: int, forward: bool = False) -> bytes:
 
 
 def _checksum(data: bytes) -> bytes:
-    """The checksum of the Internet protocols (RFC 1071); `data` has an even length."""
+    """Return the Internet checksum (RFC 1071) of `data`, whose length must be even."""
     total = sum(struct.unpack(f"!{len(data) // 2}H", data))
     while total >> 16:
         total = (total >> 16) + (total & 0xFFFF)
@@ -478,7 +500,7 @@ def set_namespace(descriptor: int) -> None:
 
 
 def _become_root_of_own_namespace() -> None:
-    """Let an ordinary user make network namespaces: as root of a user namespace in which only this user exists."""
+    """Become root in a new user namespace, which allows an unprivileged user to create network namespaces."""
     user, group = os.geteuid(), os.getegid()
     _unshare(CLONE_NEWUSER)
     for name, text in (("setgroups", "deny"), ("uid_map", f"0 {user} 1"), ("gid_map", f"0 {group} 1")):
@@ -486,7 +508,7 @@ def _become_root_of_own_namespace() -> None:
 
 
 def open_device(address: str, name: bytes = b"eth0", netmask: str = "255.255.255.0") -> int:
-    """Create a device in the present namespace, and return the descriptor by which its packets are read and written."""
+    """Create a TUN device in the current network namespace, and return the descriptor for reading and writing its packets."""
     try:
         device = os.open("/dev/net/tun", os.O_RDWR | os.O_NONBLOCK)
     except OSError as error:

@@ -38,9 +38,9 @@ class Descriptor(NamedTuple):
     """A descriptor as strace prints it: `3</data/log>`."""
 
     number: int
-    """Negative for `AT_FDCWD`."""
+    """The descriptor number, which is negative for `AT_FDCWD`."""
     path: str
-    """Absolute and free of symbolic links. Empty for sockets and pipes."""
+    """The absolute path of the file, without symbolic links. Empty for sockets and pipes."""
     is_deleted: bool
     """Whether the name by which the file was opened has been removed. The file may have other names."""
 
@@ -55,10 +55,10 @@ class SystemCall:
     text: bytes
     """The arguments, without the parentheses."""
     result: int = -1
-    """Negative unless the call is known to have succeeded."""
+    """The call's return value. It is negative unless the call is known to have succeeded."""
     result_text: bytes = b""
     is_interrupted: bool = False
-    """The thread was killed during the call, which may or may not have taken effect."""
+    """Whether the thread was killed during the call. An interrupted call may or may not have taken effect."""
 
     @property
     def succeeded(self) -> bool:
@@ -73,7 +73,7 @@ class SystemCall:
         return self.text[-300:].split(b", ")[-count:]
 
     def written_data(self) -> bytes | None:
-        """Return the buffers of a write, joined. None if strace has abbreviated them."""
+        """Return the concatenated buffers of a write call, or None if strace has abbreviated them."""
         # Without escaped quotes, splitting finds the end of a string many times faster than a regular expression.
         buffers = self.text.partition(b">")[2].replace(rb"\\", rb"\134").replace(rb"\"", rb"\042")
         parts = buffers.split(b'"')
@@ -99,10 +99,10 @@ def parse_path(text: bytes) -> str:
 
 
 def read_calls(traces: Iterable[Path]) -> Iterator[tuple[SystemCall, bool]]:
-    """Yield `(call, False)` when a call begins and `(call, True)` when it ends, for all traces in the order of time.
+    """Yield `(call, False)` when a call begins and `(call, True)` when it ends, for all traces in time order.
 
-    A call that creates a thread or process has its result already when it begins, because the child's first calls can precede
-    its end. Raises `ClusterError` if a trace is damaged.
+    For a call that creates a thread or process, the result is already filled in at the beginning, because the child's
+    first calls can precede the end of that call. Raises `ClusterError` if a trace is damaged.
     """
     with ExitStack() as stack:
         files = [stack.enter_context(trace.open("rb", buffering=2**20)) for trace in traces]

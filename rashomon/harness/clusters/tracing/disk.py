@@ -21,7 +21,9 @@ def have_same_content(first: Path, second: Path) -> bool:
 
 
 def copy_content(source: Path, target: Path) -> None:
-    """Give `target` the content of `source` by writing only what differs. It keeps its inode, and thus its hard links."""
+    """Copy the content of `source` into `target`, writing only the parts that differ. `target` keeps its inode and its
+    hard links.
+    """
     target.touch()
     with source.open("rb") as source_file, target.open("r+b") as target_file:
         target_file.truncate(source.stat().st_size)
@@ -32,7 +34,7 @@ def copy_content(source: Path, target: Path) -> None:
 
 
 def birth_time(path: Path) -> float | None:
-    """Return when a file was created. None if the file system or the C library doesn't tell."""
+    """Return the creation time of a file, or None if the file system or the C library does not provide it."""
     statx = getattr(ctypes.CDLL(None), "statx", None)
     status = ctypes.create_string_buffer(_STATX_BYTES)
     if statx is None or statx(_AT_FDCWD, bytes(path), 0, _STATX_BTIME, status):

@@ -18,9 +18,9 @@ class FileChange:
     offset: int
     length: int | None = None
     data: bytes = b""
-    """Empty unless the file's content is replayed."""
+    """The written bytes. Empty unless the file's content is being replayed."""
     is_positioned: bool = False
-    """Whether the program gave the offset, which then doesn't depend on the order of concurrent calls."""
+    """Whether the program passed an explicit offset, so that the offset does not depend on the order of concurrent calls."""
     ended_at: int = 0
     """When the call ended, counted in events of the trace."""
     is_durable: bool = False
@@ -28,7 +28,9 @@ class FileChange:
     """Why the change may be durable, although no call is known to have synced it."""
 
     def touches(self, start: int, end: int) -> bool:
-        """Whether syncing this range makes the change durable. Like `fdatasync`, that includes the file's size."""
+        """Return whether syncing this byte range makes the change durable. As with `fdatasync`, a change of the file's
+        size always counts.
+        """
         return self.length is None or (self.offset < end and start < self.offset + self.length)
 
     def commutes_with(self, other: FileChange) -> bool:
@@ -38,13 +40,15 @@ class FileChange:
 
 @dataclass(eq=False)
 class File:
-    """An inode. Its names are in `names.py`."""
+    """The model of one inode. `names.py` models the directory entries that refer to it."""
 
     synced: Path | None = None
-    """A scratch file with the content before `pending`, which need not exist if that is empty. None if `unknown`."""
+    """A scratch file that holds the content before the `pending` changes. It may be missing if that content is empty.
+    None if the file is `unknown`.
+    """
     size: int = 0
     unknown: str = ""
-    """Why the content can't be followed. Such a file is never changed."""
+    """The reason why the file's content cannot be tracked, or an empty string. An untracked file is never rolled back."""
     replays_content: bool = False
     """If false, only the positions of changes are tracked, and `synced` is not updated."""
     created_at: float | None = None
@@ -52,9 +56,9 @@ class File:
     is_changed: bool = False
     uses_direct_io: bool = False
     has_races: bool = False
-    """Whether concurrent changes may have taken effect in another order than the trace shows."""
+    """Whether concurrent changes may have taken effect in a different order than the trace shows."""
     pending: deque[FileChange] = field(default_factory=deque)
-    """All changes from the oldest one that is not durable."""
+    """The oldest change that is not durable, and all later changes."""
     interrupted: list[FileChange] = field(default_factory=list)
     """The changes of threads that were killed during the call. Each may have taken effect or not."""
     calls_in_progress: dict[object, list[FileChange]] = field(default_factory=dict)
@@ -82,7 +86,9 @@ class File:
         self._retire_durable_changes()
 
     def sync(self, began_at: int, byte_range: tuple[int, int] | None = None) -> None:
-        """Make those changes durable that had ended when the sync began. It promises nothing about later ones."""
+        """Mark the changes that had completed before the sync began as durable. A sync guarantees nothing about later
+        changes.
+        """
         self._give_up_if_interrupted()
         for change in self.pending:
             if change.ended_at < began_at and (byte_range is None or change.touches(*byte_range)):

@@ -32,13 +32,16 @@ def syncfs_applies(mountinfo: Path, synced_path: str, home: str) -> bool | None:
         return None
     if synced.device == own.device:
         return True
-    # An overlay stores its files in another file system, which may be the other one of the two.
+    # An overlay file system stores its files in an underlying file system, so either of these two could be backed by
+    # the other.
     is_layered = b"overlay" in (synced.type, own.type) and not {synced.type, own.type} & {b"proc", b"sysfs", b"tmpfs"}
     return None if is_layered else False
 
 
 def _mount_of(path: str, mounts: list[_Mount]) -> _Mount | None:
-    """Descend from the root like the kernel: among mounts with the same parent, the shortest path hides the others."""
+    """Return the mount that contains `path`. As in the kernel, among mounts with the same parent, the shortest path
+    hides the others.
+    """
     above = [mount for mount in mounts if f"{path}/".startswith(f"{mount.point}/")]
     current = next((mount for mount in above if not mount.point), None)
     while current and (children := [mount for mount in above if mount.parent_id == current.id != mount.id]):

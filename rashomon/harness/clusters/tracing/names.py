@@ -26,7 +26,7 @@ class Directory:
     parent: Directory | None = None
     name: str = ""
     is_complete: bool = False
-    """Whether all entries are known, so that `O_CREAT` with another name creates a new file."""
+    """Whether all entries of the directory are known. If so, `O_CREAT` with an unknown name certainly creates a new file."""
     entries: dict[str, Entry] = field(default_factory=dict)
 
     @property
@@ -47,7 +47,7 @@ class Location(NamedTuple):
     """A name in a directory, whether it exists or not."""
 
     directory: Directory | None
-    """None if the path leads through a directory that is not known."""
+    """The parent directory, or None if the path leads through an unknown directory."""
     name: str
 
     @property
@@ -60,14 +60,18 @@ class Location(NamedTuple):
 
 
 class DirectoryTree:
-    """The tree. `version` changes whenever an existing file gains or loses a name."""
+    """The model of the directory tree that a replica sees. `version` changes whenever an existing file gains or loses a
+    name.
+    """
 
     def __init__(self, home: str, copy: Path, file_for_copy: Callable[[Path], File]) -> None:
         self._root = Directory()
         self.home = self.directory_at(home)
         self.version = 0
         self.doubtful: dict[str, str] = {}
-        """Names that were changed in an unknown directory, with the reason. A file of such a name may exist anywhere."""
+        """Maps each name that was changed in an unknown directory to the reason. A file with such a name may exist in
+        any directory.
+        """
         self.aliased: set[File] = set()
         """The files that can have a name although strace shows their descriptor as deleted."""
         self._load(self.home, copy, file_for_copy, {})
@@ -120,7 +124,7 @@ class DirectoryTree:
         return location
 
     def enter(self, location: Location, depth: int = 0) -> Directory | None:
-        """Return the directory that a location leads to. None if it is not known."""
+        """Return the directory that a location leads to, or None if that directory is unknown."""
         if location.directory is None or location.name == ".":
             return location.directory
         if location.name == "..":
@@ -141,7 +145,9 @@ class DirectoryTree:
             location.directory.put(location.name, entry)
 
     def distrust(self, location: Location, reason: str) -> None:
-        """Give up on whatever is at a location. If its directory is not known, do so for its name in every directory."""
+        """Stop tracking the files at a location. If its directory is unknown, stop tracking the files with its name in
+        every directory.
+        """
         locations = [location]
         if location.directory is None:
             self.doubtful[location.name] = reason

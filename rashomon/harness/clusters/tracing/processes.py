@@ -15,11 +15,11 @@ class OpenFile:
 
     file: File
     is_synchronous: bool
-    """`O_SYNC` or `O_DSYNC`. On Linux, `fcntl` cannot change these flags."""
+    """Whether the file was opened with `O_SYNC` or `O_DSYNC`. On Linux, `fcntl` cannot change these flags."""
     appends: bool
     offset: int = 0
     verified: tuple[str, int] = ("", 0)
-    """The path and the version of the directory tree with which `file` was last found to agree."""
+    """The path and the directory tree version at which `file` was last verified against the path that strace shows."""
 
 
 class Slot(NamedTuple):
@@ -41,12 +41,16 @@ class Mapping(NamedTuple):
 @dataclass
 class WorkingDirectory:
     directory: Directory | None = None
-    """None while it is not known."""
+    """The working directory, or None while it is unknown."""
 
 
 @dataclass
 class AddressSpace:
-    """`munmap` is not traced: a mapping is removed when another one replaces it, and no call can succeed on it before."""
+    """The shared file mappings of a process.
+
+    `munmap` is not traced. A mapping is removed when a new mapping replaces it, and no call on the unmapped range can
+    succeed before then.
+    """
 
     is_known: bool = False
     mappings: list[Mapping] = field(default_factory=list)
@@ -67,12 +71,12 @@ class AddressSpace:
 @dataclass
 class Thread:
     descriptors: dict[int, Slot] = field(default_factory=dict)
-    """Only those of files that are modeled."""
+    """The thread's descriptor table. It contains only the descriptors of modeled files."""
     cwd: WorkingDirectory = field(default_factory=WorkingDirectory)
     memory: AddressSpace = field(default_factory=AddressSpace)
 
     def clone(self, flags: bytes) -> Thread:
-        """Return a new thread or process, which shares what the flags of clone(2) say and has a copy of the rest."""
+        """Return a new thread or process. It shares the state that the clone(2) flags select, and gets a copy of the rest."""
         return Thread(
             self.descriptors if b"CLONE_FILES" in flags else dict(self.descriptors),
             self.cwd if b"CLONE_FS" in flags else replace(self.cwd),
@@ -94,7 +98,9 @@ class Thread:
         return None if slot is None else slot.open_file
 
     def assign(self, number: int, open_file: OpenFile | None, close_on_exec: bool = False) -> None:
-        """Let a descriptor refer to an open file, or (None) to nothing that is modeled."""
+        """Make descriptor `number` refer to `open_file`. None means that it is closed or refers to something that is
+        not modeled.
+        """
         if open_file is None:
             self.descriptors.pop(number, None)
         else:

@@ -1,8 +1,8 @@
 """Applies the system calls of a trace to the models of threads, names and files.
 
-Each handler is a generator with a single `yield`. The code before it runs when the call begins, and the code after it when the
-call has ended. Other threads' calls can run in between. Where the trace leaves open what a call did, the handler gives up on
-the files that may be affected.
+Each handler is a generator with a single `yield`. The code before the `yield` runs when the call begins, and the code
+after it runs when the call has ended. Other threads' calls can run in between. If the trace does not determine the
+effect of a call, the handler stops tracking the files that may be affected.
 """
 
 from __future__ import annotations
@@ -50,7 +50,10 @@ class _NameChange:
 
 
 class Replay:
-    """The state of a replica's files after its calls. Only files whose `File.synced` is in `wanted` get their content."""
+    """Reconstructs the state of a replica's files from its system calls.
+
+    File contents are replayed only for files whose `File.synced` path is in `wanted`.
+    """
 
     def __init__(self, record: Path, wanted: Collection[Path]) -> None:
         self._record, self._wanted = record, wanted
@@ -63,7 +66,7 @@ class Replay:
         self._now = 0
 
     def play(self, traces: Iterable[Path]) -> None:
-        """Raises `ClusterError` if the traces may lack syncs."""
+        """Apply the system calls in the trace files. Raises `ClusterError` if the traces may be missing syncs."""
         handlers = self._handlers()
         in_progress: dict[SystemCall, _Steps] = {}
         for call, has_ended in read_calls(traces):
@@ -123,7 +126,7 @@ class Replay:
         ]
 
     def _open_file(self, descriptor: Descriptor, thread: Thread) -> OpenFile | None:
-        """Return what a descriptor refers to, after checking the model against the path that strace shows."""
+        """Return the open file that a descriptor refers to, after checking the model against the path that strace shows."""
         open_file = thread.open_file(descriptor.number)
         state = (descriptor.path, self.names.version)
         if open_file is None or open_file.verified == state or descriptor.is_deleted:
@@ -536,7 +539,7 @@ class Replay:
         elif kind == "link":
             self.names.aliased.update(files_in(entry))
             self.names.put(target, entry)
-        elif entry is not target.entry:  # renaming one hard link of a file to another one does nothing
+        elif entry is not target.entry:  # renaming a hard link onto another link to the same file does nothing
             replaced = target.entry or File(unknown=NOT_CREATED)
             self.names.put(source, replaced if b"RENAME_EXCHANGE" in flags.split(b"|") else None)
             self.names.put(target, entry)
@@ -559,5 +562,5 @@ def _are_nested(first: str, second: str) -> bool:
 
 
 def _pages(address: int, length: int) -> tuple[int, int]:
-    """Return the range of addresses that the kernel uses for these arguments."""
+    """Return the address range that the kernel uses for `address` and `length`, with the length rounded up to whole pages."""
     return address, address + length + -length % mmap.PAGESIZE
