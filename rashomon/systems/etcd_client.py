@@ -17,8 +17,8 @@ class Etcd:
         self.http.connect()
 
     def read(self, key: str) -> Any:
-        found = self.call("kv/range", key=text(key), serializable=self.options["serializable"]).get("kvs")
-        return json.loads(base64.b64decode(found[0]["value"])) if found else None
+        entries = self.call("kv/range", key=text(key), serializable=self.options["serializable"]).get("kvs")
+        return json.loads(base64.b64decode(entries[0]["value"])) if entries else None
 
     def write(self, key: str, value: Any) -> None:
         self.call("kv/put", key=text(key), value=text(json.dumps(value)))
@@ -61,10 +61,10 @@ class Etcd:
     def call(self, path: str, **body: Any) -> dict[str, Any]:
         self.http.request("POST", "/v3/" + path, json.dumps(body))
         response = self.http.getresponse()
-        answer: dict[str, Any] = json.load(response)
+        content: dict[str, Any] = json.load(response)
         if response.status != 200:
-            raise RuntimeError(answer.get("message", response.status))
-        return answer
+            raise RuntimeError(content.get("message", response.status))
+        return content
 
 
 def text(value: str) -> str:

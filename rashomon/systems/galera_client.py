@@ -19,8 +19,8 @@ class Galera:
             raise ConnectionError(f"{host} is not ready: it has no majority, or lacks data")
 
     def read(self, key: str) -> Any:
-        found = self.execute("SELECT value FROM main.kv WHERE name = %s", key.encode())[1]
-        return found and found[0]
+        row = self.execute("SELECT value FROM main.kv WHERE name = %s", key.encode())[1]
+        return row and row[0]
 
     def write(self, key: str, value: Any) -> None:
         statement = "INSERT INTO main.kv VALUES (%s, %s) ON DUPLICATE KEY UPDATE value = VALUES(value)"

@@ -45,8 +45,8 @@ class MongoDB:
         )
 
     def read(self, key: str) -> Any:
-        found = self.keys.find_one(key)
-        return found and found["value"]
+        document = self.keys.find_one(key)
+        return document and document["value"]
 
     def write(self, key: str, value: Any) -> None:
         self.keys.replace_one({"_id": key}, {"value": value}, upsert=True)

@@ -34,8 +34,8 @@ class Nats:
         await self.bucket.put(plain(key), str(value).encode())
 
     async def cas(self, key: str, old: int | None, new: int) -> bool:
-        found, revision = await self.look(key)
-        if found != old:
+        current, revision = await self.look(key)
+        if current != old:
             raise Changed
         # A revision conflict does not prove that nothing happened, because an old leader may reject a write that the
         # new leader applies.

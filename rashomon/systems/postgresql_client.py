@@ -82,8 +82,8 @@ class PostgreSQL:
                 return [[f, key, step(server, f, key, value)] for f, key, value in steps]
             keys = [key for _, key, _ in steps]
             rows = server.execute("SELECT key, value FROM kv WHERE key = ANY(%s)", [keys]).fetchall()
-            found: dict[str, Any] = dict(rows)
-            return [["r", key, found.get(key)] for key in keys]
+            value_by_key: dict[str, Any] = dict(rows)
+            return [["r", key, value_by_key.get(key)] for key in keys]
 
     def execute(self, server: psycopg.Connection, steps: Iterable[list[Any]]) -> list[list[Any]]:
         """Execute a transaction step by step."""
@@ -133,8 +133,8 @@ class PostgreSQL:
 def step(server: psycopg.Connection, f: str, key: str, value: Any) -> Any:
     """Execute one step of a transaction. Returns the result of a read, or None for a write."""
     if f == "r":
-        found = server.execute("SELECT value FROM kv WHERE key = %s", [key]).fetchone()
-        return found and found[0]
+        row = server.execute("SELECT value FROM kv WHERE key = %s", [key]).fetchone()
+        return row and row[0]
     if f == "find":
         return sorted(row[0] for row in server.execute("SELECT key FROM kv WHERE value = %s", [json.dumps(value)]))
     if f == "append":

@@ -32,8 +32,8 @@ class Redis:
             self.primary = Sentinel([(host, 26379)], sentinel_kwargs=options, **options).master_for("main")
 
     def read(self, key: str) -> int | None:
-        found = self.primary.get(key)
-        return None if found is None else int(found)
+        value = self.primary.get(key)
+        return None if value is None else int(value)
 
     def write(self, key: str, value: int) -> None:
         self.primary.set(key, value)

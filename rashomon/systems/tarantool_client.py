@@ -45,8 +45,8 @@ class Tarantool:
 
     def read(self, key: str) -> Any:
         source = self.here if self.options["local_reads"] else self.master
-        found = source.eval(READ, key).data[0]
-        return found and json.loads(found)
+        stored = source.eval(READ, key).data[0]
+        return stored and json.loads(stored)
 
     def write(self, key: str, value: Any) -> None:
         self.master.eval(WRITE, key, json.dumps(value))

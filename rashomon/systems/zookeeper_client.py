@@ -64,18 +64,18 @@ class ZooKeeper:
         """
         while True:
             try:
-                found, version = self.look(key)
+                current, version = self.look(key)
             except NoNodeError:
                 self.create(key)
                 continue
             transaction = self.zookeeper.transaction()
-            if new is not None and found == old:
+            if new is not None and current == old:
                 transaction.set_data(path(key), str(new).encode(), version)
             else:
                 transaction.check(path(key), version)
             (result,) = self.wait(transaction.commit_async())
             if not isinstance(result, BadVersionError):
-                return found
+                return current
 
     def create(self, key: str) -> None:
         with suppress(NodeExistsError):

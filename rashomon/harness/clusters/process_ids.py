@@ -64,12 +64,14 @@ def kill(process: ProcessId) -> bool:
 
 def find_marked(mark: str) -> list[ProcessId]:
     """Return this user's processes that have `mark` (`NAME=value`) in their environment. Empty on systems without /proc."""
-    found, entry = [], mark.encode()
-    for folder in _PROC.glob("[0-9]*"):
+    processes, entry = [], mark.encode()
+    for directory in _PROC.glob("[0-9]*"):
         with contextlib.suppress(OSError):  # the process has exited, or belongs to another user
-            if entry in (folder / "environ").read_bytes().split(b"\0") and (process := identify(int(folder.name))):
-                found.append(process)
-    return found
+            if entry in (directory / "environ").read_bytes().split(b"\0") and (
+                process := identify(int(directory.name))
+            ):
+                processes.append(process)
+    return processes
 
 
 def allow_open_files(needed: int) -> None:
@@ -114,7 +116,7 @@ def _boot() -> str:
 
 
 def _info_from_ps(pid: int) -> _ProcessInfo | None:
-    answer = subprocess.run(
+    result = subprocess.run(
         ["ps", "-o", "state=,lstart=", "-p", str(pid)],
         capture_output=True,
         text=True,
@@ -122,5 +124,5 @@ def _info_from_ps(pid: int) -> _ProcessInfo | None:
         check=False,
         env={**os.environ, "LC_ALL": "C", "TZ": "UTC"},
     )
-    state, _, started = answer.stdout.strip().partition(" ")
+    state, _, started = result.stdout.strip().partition(" ")
     return _ProcessInfo(state[0], started.strip()) if started else None

@@ -37,19 +37,19 @@ _MEMORY = Path("/dev/shm")
 
 def state_folder() -> Path:
     """Return this user's state directory, and create it if needed. Raises `ClusterError` if other users can access it."""
-    folder = Path(tempfile.gettempdir()) / f"rashomon-{os.getuid()}"
+    directory = Path(tempfile.gettempdir()) / f"rashomon-{os.getuid()}"
     try:
-        folder.mkdir(mode=0o700, exist_ok=True)
-        owner = folder.lstat()
+        directory.mkdir(mode=0o700, exist_ok=True)
+        owner = directory.lstat()
     except OSError as error:
         raise ClusterError(
-            f"cannot make the folder {folder} ({error.strerror}): set TMPDIR to one that works"
+            f"cannot make the folder {directory} ({error.strerror}): set TMPDIR to one that works"
         ) from error
-    if folder.is_symlink() or owner.st_uid != os.getuid() or owner.st_mode & 0o077:
+    if directory.is_symlink() or owner.st_uid != os.getuid() or owner.st_mode & 0o077:
         raise ClusterError(
-            f"the folder {folder} is not this user's alone, so nothing is kept in it: remove it, or set TMPDIR"
+            f"the folder {directory} is not this user's alone, so nothing is kept in it: remove it, or set TMPDIR"
         )
-    return folder
+    return directory
 
 
 def present_folder() -> str:
@@ -104,12 +104,12 @@ class ClusterRecord:
 
     @property
     def path(self) -> Path:
-        return _subfolder("records") / f"{self.name}.json"
+        return _subdirectory("records") / f"{self.name}.json"
 
     @property
     def data(self) -> Path:
         """The directory for the cluster's files. It is removed together with the record."""
-        return _subfolder("data") / self.name
+        return _subdirectory("data") / self.name
 
     @property
     def memory(self) -> Path:
@@ -182,7 +182,7 @@ class ClusterRecord:
 
 def record_files() -> list[Path]:
     """Return the files of all records, including unreadable ones."""
-    return list(_subfolder("records").glob("*.json"))
+    return list(_subdirectory("records").glob("*.json"))
 
 
 def records() -> Iterator[ClusterRecord]:
@@ -194,8 +194,8 @@ def records() -> Iterator[ClusterRecord]:
 
 def find_detached(kind: str) -> ClusterRecord | None:
     """Return the record of a detached cluster of this kind, or None. A cluster of the current directory is preferred."""
-    found = [record for record in records() if record.kind == kind and record.owner is None]
-    return min(found, key=lambda record: record.folder != present_folder(), default=None)
+    detached = [record for record in records() if record.kind == kind and record.owner is None]
+    return min(detached, key=lambda record: record.folder != present_folder(), default=None)
 
 
 def try_lock(name: str) -> IO[str] | None:
@@ -212,7 +212,7 @@ def try_lock(name: str) -> IO[str] | None:
     return lock
 
 
-def _subfolder(name: str) -> Path:
-    folder = state_folder() / name
-    folder.mkdir(exist_ok=True)
-    return folder
+def _subdirectory(name: str) -> Path:
+    directory = state_folder() / name
+    directory.mkdir(exist_ok=True)
+    return directory

@@ -15,12 +15,12 @@ from pathlib import Path
 
 from rashomon.faults.cluster import ClusterError
 
-_MOST_BYTES = 256 * 1024
+_MAX_READ_BYTES = 256 * 1024
 """The size limit for one `poll` and for one log line, so that a replica that floods its log cannot exhaust the harness."""
 
 # Constants from <sys/inotify.h>.
 _CHANGES = {0x100: "created", 0x2: "written", 0x80: "replaced", 0x40: "removed", 0x200: "removed"}
-_NEW_NAME, _IS_FOLDER, _WATCH_ENDED, _OVERFLOW = 0x100 | 0x80, 0x40000000, 0x8000, 0x4000
+_NEW_NAME, _IS_DIRECTORY, _WATCH_ENDED, _OVERFLOW = 0x100 | 0x80, 0x40000000, 0x8000, 0x4000
 _EVENT = struct.Struct("iIII")
 
 
@@ -39,13 +39,13 @@ class LogWatch:
         """Whether the last `poll` hit the size limit, so that more data may be waiting."""
 
     def poll(self) -> list[str]:
-        new = self._file.read(_MOST_BYTES)
-        self.is_behind = len(new) == _MOST_BYTES
+        new = self._file.read(_MAX_READ_BYTES)
+        self.is_behind = len(new) == _MAX_READ_BYTES
         if self._is_in_old_line:
             _, line_break, new = new.partition(b"\n")
             self._is_in_old_line = not line_break
         whole, _, unfinished = (self._unfinished + new).rpartition(b"\n")
-        self._unfinished = unfinished[-_MOST_BYTES:]
+        self._unfinished = unfinished[-_MAX_READ_BYTES:]
         return whole.decode("utf-8", "replace").splitlines()
 
     def close(self) -> None:
@@ -59,9 +59,9 @@ class FolderWatch:
     Raises `ClusterError` if the system's inotify limits are reached.
     """
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, directory: Path) -> None:
         self._libc = ctypes.CDLL(None, use_errno=True)
-        self._root = folder
+        self._root = directory
         self._folders: dict[int, Path] = {}
         """Maps each inotify watch descriptor to its directory, relative to the root."""
         self.is_behind = False
@@ -77,29 +77,29 @@ class FolderWatch:
     def _refusal(self, limit: str) -> ClusterError:
         return ClusterError(f"files can't be watched ({os.strerror(ctypes.get_errno())}): raise fs.inotify.{limit}")
 
-    def _watch(self, folder: Path) -> Iterator[Path]:
+    def _watch(self, directory: Path) -> Iterator[Path]:
         """Watch a directory and its subdirectories. Yields the paths that they already contain."""
-        number = self._libc.inotify_add_watch(self._inotify, bytes(self._root / folder), sum(_CHANGES))
+        number = self._libc.inotify_add_watch(self._inotify, bytes(self._root / directory), sum(_CHANGES))
         if number < 0:
             if ctypes.get_errno() == errno.ENOSPC:
                 raise self._refusal("max_user_watches")
             return  # the directory has already been removed
-        self._folders[number] = folder
+        self._folders[number] = directory
         with suppress(OSError):
-            for entry in list(os.scandir(self._root / folder)):
-                yield folder / entry.name
+            for entry in list(os.scandir(self._root / directory)):
+                yield directory / entry.name
                 if entry.is_dir(follow_symlinks=False):
-                    yield from self._watch(folder / entry.name)
+                    yield from self._watch(directory / entry.name)
 
     def poll(self) -> list[tuple[str, str]]:
         changes = []
         if Path() not in self._folders.values():  # the `wipe` fault removes the root, and the next start recreates it
             changes += [("created", str(path)) for path in self._watch(Path())]
         try:
-            events = os.read(self._inotify, _MOST_BYTES)
+            events = os.read(self._inotify, _MAX_READ_BYTES)
         except BlockingIOError:
             events = b""
-        self.is_behind = len(events) > _MOST_BYTES // 2
+        self.is_behind = len(events) > _MAX_READ_BYTES // 2
         start = 0
         while start < len(events):
             number, mask, _, length = _EVENT.unpack_from(events, start)
@@ -109,10 +109,10 @@ class FolderWatch:
                 list(self._watch(Path()))  # new directories may have been missed
             elif mask & _WATCH_ENDED:
                 self._folders.pop(number, None)
-            elif number in self._folders and (change := _CHANGES.get(mask & ~_IS_FOLDER)):
+            elif number in self._folders and (change := _CHANGES.get(mask & ~_IS_DIRECTORY)):
                 path = self._folders[number] / name
                 changes.append((change, str(path)))
-                if mask & _IS_FOLDER and mask & _NEW_NAME:
+                if mask & _IS_DIRECTORY and mask & _NEW_NAME:
                     changes += [(change, str(inner)) for inner in self._watch(path)]
         return changes
 

@@ -158,9 +158,9 @@ def main() -> None:
     if sys.argv[1] == "hold":
         hold(sys.argv[2])
     else:
-        wish = json.loads(sys.argv[1])
-        os.chdir(wish.pop("folder"))
-        run(ContainerNetwork(**wish))
+        config = json.loads(sys.argv[1])
+        os.chdir(config.pop("folder"))
+        run(ContainerNetwork(**config))
 
 
 if __name__ == "__main__":

@@ -64,17 +64,17 @@ CANNOT_START = 127
 WEB_PROXY = re.compile("(http|https|ftp|all|socks|ws|wss|grpc)_proxy", re.IGNORECASE)
 """Matches the names of environment variables that configure a web proxy."""
 _TEMPORARY = ("TMPDIR", "TMP", "TEMP", "TEMPDIR")
-_OF_THE_SESSION = re.compile("XDG_.*|DBUS_SESSION_BUS_ADDRESS")
+_SESSION_VARIABLE = re.compile("XDG_.*|DBUS_SESSION_BUS_ADDRESS")
 """Matches the names of variables that refer to directories and sockets of the login session, which other users cannot
 open.
 """
 _NAME_CACHE = "/var/run/nscd"
 """The socket directory of the name service cache (nscd). glibc queries this cache first, and the cache does not know `n1`."""
-_OPEN = "/tmp/rashomon-here"
+_ACCESSIBLE_HERE = "/tmp/rashomon-here"
 """The mount point for the description's directory, if the programs' user cannot access its real path."""
-_PLAIN = "/tmp/rashomon-{}"
+_SHELL_SAFE_LINK = "/tmp/rashomon-{}"
 """The path of a symbolic link that stands in for a directory whose real path contains spaces or wildcards."""
-_SPLIT = re.compile(r"[\s*?[]")
+_SHELL_SPECIAL = re.compile(r"[\s*?[]")
 """Matches the characters that a shell splits on or expands in an unquoted variable."""
 _JAVA_OPTIONS = ("JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "_JAVA_OPTIONS")
 _JAVA_PROXY = re.compile(r"""(["']?)-D(?:(?:https?|ftp)\.proxy|socksProxy)Host=[^\s"']*\1""")
@@ -127,7 +127,7 @@ def enter(network: int, namespace: int) -> None:
         _check(_libc.setns(network_file.fileno(), _CLONE_NEWNET), "cannot enter the network namespace")
 
 
-def isolate(hosts: str, folder_on_mnt: str | None, temporary: str) -> None:
+def isolate(hosts: str, directory_on_mnt: str | None, temporary: str) -> None:
     """Put future children in a new PID namespace, and mount their private `/etc/hosts`, `/mnt` and `/tmp`.
 
     They also get private shared memory, because segments left by killed programs would leak, and replicas could
@@ -145,8 +145,8 @@ def isolate(hosts: str, folder_on_mnt: str | None, temporary: str) -> None:
         _check(_libc.mount(b"tmpfs", _NAME_CACHE.encode(), b"tmpfs", 0, None), f"cannot hide {_NAME_CACHE}")
     if name := _name_of_member(hosts):
         socket.sethostname(name)
-    if folder_on_mnt is not None:
-        _check(_libc.mount(folder_on_mnt.encode(), b"/mnt", None, _MS_BIND, None), "cannot mount the folder on /mnt")
+    if directory_on_mnt is not None:
+        _check(_libc.mount(directory_on_mnt.encode(), b"/mnt", None, _MS_BIND, None), "cannot mount the folder on /mnt")
     if temporary:
         _check(_libc.mount(b"tmpfs", b"/dev/shm", b"tmpfs", 0, b"mode=1777"), "cannot mount /dev/shm")
         _mount_on_tmp(Path(temporary))
@@ -155,13 +155,13 @@ def isolate(hosts: str, folder_on_mnt: str | None, temporary: str) -> None:
 def _name_of_member(hosts: str) -> str | None:
     """Return the host name that the file `hosts` gives for this network namespace's address, or None if it has no entry."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as control:
-        answer = fcntl.ioctl(control, _SIOCGIFADDR, struct.pack("40s", b"eth0"))  # a `struct ifreq` of <linux/if.h>
-    address = socket.inet_ntoa(answer[20:24])
+        interface = fcntl.ioctl(control, _SIOCGIFADDR, struct.pack("40s", b"eth0"))  # a `struct ifreq` of <linux/if.h>
+    address = socket.inet_ntoa(interface[20:24])
     lines = map(str.split, Path(hosts).read_text("utf-8", "replace").splitlines())
     return next((line[1] for line in lines if line[:1] == [address]), None)
 
 
-def suitable_environment(caller: Mapping[str, str], wish: Mapping[str, Any]) -> dict[str, str]:
+def suitable_environment(caller: Mapping[str, str], config: Mapping[str, Any]) -> dict[str, str]:
     """Return the programs' environment: the caller's environment, without the settings that do not work inside the
     namespace.
 
@@ -170,67 +170,67 @@ def suitable_environment(caller: Mapping[str, str], wish: Mapping[str, Any]) -> 
 
     Variables that scripts might use are emptied instead of removed, because `sh -u` fails on an unset variable.
     """
-    found = {**caller, "HOSTNAME": socket.gethostname()}
+    environment = {**caller, "HOSTNAME": socket.gethostname()}
     for name, value in caller.items():
-        if name in wish["variables"]:
-            found[name] = value
+        if name in config["variables"]:
+            environment[name] = value
         elif WEB_PROXY.fullmatch(name):
-            found[name] = ""
+            environment[name] = ""
         elif name in _JAVA_OPTIONS:
-            found[name] = _JAVA_PROXY.sub("", value)
-        elif name in _TEMPORARY and wish["temporary"]:
+            environment[name] = _JAVA_PROXY.sub("", value)
+        elif name in _TEMPORARY and config["temporary"]:
             # Replicas would share any other directory, and another user might not be able to write to it.
-            found[name] = "/tmp"
-        elif name == "NOTIFY_SOCKET" or (wish["user"] and _OF_THE_SESSION.fullmatch(name)):
-            del found[name]
-    if wish["user"]:
-        found |= {"HOME": "/mnt", "USER": wish["user"], "LOGNAME": wish["user"]}
-    return found
+            environment[name] = "/tmp"
+        elif name == "NOTIFY_SOCKET" or (config["user"] and _SESSION_VARIABLE.fullmatch(name)):
+            del environment[name]
+    if config["user"]:
+        environment |= {"HOME": "/mnt", "USER": config["user"], "LOGNAME": config["user"]}
+    return environment
 
 
-def _mount_on_tmp(folder: Path) -> None:
+def _mount_on_tmp(directory: Path) -> None:
     """Mount `directory` on `/tmp`, and keep the files and directories that are currently in `/tmp` visible there.
 
     Replicas would collide in a shared `/tmp`. Many programs create a socket there, or a file named after their pid, and
     pids repeat across PID namespaces.
     """
-    folder.mkdir(exist_ok=True)
-    folder.chmod(0o1777)
+    directory.mkdir(exist_ok=True)
+    directory.chmod(0o1777)
     for entry in os.scandir("/tmp"):
         if entry.name.startswith("hsperfdata_"):  # where Java names files after process ids
             continue
-        place = folder / entry.name
+        mount_point = directory / entry.name
         with contextlib.suppress(OSError):  # the entry has been deleted, or is unreadable
             if entry.is_symlink():
-                place.symlink_to(Path(entry).readlink())
+                mount_point.symlink_to(Path(entry).readlink())
                 continue
             if entry.is_dir():
-                place.mkdir(exist_ok=True)
+                mount_point.mkdir(exist_ok=True)
             elif entry.is_file():
-                place.touch()
+                mount_point.touch()
             else:  # a socket of another program
                 continue
-            _libc.mount(entry.path.encode(), str(place).encode(), None, _MS_BIND | _MS_REC, None)
-    _check(_libc.mount(str(folder).encode(), b"/tmp", None, _MS_BIND | _MS_REC, None), "cannot mount /tmp")
+            _libc.mount(entry.path.encode(), str(mount_point).encode(), None, _MS_BIND | _MS_REC, None)
+    _check(_libc.mount(str(directory).encode(), b"/tmp", None, _MS_BIND | _MS_REC, None), "cannot mount /tmp")
 
 
-def supervise(first: int, lifeline: int) -> NoReturn:
+def supervise(init_pid: int, lifeline: int) -> NoReturn:
     """Forward signals to PID 1 of the namespace, and exit when it exits. PID 1 confirms each pause on the pipe `lifeline`."""
     while True:
         match signal.sigwait(_SIGNALS):
             case signal.SIGTERM:
-                os.kill(first, signal.SIGKILL)
-                os.waitpid(first, 0)  # returns when every process in the namespace has exited
+                os.kill(init_pid, signal.SIGKILL)
+                os.waitpid(init_pid, 0)  # returns when every process in the namespace has exited
                 signal.pthread_sigmask(signal.SIG_UNBLOCK, _SIGNALS)
                 os.kill(os.getpid(), signal.SIGKILL)
             case signal.SIGTSTP:
-                os.kill(first, signal.SIGTSTP)
+                os.kill(init_pid, signal.SIGTSTP)
                 os.read(lifeline, 1)
                 os.kill(os.getpid(), signal.SIGSTOP)
             case signal.SIGCONT:
-                os.kill(first, signal.SIGCONT)
+                os.kill(init_pid, signal.SIGCONT)
             case signal.SIGCHLD:
-                pid, status = os.waitpid(first, os.WNOHANG)
+                pid, status = os.waitpid(init_pid, os.WNOHANG)
                 if pid:
                     os._exit(_exit_code(status))
 
@@ -240,18 +240,18 @@ def _exit_code(status: int) -> int:
     return code if code >= 0 else 128 - code
 
 
-def run_programs(wish: dict[str, Any], lifeline: int) -> NoReturn:
+def run_programs(config: dict[str, Any], lifeline: int) -> NoReturn:
     """Act as PID 1 of the namespace: start the programs, and exit as soon as any of them exits."""
     # Some containers do not allow this mount, but most programs work without it.
-    if _libc.mount(b"proc", b"/proc", b"proc", 0, None) and wish["record"]:
+    if _libc.mount(b"proc", b"/proc", b"proc", 0, None) and config["record"]:
         sys.exit("strace needs a /proc of the replica's own, which can't be mounted here: leave out `power`")
-    user: Callable[[], None] = _user_switch(wish["user"])
-    folder = "/mnt" if wish["user"] else wish["folder"]
-    environment = suitable_environment(os.environ, wish)
-    if wish["user"] and wish["temporary"] and "HERE" in environment:
-        environment["HERE"] = _where_open(environment["HERE"], user)
-    if wish["temporary"]:
-        environment |= _without_blanks(environment)
+    user: Callable[[], None] = _user_switch(config["user"])
+    directory = "/mnt" if config["user"] else config["folder"]
+    environment = suitable_environment(os.environ, config)
+    if config["user"] and config["temporary"] and "HERE" in environment:
+        environment["HERE"] = _accessible_path(environment["HERE"], user)
+    if config["temporary"]:
+        environment |= _shell_safe_paths(environment)
 
     started = []  # keep the Popen objects, since garbage collection would reap their processes and lose the exit codes
 
@@ -259,10 +259,10 @@ def run_programs(wish: dict[str, Any], lifeline: int) -> NoReturn:
         try:
             process = subprocess.Popen(
                 command,
-                cwd=folder,
+                cwd=directory,
                 env=environment,
-                stdin=None if wish["interactive"] else subprocess.DEVNULL,
-                start_new_session=not wish["interactive"],
+                stdin=None if config["interactive"] else subprocess.DEVNULL,
+                start_new_session=not config["interactive"],
                 preexec_fn=user,
                 pass_fds=files,
             )
@@ -272,11 +272,11 @@ def run_programs(wish: dict[str, Any], lifeline: int) -> NoReturn:
         started.append(process)
         return process.pid
 
-    unfinished = Path(f"{wish['folder']}.unfinished")
-    if wish["prepare"] and (unfinished.exists() or not any(Path(folder).iterdir())):
-        _empty(Path(folder))  # a kill during an earlier `prepare` may have left partial files
+    unfinished = Path(f"{config['folder']}.unfinished")
+    if config["prepare"] and (unfinished.exists() or not any(Path(directory).iterdir())):
+        _empty(Path(directory))  # a kill during an earlier `prepare` may have left partial files
         unfinished.touch()
-        _, status = os.waitpid(start(["sh", "-euc", wish["prepare"]]), 0)
+        _, status = os.waitpid(start(["sh", "-euc", config["prepare"]]), 0)
         if status:
             print(f"`prepare` ended with exit code {_exit_code(status)}", file=sys.stderr, flush=True)
             os._exit(PREPARE_FAILED)
@@ -284,11 +284,11 @@ def run_programs(wish: dict[str, Any], lifeline: int) -> NoReturn:
     names: dict[int, str] = {}
     exit_files: dict[int, int] = {}
     traces: dict[int, int] = {}
-    if wish["record"]:
-        _begin_record(Path(wish["record"]), folder)
-    for number, (name, command) in enumerate(wish["run"].items()):
-        if wish["record"]:
-            calls, code = (_open_for_all(Path(wish["record"], f"{number}.{suffix}")) for suffix in ("calls", "exit"))
+    if config["record"]:
+        _begin_record(Path(config["record"]), directory)
+    for number, (name, command) in enumerate(config["run"].items()):
+        if config["record"]:
+            calls, code = (_open_for_all(Path(config["record"], f"{number}.{suffix}")) for suffix in ("calls", "exit"))
             tracing = [*STRACE, "-o", f"/proc/self/fd/{calls}", "sh", "-c", _END_STRACE, f"/proc/self/fd/{code}"]
             exit_files[pid := start([*tracing, *command], (calls, code))] = code
             traces[pid] = calls
@@ -329,9 +329,9 @@ def _mention_disabled_call(trace: int) -> None:
         print(hint, file=sys.stderr, flush=True)
 
 
-def _begin_record(record: Path, folder: str) -> None:
+def _begin_record(record: Path, directory: str) -> None:
     record.mkdir()
-    (record / "root").write_bytes(os.fsencode(os.path.realpath(folder)))
+    (record / "root").write_bytes(os.fsencode(os.path.realpath(directory)))
     shutil.copyfile("/proc/self/mountinfo", record / "mountinfo")
     copy = [
         "cp",
@@ -340,7 +340,7 @@ def _begin_record(record: Path, folder: str) -> None:
         "--reflink=auto",
         "--no-preserve=mode",
         "--preserve=links",
-        f"{folder}/.",
+        f"{directory}/.",
         str(record / "synced"),
     ]
     if subprocess.run(copy, check=False).returncode:
@@ -354,8 +354,8 @@ def _open_for_all(path: Path) -> int:
     return descriptor
 
 
-def _empty(folder: Path) -> None:
-    for entry in folder.iterdir():
+def _empty(directory: Path) -> None:
+    for entry in directory.iterdir():
         if entry.is_dir() and not entry.is_symlink():
             shutil.rmtree(entry)
         else:
@@ -399,7 +399,7 @@ def _user_switch(name: str) -> Callable[[], None]:
     return switch
 
 
-def _where_open(folder: str, user: Callable[[], None]) -> str:
+def _accessible_path(directory: str, user: Callable[[], None]) -> str:
     """Return a path at which another user can access `directory`. If a parent such as `/root` blocks access, mount it
     elsewhere.
     """
@@ -407,28 +407,28 @@ def _where_open(folder: str, user: Callable[[], None]) -> str:
     def can_enter(path: str) -> bool:
         return subprocess.run(["test", "-x", path], preexec_fn=user, check=False).returncode == 0
 
-    if can_enter(folder):
-        return folder
-    Path(_OPEN).mkdir(exist_ok=True)
-    _libc.mount(folder.encode(), _OPEN.encode(), None, _MS_BIND, None)
-    return _OPEN if can_enter(_OPEN) else folder
+    if can_enter(directory):
+        return directory
+    Path(_ACCESSIBLE_HERE).mkdir(exist_ok=True)
+    _libc.mount(directory.encode(), _ACCESSIBLE_HERE.encode(), None, _MS_BIND, None)
+    return _ACCESSIBLE_HERE if can_enter(_ACCESSIBLE_HERE) else directory
 
 
-def _without_blanks(environment: Mapping[str, str]) -> dict[str, str]:
+def _shell_safe_paths(environment: Mapping[str, str]) -> dict[str, str]:
     """Return replacements for `$HERE` and `$PYTHON` if their paths contain spaces or wildcards, because scripts use
     them unquoted.
     """
-    found = {}
+    replacements = {}
     # Link the whole virtual environment, so that Python still finds it.
     for name, above in (("HERE", 0), ("PYTHON", 2)):
         path = Path(environment.get(name, ""))
-        if _SPLIT.search(str(path)) and len(path.parts) > above:
+        if _SHELL_SPECIAL.search(str(path)) and len(path.parts) > above:
             parts = path.parts[len(path.parts) - above :]
-            link = Path(_PLAIN.format(name.lower()))
+            link = Path(_SHELL_SAFE_LINK.format(name.lower()))
             with contextlib.suppress(FileExistsError):  # from an earlier start
                 link.symlink_to(path.parents[above - 1] if above else path)
-            found[name] = str(link.joinpath(*parts))
-    return found
+            replacements[name] = str(link.joinpath(*parts))
+    return replacements
 
 
 def _has_all_users() -> bool:
@@ -436,25 +436,25 @@ def _has_all_users() -> bool:
 
 
 def main() -> None:
-    wish = json.loads(sys.argv[1])
+    config = json.loads(sys.argv[1])
     signal.pthread_sigmask(signal.SIG_BLOCK, _SIGNALS)
     try:
-        enter(wish["network"], wish["namespace"])
-        isolate(wish["hosts"], wish["folder"] if wish["user"] else None, wish["temporary"])
+        enter(config["network"], config["namespace"])
+        isolate(config["hosts"], config["folder"] if config["user"] else None, config["temporary"])
     except OSError as error:
         sys.exit(f"{error.strerror}")
     from_first, to_parent = os.pipe()
     from_parent, to_first = os.pipe()
-    first = os.fork()
-    if first:
+    init_pid = os.fork()
+    if init_pid:
         os.close(from_parent)
         os.close(to_parent)
-        supervise(first, from_first)
+        supervise(init_pid, from_first)
     os.close(to_first)
     _libc.prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
     if select.select([from_parent], [], [], 0)[0]:
         os._exit(1)  # the parent exited before PR_SET_PDEATHSIG took effect
-    run_programs(wish, to_parent)
+    run_programs(config, to_parent)
 
 
 if __name__ == "__main__":

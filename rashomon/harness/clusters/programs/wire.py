@@ -69,8 +69,8 @@ _TUNSETIFF, _IFF_TUN, _IFF_NO_PI = 0x400454CA, 0x0001, 0x1000
 _SIOCSIFFLAGS, _SIOCSIFADDR, _SIOCSIFNETMASK, _SIOCSIFMTU = 0x8914, 0x8916, 0x891C, 0x8922
 _IFF_UP = 0x1
 _BATCH = 64  # maximum packets read from one member before serving the next member
-_MOST_CONNECTIONS = 500_000
-_MOST_BACKLOG_SECONDS = 1.0  # queue limit of a bandwidth-limited link; further packets are dropped
+_MAX_CONNECTIONS = 500_000
+_MAX_BACKLOG_SECONDS = 1.0  # queue limit of a bandwidth-limited link; further packets are dropped
 
 Address = bytes
 Rule = dict[str, Any]
@@ -183,7 +183,7 @@ class PacketForwarder:
     def open_connection(self, addresses: bytes, ports: bytes) -> None:
         self.opened.pop(_reversed(addresses, ports), None)
         self.opened[addresses + ports] = None
-        if len(self.opened) > _MOST_CONNECTIONS:
+        if len(self.opened) > _MAX_CONNECTIONS:
             del self.opened[next(iter(self.opened))]
 
     def open_port(self, target: Address, port: bytes, forwarder: socket.socket) -> None:
@@ -196,8 +196,8 @@ class PacketForwarder:
 
     def forward_by_rules(self, packet: bytes, start: int, target: int) -> None:
         addresses, ports = packet[12:20], packet[start : start + 4]
-        is_answer = _reversed(addresses, ports) in self.opened
-        link = (addresses[4:], addresses[:4]) if is_answer else (addresses[:4], addresses[4:])
+        is_response = _reversed(addresses, ports) in self.opened
+        link = (addresses[4:], addresses[:4]) if is_response else (addresses[:4], addresses[4:])
         rule = self.rules.get(link)
         if rule is None:
             _write(target, packet)
@@ -205,8 +205,8 @@ class PacketForwarder:
         due: float | None = 0.0
         is_probe = packet[9] == _UDP and ports[2:] in self.probe_ports
         self.is_measurement = is_probe or _ECHO in (ports[:2], ports[2:])
-        if not is_probe and rule["streams"] != ("requests" if is_answer else "responses"):
-            due = self.obstruct(packet, start, target, link, is_answer, rule)
+        if not is_probe and rule["streams"] != ("requests" if is_response else "responses"):
+            due = self.obstruct(packet, start, target, link, is_response, rule)
         if due is None:
             return
         if random.random() < rule["lost"]:
@@ -257,7 +257,7 @@ class PacketForwarder:
         if mode == "latency":
             return float(now + rule["latency_ms"] / 1000)
         free_at = max(self.free_at.get((*link, is_answer), 0.0), now)
-        if free_at > now + _MOST_BACKLOG_SECONDS:
+        if free_at > now + _MAX_BACKLOG_SECONDS:
             self.count(link, "lost")
             return None
         self.free_at[(*link, is_answer)] = free_at + len(packet) / rule["rate_bytes_per_second"]
@@ -285,13 +285,13 @@ class PacketForwarder:
             return
         connection.setblocking(False)
 
-        def answer() -> None:
+        def respond() -> None:
             self.unwatch(connection.fileno())
             with suppress(OSError):
                 connection.send(connection.recv(4096))
             connection.close()
 
-        self.watch(connection.fileno(), answer)
+        self.watch(connection.fileno(), respond)
 
     def ping(self, source: str, target: str, timeout_seconds: float, done: Callable[[str, float], None]) -> None:
         """Connect from `source` to `target` and wait for an echo. Calls `done` with `ok`, `timeout`, `refused` or
@@ -408,8 +408,8 @@ class PacketForwarder:
         """Send the harness a new socket from this member's namespace. A socket keeps its namespace, so its connections
         come from the member.
         """
-        with self.open_socket(member) as made, socket.socket(fileno=os.dup(0)) as receiver:
-            socket.send_fds(receiver, [struct.pack("!Q", number)], [made.fileno()])
+        with self.open_socket(member) as new_socket, socket.socket(fileno=os.dup(0)) as receiver:
+            socket.send_fds(receiver, [struct.pack("!Q", number)], [new_socket.fileno()])
 
     def answer(self, request: dict[str, Any]) -> None:
         def reply(**content: Any) -> None:

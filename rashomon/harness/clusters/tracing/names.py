@@ -154,11 +154,11 @@ class DirectoryTree:
             locations = [
                 Location(parent, location.name) for parent, name, _ in walk(self.home) if name == location.name
             ]
-        for place in locations:
-            for file in files_in(place.entry):
+        for candidate in locations:
+            for file in files_in(candidate.entry):
                 file.give_up(reason)
-            if not isinstance(place.entry, File):
-                self.put(place, File(unknown=reason))
+            if not isinstance(candidate.entry, File):
+                self.put(candidate, File(unknown=reason))
 
 
 def walk(directory: Directory) -> Iterator[tuple[Directory, str, Entry]]:

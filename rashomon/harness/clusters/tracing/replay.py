@@ -396,10 +396,10 @@ class Replay:
     def _copy(self, call: SystemCall, thread: Thread) -> _Steps:
         yield
         arguments = call.arguments()
-        places = [place for place, argument in enumerate(arguments) if b"<" in argument]
-        if len(places) < 2 or not (call.result > 0 or call.is_interrupted):
+        indexes = [place for place, argument in enumerate(arguments) if b"<" in argument]
+        if len(indexes) < 2 or not (call.result > 0 or call.is_interrupted):
             return
-        target, source = places[:2] if call.name == "sendfile" else places[1::-1]
+        target, source = indexes[:2] if call.name == "sendfile" else indexes[1::-1]
         self._give_up(parse_descriptor(arguments[target]), thread, f"written by {call.name}")
         open_file = thread.open_file(parse_descriptor(arguments[source]).number)
         if open_file and call.succeeded and arguments[source + 1] == b"NULL":
