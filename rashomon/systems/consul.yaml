@@ -1,7 +1,10 @@
-description: "Consul's key-value store, with the program `consul`; reads: consistent, default, or stale, from any replica's own copy"
+# Needs the program `consul`.
+description: >-
+  Consul's key-value store. The option `reads` is `consistent`, `default` (rarely stale) or `stale` (served from any replica's
+  local copy).
 leader_role: Leader
 options: {reads: consistent}
-# Consul doesn't sync the id that it generates, and can't start with an empty one after a power loss.
+# Consul does not sync the node ID that it generates, and cannot start with an empty ID file after a power loss.
 prepare: mkdir data; cp /proc/sys/kernel/random/uuid data/node-id
 run: |
   PATH=$PATH:/opt/rashomon/consul/bin

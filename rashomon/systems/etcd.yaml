@@ -1,4 +1,6 @@
-description: "etcd, a key-value store on Raft, with the program `etcd`; serializable: reads come from a replica's own copy"
+# Needs the program `etcd` (Debian package etcd-server).
+description: >-
+  etcd, a key-value store based on Raft. With `serializable: true`, reads use a replica's local copy and may be stale.
 client: etcd_client.py:Etcd
 leader_role: leader
 options: {serializable: false}

@@ -1,4 +1,7 @@
-description: "MariaDB Galera Cluster; sync_wait 0: a replica answers before it has all writes; flush 0: a kill of all loses writes"
+# Needs the Debian package mariadb-server and the Python package PyMySQL.
+description: >-
+  MariaDB Galera Cluster. With `sync_wait: 0`, reads may be stale. With `flush: 0`, killing all replicas loses acknowledged
+  writes.
 client: galera_client.py:Galera
 user: mysql
 options: {sync_wait: 7, flush: 1}
@@ -16,7 +19,7 @@ prepare: |
   innodb-autoinc-lock-mode = 2
   innodb-buffer-pool-size = 64M
   innodb-flush-log-at-trx-commit = $flush
-  innodb-flush-log-at-timeout = 10  # seconds, unless each commit is flushed: by default hardly anything is lost
+  innodb-flush-log-at-timeout = 10  # in seconds; the default interval would lose almost nothing with flush 0
   innodb-log-file-size = 16M
   wsrep-on = ON
   wsrep-provider = /usr/lib/galera/libgalera_smm.so
@@ -27,7 +30,7 @@ prepare: |
   wsrep-sync-wait = $sync_wait
   END
   mkdir data bin
-  # Galera's script for state transfers doesn't sync the files that a joining replica receives. This wrapper does.
+  # Galera's script for state transfers does not sync the files that a joining replica receives. This wrapper does.
   cat > bin/wsrep_sst_rsync_synced <<END
   #!/bin/sh -e
   $(command -v wsrep_sst_rsync) "\$@"
@@ -36,15 +39,15 @@ prepare: |
   chmod +x bin/wsrep_sst_rsync_synced
   [ ! -x bin/wsrep_sst_rsync_synced ] || echo "wsrep-sst-method = rsync_synced" >> my.cnf  # unless the mount is noexec
   [ $ME != n1 ] || mariadb-install-db --defaults-file=$PWD/my.cnf --wsrep-on=OFF --skip-test-db >/dev/null
-# The cluster comes back after a kill of one replica, or of all at once. But if another one is killed while the first is still
-# joining, Galera may wait for somebody who decides which replica has the newest data.
+# The cluster recovers after a kill of one replica, or of all replicas at once. If a second replica is killed while the first is
+# still rejoining, Galera may wait for an operator to decide which replica has the newest data. Use `at_seconds` to space out kills.
 run: |
   PATH=$PWD/bin:$PATH
   has_cluster() {
-    for one in $REPLICAS; do mariadb --no-defaults --connect-timeout=2 -h $one -e "" 2>/dev/null && return; done
+    for replica in $REPLICAS; do mariadb --no-defaults --connect-timeout=2 -h $replica -e "" 2>/dev/null && return; done
     false
   }
-  # Galera aborts when it can't go on, as when it copies a replica that leaves. Debian's service starts it again, too.
+  # Galera aborts if it cannot continue, for example if its donor leaves during a state transfer. Restart it, as Debian does.
   status=134
   while [ $status = 134 ]; do
     status=0 START=
@@ -57,8 +60,8 @@ run: |
   done
   exit $status
 assemble: |
-  for one in $REPLICAS; do
-    test "$(mariadb --no-defaults -h $one -Ne "SHOW STATUS LIKE 'wsrep_cluster_size'; SHOW STATUS LIKE 'wsrep_ready'" | cut -f 2 | xargs)" = "$COUNT ON"
+  for replica in $REPLICAS; do
+    test "$(mariadb --no-defaults -h $replica -Ne "SHOW STATUS LIKE 'wsrep_cluster_size'; SHOW STATUS LIKE 'wsrep_ready'" | cut -f 2 | xargs)" = "$COUNT ON"
   done
   mariadb --no-defaults -h n1 -e "CREATE DATABASE IF NOT EXISTS main;
     CREATE TABLE IF NOT EXISTS main.kv (name VARBINARY(3000) PRIMARY KEY, value BIGINT)"

@@ -1,11 +1,13 @@
-description: "MariaDB, a single server: set `replicas: 1`"
+# Needs the Debian package mariadb-server and the Python package PyMySQL.
+description: >-
+  A single MariaDB server, for testing transactions. Needs `replicas: 1`.
 client: mariadb_client.py:MariaDB
 user: mysql
 options: {isolation: repeatable read, lock_wait_timeout: 50}
 ready_seconds: 60
 prepare: |
   if [ $COUNT != 1 ]; then
-    echo "this MariaDB is a single server: set \`replicas: 1\`, or take the system galera" >&2
+    echo "this MariaDB is a single server: set \`replicas: 1\`, or use the system galera" >&2
     exit 1
   fi
   cat > my.cnf <<END

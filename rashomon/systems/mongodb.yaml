@@ -1,4 +1,7 @@
-description: "a replica set of MongoDB; write_concern 1 and read_concern local may lose writes and read old ones"
+# Needs the program `mongod` and the Python package pymongo.
+description: >-
+  A MongoDB replica set. With `write_concern: "1"`, acknowledged writes may be lost. With `read_concern: local`, reads may be
+  stale.
 client: mongodb_client.py:MongoDB
 leader_role: primary
 options: {write_concern: majority, read_concern: linearizable}

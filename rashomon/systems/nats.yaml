@@ -1,7 +1,11 @@
-description: "a key-value bucket of NATS JetStream, with the program `nats-server`; direct_reads: from any replica's own copy"
+# Needs the program `nats-server` and the Python package nats-py. The bucket is stored on at most five replicas.
+# Even without `direct_reads`, a partitioned leader can serve stale reads. A power loss discards acknowledged writes unless
+# `sync_interval` is `always`. Version 2.9 may apply two compare-and-sets that expect the same value.
+description: >-
+  A NATS JetStream key-value bucket. With `direct_reads: true`, reads use any replica's local copy and may be stale.
 client: nats_client.py:Nats
 leader_role: leader
-options: {direct_reads: false, sync_interval: ""}  # `always`, from version 2.10 on: each write is synced
+options: {direct_reads: false, sync_interval: ""}  # `always` syncs every write (needs version 2.10)
 prepare: |
   ROUTES=$(for n in $REPLICAS; do [ $n = $ME ] || printf "nats://$n:6222,"; done)
   cat > nats.conf <<END

@@ -1,4 +1,7 @@
-description: "PostgreSQL without Patroni: n1 stays the primary, others are synchronous standbys; local_reads: they serve reads"
+# Needs the Debian package postgresql and the Python package psycopg.
+description: >-
+  PostgreSQL with synchronous standbys and no failover; n1 is always the primary. With `local_reads: true`, standbys serve
+  reads.
 client: postgresql_client.py:PostgreSQL
 leader_role: primary
 user: postgres
@@ -11,14 +14,14 @@ prepare: |
   listen_addresses = '*'
   unix_socket_directories = '$PWD'
   max_connections = 300
-  hot_standby_feedback = on  # else standbys cancel reads of rows that the primary has cleaned up
+  hot_standby_feedback = on  # otherwise standbys cancel reads of rows that the primary has vacuumed
   synchronous_standby_names = '$([ $COUNT = 1 ] || echo '*')'
-  synchronous_commit = $([ $local_reads = true ] && echo remote_apply || echo on)  # standbys show what was acknowledged
+  synchronous_commit = $([ $local_reads = true ] && echo remote_apply || echo on)  # standbys must show acknowledged writes
   END
   printf 'host %s all all trust\n' all replication >> data/pg_hba.conf
 run: |
   PATH=$(ls -d /usr/lib/postgresql/*/bin | sort -V | tail -n 1):$PATH
-  until [ -e data ]; do  # the copy gets its name only when it is complete and synced
+  until [ -e data ]; do  # rename the copy only when it is complete and synced
     rm -rf copy
     pg_basebackup --host n1 --pgdata copy --checkpoint fast --write-recovery-conf && mv copy data || sleep 0.1
   done 2>/dev/null

@@ -1,4 +1,10 @@
-description: PostgreSQL with Patroni and etcd; synchronous (Patroni's synchronous_mode) keeps the writes that were acknowledged
+# Needs the Debian packages postgresql and etcd-server, the Python package psycopg, and Patroni in
+# /opt/rashomon/patroni-VERSION.
+# With `patroni: 3.0.2`, acknowledged writes can be lost even with `synchronous: true`. With `local_reads: true`, standbys serve
+# reads, which may be stale.
+description: >-
+  PostgreSQL with failover by Patroni and etcd. A failover can lose acknowledged writes unless `synchronous: true` (Patroni's
+  synchronous_mode) is set.
 client: postgresql_client.py:PostgreSQL
 leader_role: primary
 user: postgres
@@ -13,14 +19,14 @@ prepare: |
   etcd3: {host: "$ME:2379"}
   bootstrap:
     dcs:
-      ttl: 8  # newer versions take 20
+      ttl: 8  # newer versions raise this to 20
       loop_wait: 1
       retry_timeout: 3
       synchronous_mode: $synchronous
       postgresql: {use_pg_rewind: true, parameters: {max_connections: 300}}
     initdb: [data-checksums]
   postgresql:
-    # Patroni doesn't sync pg_hba.conf. It writes these rules at each start, those under bootstrap only once.
+    # Patroni does not sync pg_hba.conf. It rewrites these rules on each start, but rules under bootstrap only once.
     pg_hba: [local all all trust, local replication all trust, host all all all trust, host replication all all trust]
     listen: 0.0.0.0:5432
     connect_address: $ME:5432
@@ -42,7 +48,7 @@ run:
     until python3 -c "from urllib.request import urlopen as get; assert b'not' not in get('http://$ME:2379/version').read()"
     do sleep 0.1; done 2>/dev/null
     exec /opt/rashomon/patroni-$patroni/bin/patroni patroni.yaml
-# Faults may begin when all backups copy the primary, and one of them synchronously if that is wanted.
+# Wait until all standbys stream from the primary, and in synchronous mode until one standby is synchronous.
 assemble: |
   primary="host=$(echo $REPLICAS | tr ' ' ,) port=5432 dbname=postgres user=postgres target_session_attrs=read-write"
   psql "$primary" -c 'CREATE TABLE IF NOT EXISTS kv (key text PRIMARY KEY, value jsonb)'

@@ -1,4 +1,9 @@
-description: "a Flask service on the Raft library PySyncObj; local_reads: from a replica's own copy; version 0.3.14 forgets its term"
+# Needs a virtual environment /opt/rashomon/pysyncobj-VERSION with the Python packages pysyncobj, flask and waitress.
+# With `snapshot_entries: 50`, acknowledged writes are lost when a partitioned former leader receives a snapshot. With
+# `state_kb: 500` in addition, a kill just after a snapshot loses writes too.
+description: >-
+  A Flask service on the Raft library PySyncObj. With `local_reads: true`, reads may be stale. With `version: 0.3.14`, a
+  restarted replica forgets its term and vote.
 leader_role: leader
 options: {local_reads: false, version: 0.3.17, snapshot_entries: 5000, state_kb: 0}
 run: exec /opt/rashomon/pysyncobj-$version/bin/python $HERE/pysyncobj_service.py $local_reads $snapshot_entries $state_kb

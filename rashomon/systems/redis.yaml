@@ -1,4 +1,7 @@
-description: Redis with Sentinel, with the programs `redis-server` and `redis-sentinel`; it replicates asynchronously
+# Needs the programs `redis-server` and `redis-sentinel`, and the Python package redis.
+# Redis syncs only once per second, so a power loss also discards acknowledged writes.
+description: >-
+  Redis with failover by Sentinel. Replication is asynchronous, so partitioning the primary loses acknowledged writes.
 client: redis_client.py:Redis
 leader_role: primary
 options: {sentinel: true}
@@ -17,10 +20,10 @@ prepare: |
   sentinel down-after-milliseconds main 1000
   sentinel failover-timeout main 3000
   END
-# Only when each Sentinel knows all backups in good order can one of them take over.
+# Wait until every Sentinel sees all backups as healthy. Before that, a failover is not possible.
 assemble: |
-  for one in $REPLICAS; do
-    test $(redis-cli -h $one -p 26379 sentinel replicas main | grep -A1 master-link-status | grep -c ok) = $((COUNT - 1))
+  for replica in $REPLICAS; do
+    test $(redis-cli -h $replica -p 26379 sentinel replicas main | grep -A1 master-link-status | grep -c ok) = $((COUNT - 1))
   done
 run:
   redis: exec redis-server redis.conf

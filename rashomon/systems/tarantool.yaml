@@ -1,8 +1,15 @@
-description: "Tarantool with one master, with the program `tarantool`; local_reads: from a replica's own copy; synchronous: to a majority"
+# Needs the program `tarantool` and the Python package tarantool.
+# With `synchronous: true`, a master that was killed stalls after its restart:
+# https://github.com/tarantool/tarantool/issues/5856
+# A replica may fail to start after a power loss unless `wal_mode` is `fsync`.
+description: >-
+  Tarantool with a single master. With `local_reads: true`, reads may be stale. With `synchronous: true`, writes wait for a
+  majority.
 client: tarantool_client.py:Tarantool
 leader_role: master
 options: {synchronous: false, local_reads: false, wal_mode: write}  # wal_mode `fsync` survives a power loss
-# Replicas and clients are the user `guest`, who has no password. It gets its rights last, so a replica that answers has the spaces.
+# Replicas and clients connect as `guest`, without a password. Its rights are granted last, so a replica that accepts requests
+# already has the spaces.
 prepare: |
   cat > replica.lua <<END
   box.cfg{

@@ -1,4 +1,6 @@
-description: "HashiCorp Vault with integrated storage and the key-value secrets engine, with the program `vault`"
+# Needs the program `vault`.
+description: >-
+  HashiCorp Vault with integrated (Raft) storage and the key-value secrets engine. Reads are stale in rare cases.
 leader_role: active
 ready_seconds: 60
 prepare: |
@@ -22,7 +24,7 @@ run:
   vault: |
     PATH=$PATH:/opt/rashomon/vault/bin
     exec vault server -config=vault.hcl -log-level=warn
-  # Vault starts sealed. `assemble` leaves the key here as soon as there is one.
+  # Vault starts sealed. `assemble` writes the unseal key into this directory once the cluster is initialized.
   unseal: |
     PATH=$PATH:/opt/rashomon/vault/bin
     export VAULT_ADDR=http://$ME:8200
@@ -31,12 +33,12 @@ run:
       [ ! -s key ] || vault operator unseal $(cat key) || true
     done >/dev/null 2>&1
     exec sleep infinity
-# Clients can't know a random token, so theirs is a name. Like the keys, it is made for this cluster and is worth nothing elsewhere.
+# Clients cannot know a random token, so they use a fixed token. Like the unseal key, it is valid only for this test cluster.
 assemble: |
   PATH=$PATH:/opt/rashomon/vault/bin
   export VAULT_ADDR=http://$ME:8200
   [ -s init ] || vault operator init -key-shares=1 -key-threshold=1 > init
-  for one in $REPLICAS; do sed -n 's/^Unseal Key 1: //p' init > $one/key; done
+  for replica in $REPLICAS; do sed -n 's/^Unseal Key 1: //p' init > $replica/key; done
   export VAULT_TOKEN=$(sed -n 's/^Initial Root Token: //p' init)
   vault token lookup all-clients || vault token create -id=all-clients -policy=root
   vault read sys/mounts/kv || vault secrets enable -version=1 kv

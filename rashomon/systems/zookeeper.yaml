@@ -1,4 +1,10 @@
-description: "ZooKeeper, with Debian's package `zookeeper`; reads come from a replica's own copy, with majority_reads from a majority"
+# Needs the Debian package zookeeper and the Python package kazoo.
+# With `sync: true`, stale reads come only from a paused or partitioned leader that does not know that it was replaced.
+# ZooKeeper does not sync its first snapshot, so it fails to start after a power loss ("No snapshot found, but there are log
+# entries").
+description: >-
+  ZooKeeper. Reads use a replica's local copy and may be stale, unless `majority_reads: true` makes a majority confirm each
+  read.
 client: zookeeper_client.py:ZooKeeper
 leader_role: leader
 options: {sync: false, majority_reads: false}

@@ -20,34 +20,34 @@ def test_an_exception_an_abort_and_a_segmentation_fault_are_crashes(exit_code: i
     death = describe_death("n1", exit_code, TRACEBACK, {})
     assert death.doubt is None
     assert death.sentence.startswith("n1 crashed: ")
-    assert wording(death.sentence).endswith(snapshot("its last words: AssertionError: index out of bounds"))
+    assert wording(death.sentence).endswith(snapshot("last output: AssertionError: index out of bounds"))
 
 
 @pytest.mark.parametrize(
     ("exit_code", "log", "doubt"),
     [
-        (-9, "", snapshot("SIGKILL came from outside")),
-        (137, "", snapshot("SIGKILL came from outside")),
-        (-15, TRACEBACK, snapshot("SIGTERM came from outside")),
-        (0, "", snapshot("ended in good order")),
+        (-9, "", snapshot("SIGKILL came from another process")),
+        (137, "", snapshot("SIGKILL came from another process")),
+        (-15, TRACEBACK, snapshot("SIGTERM came from another process")),
+        (0, "", snapshot("exited normally")),
         (6, "", snapshot("its disk failed")),
         (None, "", "never started"),
         (
             1,
             "OSError: [Errno 24] Too many open files: 'x'\nbye",
-            snapshot("ran short of something: Too many open files"),
+            snapshot("ran out of a resource: Too many open files"),
         ),
         (5, "a handler of the protocol raised MemoryError: ", "MemoryError"),
         (2, "write wal: no space left on device", snapshot("no space left on device")),
         (
             -6,
             "terminate called after throwing an instance of 'std::bad_alloc'",
-            snapshot("ran short of something: bad_alloc"),
+            snapshot("ran out of a resource: bad_alloc"),
         ),
-        (134, "memory allocation of 8192 bytes failed", snapshot("ran short of something")),
-        (1, "sh: 0: Cannot fork", snapshot("ran short of something")),
-        (1, "OSError: [Errno 98] Address already in use", snapshot("ran short of something")),
-        (-7, "", snapshot("the disk is full")),
+        (134, "memory allocation of 8192 bytes failed", snapshot("ran out of a resource")),
+        (1, "sh: 0: Cannot fork", snapshot("ran out of a resource")),
+        (1, "OSError: [Errno 98] Address already in use", snapshot("ran out of a resource")),
+        (-7, "", snapshot("a full disk can cause SIGBUS")),
     ],
 )
 def test_an_end_that_something_outside_may_have_caused_proves_nothing(
@@ -55,7 +55,7 @@ def test_an_end_that_something_outside_may_have_caused_proves_nothing(
 ) -> None:
     death = describe_death("n1", exit_code, log, {6: "its disk failed"})
     assert death.doubt is not None and doubt in wording(death.doubt)
-    assert wording(death.sentence).startswith(snapshot("n1 died on its own: "))
+    assert wording(death.sentence).startswith(snapshot("n1 exited unexpectedly: "))
 
 
 def verdict(*events: dict[str, Any]) -> str:

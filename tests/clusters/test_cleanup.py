@@ -136,7 +136,7 @@ def test_a_cluster_left_running_on_purpose_stays_until_all_of_it_is_gone(sleeper
 
     child.kill()
     child.wait(10)
-    assert "gone" in clean_up()[0]
+    assert "has stopped" in clean_up()[0]
     assert find_detached("local") is None
 
 
@@ -146,7 +146,7 @@ def test_a_record_that_cannot_be_read_is_told_and_removed() -> None:
     (state_folder() / "records" / "local-2-ab.json").write_text(json.dumps({"kind": "local"}))
     sentences = clean_up()
     assert len(sentences) == 2
-    assert all(snapshot("can't be read") in wording(sentence) for sentence in sentences)
+    assert all(snapshot("removed the unreadable cluster record") in wording(sentence) for sentence in sentences)
     assert clean_up() == []
 
 
@@ -154,13 +154,13 @@ def test_containers_that_cannot_be_repaired_now_keep_their_record(monkeypatch: p
     repair = pytest.importorskip("rashomon.harness.clusters.container_repair")
 
     def no_engine(facts: object) -> str:
-        raise ClusterError("the Docker engine does not answer")
+        raise ClusterError("the Docker engine does not respond")
 
     monkeypatch.setattr(repair, "clean_up_containers", no_engine)
     record = ClusterRecord.begin("docker", project="p", was_up=True, added=[], parts=[])
     record.owner = gone_owner()
     record.save()
-    assert snapshot("the Docker engine does not answer") in wording(clean_up()[0])
+    assert snapshot("the Docker engine does not respond") in wording(clean_up()[0])
     assert record.path.exists()
 
     monkeypatch.setattr(repair, "clean_up_containers", lambda facts: f"repaired {facts['project']}")
@@ -171,14 +171,14 @@ def test_containers_that_cannot_be_repaired_now_keep_their_record(monkeypatch: p
 def test_the_folder_is_this_users_alone(tmp_path: Path) -> None:
     assert state_folder().stat().st_mode & 0o777 == 0o700
     state_folder().chmod(0o755)
-    with pytest.raises(ClusterError, check=message_contains(snapshot("not this user's alone"))):
+    with pytest.raises(ClusterError, check=message_contains(snapshot("not private to this user"))):
         state_folder()
 
 
 def test_a_folder_that_is_a_link_to_somewhere_is_refused(tmp_path: Path) -> None:
     (tmp_path / "elsewhere").mkdir(mode=0o700)
     (tmp_path / f"rashomon-{os.getuid()}").symlink_to(tmp_path / "elsewhere")
-    with pytest.raises(ClusterError, check=message_contains(snapshot("not this user's alone"))):
+    with pytest.raises(ClusterError, check=message_contains(snapshot("not private to this user"))):
         state_folder()
 
 

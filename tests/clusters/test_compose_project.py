@@ -107,7 +107,7 @@ def test_what_runs_already_is_left_alone(tmp_path: Path) -> None:
     ("service", "sentence"),
     [
         ("db2", snapshot("has no service db2: it has db1, sidecar, web")),
-        ("sidecar", snapshot("so n1 has no network that can be cut")),
+        ("sidecar", snapshot("so faults cannot affect the network of n1")),
     ],
 )
 def test_what_can_not_be_a_replica_is_refused(tmp_path: Path, service: str, sentence: str) -> None:

@@ -120,7 +120,7 @@ def test_down_after_a_failed_up_stops_no_cluster_of_another_folder(
 
 def test_down_does_not_mind_that_a_second_up_was_refused(start: Start) -> None:
     mine = start("mine")
-    assert "up already" in rashomon("up", "raft", "--cluster", "local").stderr
+    assert "already up" in rashomon("up", "raft", "--cluster", "local").stderr
     assert failed_starts.failed_starts() == []
     rashomon("down")
     assert not is_up(mine)
@@ -140,7 +140,7 @@ def test_containers_belong_to_a_folder_too(start: Start, tmp_path: Path, monkeyp
     ClusterRecord("docker-2", "docker", None, facts={**theirs, "folder": "/gone", "token": "removed"}).save()
     told = rashomon("up", "--cluster", "docker")
     assert told.exit_code == 4
-    assert f"up already (raft, started in {tmp_path}), and as its ports are fixed" in told.stderr
+    assert f"already up (raft, started in {tmp_path}), and its fixed ports allow only one" in told.stderr
     told = rashomon("status")
     assert told.stdout.startswith("n1  http://127.0.0.1:1  down")
     assert f"raft, started in {tmp_path}" in told.stderr
@@ -149,13 +149,13 @@ def test_containers_belong_to_a_folder_too(start: Start, tmp_path: Path, monkeyp
 @pytest.mark.parametrize("command", ["status", "down"])
 def test_nobody_who_has_not_asked_for_docker_hears_of_it(start: Start, command: str) -> None:
     told = rashomon(command)
-    assert (told.exit_code, told.stdout) == (0, snapshot("no cluster is up: `rashomon up` starts one\n"))
+    assert (told.exit_code, told.stdout) == (0, snapshot("no cluster is up: start one with `rashomon up`\n"))
     failed_starts.keep("store.yaml", lambda folder: (folder / "n1.log").write_text("no disk\n"))
     failed_starts.keep("store.yaml")
     told = rashomon(command)
     assert told.exit_code == 0
     assert told.stdout.splitlines()[1:] == [
-        snapshot("the last start in this folder has failed (store.yaml): `rashomon logs` shows it")
+        snapshot("the last start in this directory failed (store.yaml): `rashomon logs` shows its logs")
     ]
     assert rashomon("logs", "n1").stdout == "no disk\n"
 
@@ -175,7 +175,7 @@ def test_containers_of_another_compose_file_are_named_and_left_alone(
     for command in ("status", "down"):
         told = rashomon(command)
         assert str(folder / "docker-compose.yml") in told.output
-        assert ("not of this folder" in told.output) != is_here
+        assert ("in another directory" in told.output) != is_here
     assert bool(removed) == is_here
     assert rashomon("status", "--cluster", "docker").stdout.startswith("n1  http://127.0.0.1:1  down")
     rashomon("down", "--cluster", "docker")

@@ -73,7 +73,9 @@ def test_doctor_names_the_context_whose_engine_does_not_answer(
         monkeypatch.setenv(chosen_by, "colima")
     with pytest.raises(ClusterError) as caught:
         doctor._docker()
-    assert str(caught.value).startswith(f"the engine of the Docker context colima ({colima}) does not answer; start it")
+    assert str(caught.value).startswith(
+        f"the engine of the Docker context colima ({colima}) does not respond; start it"
+    )
     del caught
     gc.collect()  # the SDK leaves its sockets to the garbage collector
 

@@ -36,7 +36,7 @@ def test_an_engine_that_is_not_there_is_one_sentence_and_nothing_is_kept(monkeyp
     monkeypatch.setenv("DOCKER_HOST", "unix:///nowhere/docker.sock")
     for _ in range(2):  # the second finds no lock and no record of the first
         with pytest.raises(
-            ClusterError, check=message_contains(snapshot("Docker engine does not answer; start it"))
+            ClusterError, check=message_contains(snapshot("Docker engine does not respond; start it"))
         ) as caught:
             containers(3, ShippedReplicas("primary-backup")).__enter__()
         assert "\n" not in str(caught.value)
@@ -121,5 +121,5 @@ def test_a_port_that_is_taken_is_named(complaint: str) -> None:
         f"Creating n1 ... done\nERROR: for toxiproxy  {complaint}\nEncountered errors while bringing up the project.\n"
     )
     assert wording(compose._with_advice(compose._reason(printed))).startswith(
-        snapshot("the port 127.0.0.1:28001 is taken: ")
+        snapshot("the port 127.0.0.1:28001 is in use: ")
     )

@@ -70,7 +70,7 @@ def test_the_middle_of_a_long_log_is_left_out(monkeypatch: pytest.MonkeyPatch) -
     assert start
     log = (start.path / "n1.log").read_text()
     assert log.startswith("line 0\nline 1\n")
-    assert snapshot("\nline 6\n... 686 bytes are left out ...\nline 93\n") in wording(log)
+    assert snapshot("\nline 6\n... 686 bytes omitted ...\nline 93\n") in wording(log)
     assert log.endswith("line 98\n")
 
 

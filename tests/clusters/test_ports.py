@@ -112,7 +112,7 @@ def test_a_port_that_somebody_listens_on_is_left_out() -> None:
 def test_too_many_ports_are_refused_in_one_sentence_and_nothing_stays_locked() -> None:
     with pytest.raises(
         ClusterError,
-        check=message_matches(snapshot(r"needs 50 free ports .* end other clusters or take fewer replicas")),
+        check=message_matches(snapshot(r"needs 50 free ports .* stop other clusters or use fewer replicas")),
     ):
         PortLease(50)
     lease = PortLease(1)

@@ -58,7 +58,7 @@ def test_one_program_syncs_what_another_wrote(replica: Replica) -> None:
         ("f = new('old'); write(f, b'x'); mmap.mmap(f, 0)[1] = 65", snapshot("mapped into memory")),
         (
             "f = new('old'); write(f, b'x'); link('old', '../outside')",
-            snapshot("it has a hard link that can't be followed"),
+            snapshot("it has a hard link that cannot be tracked"),
         ),
         (
             "f = new('old'); m = mmap.mmap(f, 0, prot=mmap.PROT_READ); write(f, b'x')\n"
@@ -69,7 +69,7 @@ def test_one_program_syncs_what_another_wrote(replica: Replica) -> None:
         (
             "import socket; a, b = socket.socketpair(); socket.send_fds(a, [b'.'], [f := new('old', O_DSYNC)]); close(f)\n"
             "write(socket.recv_fds(b, 1, 1)[1][0], b'x')",
-            snapshot("written through a descriptor that strace didn't see being opened"),
+            snapshot("written through a descriptor that strace did not see being opened"),
         ),
         ("f = new('old'); write(f, b'x'); sendfile(f, new('old'), 5, 1)", snapshot("written by sendfile")),
     ],
@@ -122,7 +122,7 @@ def test_calls_that_overlap_or_are_cut_by_the_kill(
 
 
 @pytest.mark.parametrize(
-    ("line", "sentence"), [("7 io_uring_setup(8, {flags=0}) = 4", "it calls io_uring_setup"), ("7 ,", "are damaged")]
+    ("line", "sentence"), [("7 io_uring_setup(8, {flags=0}) = 4", "it calls io_uring_setup"), ("7 ,", "is damaged")]
 )
 def test_nothing_is_taken_if_syncs_may_have_been_missed(replica: Replica, line: str, sentence: str) -> None:
     (replica.folder / "old").write_bytes(b"0123456789a")

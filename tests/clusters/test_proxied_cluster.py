@@ -39,7 +39,7 @@ def test_a_replica_that_answers_with_a_status_is_not_called_silent(monkeypatch: 
     monkeypatch.setattr(cluster.host, "end_of_log", lambda replica: "")
     with pytest.raises(
         ClusterError,
-        check=message_matches(snapshot(r"n2 gave no usable answer \(RuntimeError \(client.py:9\): status 503\)$")),
+        check=message_matches(snapshot(r"n2 gave no usable response \(RuntimeError \(client.py:9\): status 503\)$")),
     ):
         wait_until_healthy(cluster._replicas, time.monotonic())
 

@@ -101,13 +101,13 @@ def test_a_service_that_closes_idle_connections_has_no_unknown_outcome(tmp_path:
     ("old", "new", "sentence"),
     [
         ("exec python3 $HERE/store.py", "true; exec python3 store.py", snapshot("did you mean $HERE/store.py?")),
-        ("port: 8000", "port: 8080", snapshot("n1 listens at port 8000; a program must listen on all addresses")),
+        ("port: 8000", "port: 8080", snapshot("n1 listens on port 8000; the program must listen on all addresses")),
         (
             "operations:",
             'operations:\n    role: {request: "GET /role", result: ""}',
             snapshot(
-                "can't read the answers of n1: RuntimeError: `role` got status 404, which is not in its `results`: let them say "
-                "what it means, as in `results: {404: follower}`"
+                "cannot parse the responses of n1: RuntimeError: `role` got status 404, which is not in its `results`: add the "
+                "status there, as in `results: {404: follower}`"
             ),
         ),
     ],

@@ -65,7 +65,7 @@ def test_a_store_that_syncs_holds_also_after_a_pause_and_every_mapped_file_is_na
     assert results["verdict"] == "valid", results["reason"]
     assert snapshot("bytes that were not synced") in wording(str(completed(history, "inject")))
     tables = ", ".join(f"n1/table{number}" for number in range(5))
-    assert any(f"can't be followed: {tables} (mapped into memory)" in note for note in results["notes"])
+    assert any(f"could not be tracked: {tables} (mapped into memory)" in note for note in results["notes"])
 
 
 def test_a_traced_replica_that_dies_has_its_exit_code_though_its_child_lives(tmp_path: Path) -> None:

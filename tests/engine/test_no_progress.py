@@ -69,7 +69,7 @@ def test_a_service_that_hangs_on_a_quick_machine_is_a_violation(tmp_path: Path) 
         snapshot("No operation succeeded within 1.5 s after everything was healed; each of ")
     )
     assert snapshot("ended with: no answer within 1 s; the harness's own pings took") in wording(results["reason"])
-    assert snapshot("what was acknowledged can't be read: 0 of ") in wording(results["reason"])
+    assert snapshot("the acknowledged data cannot be read: 0 of ") in wording(results["reason"])
     assert verdict_of_stored_run(tmp_path) == "violation"
 
 
@@ -81,7 +81,7 @@ def test_clients_may_have_missed_a_leader_that_did_not_tell_its_role(
     monkeypatch.setattr("rashomon.harness.runs.real._must_follow_leader", lambda spec, system, cluster: True)
     results = run_that_hangs(tmp_path, lambda cluster: cluster.silent.update(silent))
     assert results["verdict"] == verdict
-    assert ("the leader, which may be n1, whose role is unknown" in results["reason"]) == (verdict == "unknown")
+    assert ("the leader, which may be n1, but its role is unknown" in results["reason"]) == (verdict == "unknown")
 
 
 @pytest.mark.slow
@@ -93,8 +93,8 @@ def test_a_standstill_on_a_machine_that_was_measured_to_be_too_slow_is_unknown(t
     assert results["verdict"] == "unknown"
     assert matches(
         snapshot(
-            r"which proves nothing: a ping that only the harness itself had to answer took \d\.\d s, and clients wait 1 s: "
-            "use a quieter machine, or raise `clients.timeout_seconds`"
+            r"which proves nothing: a ping within the harness itself took \d\.\d s, and the client timeout is 1 s: "
+            "use a less busy machine, or raise `clients.timeout_seconds`"
         ),
         results["reason"],
     )
@@ -108,7 +108,7 @@ def test_a_standstill_behind_a_link_that_lets_nothing_through_is_unknown(tmp_pat
 
     results = run_that_hangs(tmp_path, refuse)
     assert results["verdict"] == "unknown"
-    assert snapshot("the healed link client->n2 let no ping through (refused)") in wording(results["reason"])
+    assert snapshot("a ping on the healed link client->n2 failed (refused)") in wording(results["reason"])
 
 
 class NeverReady(FakeClusterWithService):

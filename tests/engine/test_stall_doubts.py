@@ -43,9 +43,9 @@ def doubt_about_stall(
 
 
 def test_a_replica_that_is_down(tmp_path: Path) -> None:
-    assert snapshot("n2 did not run") in wording(doubt_about_stall(tmp_path, lambda cluster: cluster.kill("n2")))
+    assert snapshot("n2 was not running") in wording(doubt_about_stall(tmp_path, lambda cluster: cluster.kill("n2")))
 
 
 def test_fewer_clients_than_replicas(tmp_path: Path) -> None:
     doubt = doubt_about_stall(tmp_path, concurrency=2, mode="pinned")
-    assert snapshot("no client asked the other replicas: raise `clients.concurrency`") in wording(doubt)
+    assert snapshot("no client sent requests to the other replicas: raise `clients.concurrency`") in wording(doubt)

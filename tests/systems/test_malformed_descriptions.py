@@ -23,27 +23,27 @@ def error_of(directory: Path, *lines: str) -> str:
 
 def test_a_list_instead_of_a_mapping(tmp_path: Path) -> None:
     assert error_of(tmp_path, "- run: store") == snapshot(
-        "store.yaml:1: a description is a mapping with keys such as `run` and `client`; this file is not"
+        "store.yaml:1: this file is not a system description: expected a mapping with keys such as `run` and `client`"
     )
 
 
 def test_no_client_or_two(tmp_path: Path) -> None:
     without = error_of(tmp_path, "run: store")
     assert without == snapshot(
-        "store.yaml:1: a system has either `client: file.py:Class` or `http`, with its operations as requests"
+        "store.yaml:1: a system needs exactly one of `client` (a class, as `file.py:Class`) and `http` (HTTP requests)"
     )
     assert error_of(tmp_path, "run: store", "client: client.py:Client", HTTP) == without
 
 
 def test_compose_without_replicas(tmp_path: Path) -> None:
     assert error_of(tmp_path, "compose: compose.yaml", HTTP) == snapshot(
-        "store.yaml:1: `compose` and `replicas`, the services that are the replicas, belong together"
+        "store.yaml:1: `compose` and `replicas` (the services that are replicas) must be used together"
     )
 
 
 def test_compose_with_a_user(tmp_path: Path) -> None:
     assert error_of(tmp_path, "compose: compose.yaml", "replicas: [a]", "user: nobody", HTTP) == snapshot(
-        "store.yaml:1: `prepare` and `user` are for `run`: with `compose` the compose file says that"
+        "store.yaml:1: `prepare` and `user` cannot be used with `compose`: configure this in the compose file"
     )
 
 
@@ -55,7 +55,9 @@ def test_a_compose_file_that_does_not_exist(tmp_path: Path) -> None:
 
 def test_a_status_as_both_number_and_text(tmp_path: Path) -> None:
     http = HTTP.replace("result: ''", "result: '', results: {404: null, '404': 0}")
-    assert error_of(tmp_path, "run: store", http) == snapshot("store.yaml:2: a status is given twice: keep one")
+    assert error_of(tmp_path, "run: store", http) == snapshot(
+        "store.yaml:2: a status code is listed twice: remove the duplicate"
+    )
 
 
 def test_a_client_with_a_syntax_error(tmp_path: Path) -> None:

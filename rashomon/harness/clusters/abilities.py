@@ -12,9 +12,8 @@ def has_networks(kind: str, system: System) -> bool:
         return system.network_namespaces == "required"
     if not CLUSTER_KINDS[kind].runs_on_this_machine:
         return False
-    from rashomon.harness.clusters.networks import (
-        wire_process,  # not on Windows, where simulated runs work all the same
-    )
+    # This import fails on Windows, where simulated runs must still work.
+    from rashomon.harness.clusters.networks import wire_process
 
     return wire_process.why_no_networks() is None
 

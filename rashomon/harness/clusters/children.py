@@ -165,7 +165,7 @@ class Children:
         """
         with self._spawning, self.log_path(name).open("ab") as log:
             if self._closed:
-                raise ClusterError(f"{name} is not started: the cluster is being taken down")
+                raise ClusterError(f"cannot start {name} because the cluster is shutting down")
             if name in self._processes:
                 _reap(self._processes[name])  # if the previous process exited unexpectedly, its pipe is still open
             leases = (

@@ -68,7 +68,7 @@ def _repair_containers(record: ClusterRecord, run: str) -> str:
 
         done = clean_up_containers(record.facts)
     except ClusterError as error:
-        return f"{run} left containers that can't be mended now: {error}"
+        return f"{run} left containers that cannot be repaired now: {error}"
     record.remove()
     return f"cleaned up after {run}: {done}"
 
@@ -85,8 +85,8 @@ def _clean_up_detached(record: ClusterRecord) -> list[str]:
     try:
         remove_cluster(record)
     except ClusterError as error:
-        return [f"the local cluster that was left running is gone, but not its containers: {error}"]
-    return ["the local cluster that was left running is gone: removed its data"]
+        return [f"the local cluster that was left running has stopped, but its containers remain: {error}"]
+    return ["the local cluster that was left running has stopped: removed its data"]
 
 
 def _remove_unreadable() -> list[str]:
@@ -98,7 +98,7 @@ def _remove_unreadable() -> list[str]:
             continue
         except (OSError, ValueError, KeyError, TypeError) as error:
             path.unlink(missing_ok=True)
-            sentences.append(f"removed the record {path}, which can't be read ({error}): look for processes left over")
+            sentences.append(f"removed the unreadable cluster record {path} ({error}): check for leftover processes")
     return sentences
 
 
@@ -109,7 +109,7 @@ def _cleanup_lock() -> Iterator[None]:
     while (lock := try_lock("cleanup")) is None:
         if time.monotonic() > deadline:
             raise ClusterError(
-                f"another rashomon command has been cleaning up for {LOCK_WAIT_SECONDS:.0f} s: wait for it, or end it"
+                f"another rashomon command has been cleaning up for {LOCK_WAIT_SECONDS:.0f} s: wait for it, or stop it"
             )
         time.sleep(0.05)
     with lock:

@@ -129,7 +129,7 @@ class RealCluster:
         try:
             self._take_down()
         except (ClusterError, NetworkError) as failure:
-            _log.warning("the %s cluster was not taken down as it should be: %s", self.kind, failure)
+            _log.warning("the %s cluster was not shut down cleanly: %s", self.kind, failure)
 
     def _take_down(self) -> None:
         """Undo `_start_parts`, even if it failed halfway."""
@@ -193,7 +193,7 @@ class RealCluster:
         """
         replica = f"n{len(self.replicas) + 1}"
         if not self.host.can_grow:
-            raise ClusterError(f"{replica} can't be added to this cluster: start it with more replicas")
+            raise ClusterError(f"cannot add {replica} to this kind of cluster: start the cluster with more replicas")
         self.network.add(replica)
         self._replicas.add(replica, self._place)
         return replica
@@ -362,10 +362,10 @@ class RealCluster:
     # Faults that only simulated clusters support
 
     def set_disk(self, replica: str, disk: DiskState) -> None:
-        raise ClusterError(f"a {self.kind} cluster cannot make the disks of its replicas fail: use a simulated one")
+        raise ClusterError(f"a {self.kind} cluster cannot inject disk faults: use `cluster: simulated`")
 
     def probe_disk(self, replica: str) -> DiskProbe:
-        raise ClusterError(f"a {self.kind} cluster cannot make the disks of its replicas fail: use a simulated one")
+        raise ClusterError(f"a {self.kind} cluster cannot inject disk faults: use `cluster: simulated`")
 
     # Starting a run
 

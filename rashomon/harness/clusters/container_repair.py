@@ -23,4 +23,4 @@ def clean_up_containers(facts: Mapping[str, Any]) -> str:
         host, ProxiesInContainer(host), ShippedReplicas("multi-paxos"), len(host.replicas), kind="docker"
     ).repair()
     started.remove_started()
-    return "its containers run again and every link is clear"
+    return "its containers are running again and all links are restored"

@@ -58,11 +58,11 @@ def up(kind: str, replicas: int, name: str, say: Say = _say_nothing) -> list[str
     system, other = make_system(name), next(iter(_left_running(kind)), None)
     if other is not None and other.folder == present_folder():
         raise ClusterError(
-            f"a {kind} cluster is up already ({describe_origin(other)}): `rashomon down --cluster {kind}` takes it down"
+            f"a {kind} cluster is already up ({describe_origin(other)}): stop it with `rashomon down --cluster {kind}`"
         )
     DETACHED_KINDS[kind].check_available(other)
     if kind not in system.clusters:
-        raise ClusterError(f"{name} has no {kind} cluster: add --cluster {system.clusters[0]}")
+        raise ClusterError(f"{name} cannot run on a {kind} cluster: add --cluster {system.clusters[0]}")
     with make_cluster(kind, replicas, system, detached=True) as cluster:
         cluster.begin_run(RUN, seed=0)
         cluster.leave_running()
@@ -88,8 +88,8 @@ def down(kind: str | None = None, say: Say = _say_nothing) -> list[str]:
     if had_failed and (others := _left_running(kind)) and others[0].folder != present_folder():
         # A script that always calls `down` at its end must not stop someone else's cluster after its own `up` failed.
         return [
-            f"nothing was stopped, since `rashomon up` had failed in this folder; still up: {_list(others)} (`rashomon down` "
-            "takes the only one if you call it again)"
+            f"nothing was stopped, because `rashomon up` failed in this directory; still up: {_list(others)} (if that is the "
+            "only cluster, running `rashomon down` again stops it)"
         ]
     record = _choose(kind)
     if (
@@ -99,8 +99,8 @@ def down(kind: str | None = None, say: Say = _say_nothing) -> list[str]:
         and record.folder != present_folder()
     ):
         return [
-            f"no cluster of this folder is up, only containers of {describe_origin(record)}: `rashomon down "
-            "--cluster docker` removes them"
+            f"no cluster is up in this directory, but there are containers of {describe_origin(record)}: remove them with "
+            "`rashomon down --cluster docker`"
         ]
     detached_kind = _kind_of(kind, record)
     if detached_kind is None or (record is None and not detached_kind.is_shared):
@@ -115,7 +115,7 @@ def _nothing_is_up(kind: str | None, failed: Sequence[str]) -> list[str]:
     directories.
     """
     option = f" --cluster {kind}" if kind else ""
-    lines = [f"no {f'{kind} ' if kind else ''}cluster is up: `rashomon up{option}` starts one", *failed]
+    lines = [f"no {f'{kind} ' if kind else ''}cluster is up: start one with `rashomon up{option}`", *failed]
     return lines if kind else [*lines, *describe_foreign_containers()]
 
 
@@ -124,8 +124,8 @@ def _describe_failed_start() -> list[str]:
     starts = [start for start in failed_starts.failed_starts() if start.folder == present_folder()]
     if not starts:
         return []
-    where = ": `rashomon logs` shows it" if any(any(start.path.glob("*.log")) for start in starts) else ""
-    return [f"the last start in this folder has failed ({starts[0].title}){where}"]
+    where = ": `rashomon logs` shows its logs" if any(any(start.path.glob("*.log")) for start in starts) else ""
+    return [f"the last start in this directory failed ({starts[0].title}){where}"]
 
 
 # Selecting the cluster
@@ -172,16 +172,16 @@ def _announce_cluster(
         if kind is not None and (unrecorded := kind.describe_unrecorded()):
             say(unrecorded)
     elif record.folder != present_folder():
-        say(f"no cluster of this folder is up, so this is that of {describe_origin(record)}")
+        say(f"no cluster is up in this directory; using {describe_origin(record)}")
     elif not only_if_elsewhere:
         say(f"the {record.kind} cluster of {describe_origin(record)}")
 
 
-def _ambiguous_cluster_error(found: Sequence[ClusterRecord | FailedStart]) -> ClusterError:
-    is_gone = any(not Path(one.folder).is_dir() for one in found)
+def _ambiguous_cluster_error(clusters: Sequence[ClusterRecord | FailedStart]) -> ClusterError:
+    is_deleted = any(not Path(cluster.folder).is_dir() for cluster in clusters)
     return ClusterError(
-        f"nothing was started in this folder, and in several others: {_list(found)}: call the command in the folder that you "
-        f"mean{' (make it again if it is gone)' if is_gone else ''}"
+        f"no cluster was started in this directory, and there are several elsewhere: {_list(clusters)}. Run the command in "
+        f"the directory of the cluster that you mean{' (recreate the directory if it was deleted)' if is_deleted else ''}"
     )
 
 
@@ -201,7 +201,7 @@ def run_inside(replica: str, command: Sequence[str], say: Say = _say_nothing, on
     record = _choose(None)
     if record is None or "namespaces" not in record.facts:
         here = f", only {describe_origin(record)}" if record else ""
-        raise ClusterError(f"no system that is described in a file is up{here}: `rashomon up my.yaml` starts one")
+        raise ClusterError(f"no external system is up{here}: start one with `rashomon up my.yaml`")
     _check_replica(record, replica)
     _announce_cluster(DETACHED_KINDS[record.kind], record, say, only_of_others)
     if "compose_project" in record.facts:
@@ -210,10 +210,10 @@ def run_inside(replica: str, command: Sequence[str], say: Say = _say_nothing, on
         return run_in_container(record, replica, command)
     run = {"command": list(command)}
     network, namespace = record.children[NETWORK].pid, record.facts["namespaces"][replica]
-    hosts, folder, user = record.data / "hosts", record.data / replica, record.facts["user"]
-    temporary = Place(replica, replica, 0, 0, folder).temporary
+    hosts, directory, user = record.data / "hosts", record.data / replica, record.facts["user"]
+    temporary = Place(replica, replica, 0, 0, directory).temporary
     inside = inside_command(
-        network, namespace, run, hosts=hosts, folder=folder, user=user, temporary=temporary, interactive=True
+        network, namespace, run, hosts=hosts, folder=directory, user=user, temporary=temporary, interactive=True
     )
     environment = {**os.environ, **record.facts["environments"][replica]}
     return subprocess.run(inside, env=environment, check=False).returncode
@@ -223,7 +223,9 @@ def _check_replica(record: ClusterRecord, replica: str) -> None:
     if replica not in record.facts["replicas"]:
         raise ClusterError(f"there is no replica {replica}: the replicas are {', '.join(record.facts['replicas'])}")
     if "addresses" in record.facts:
-        raise ClusterError(f"{replica} was not started by Rashomon, which knows only its address: log in where it runs")
+        raise ClusterError(
+            f"{replica} was not started by Rashomon, which knows only its address: log in to its machine"
+        )
 
 
 # Logs
@@ -237,20 +239,20 @@ def read_logs(replica: str | None = None, last: bool = False, say: Say = _say_no
     """
     source = _choose_logs(last)
     if isinstance(source, FailedStart):
-        say(f"{describe_origin(source)}: this start did not succeed")
+        say(f"{describe_origin(source)}: this start failed")
         logs = source.logs()
     else:
         if source.owner is None:
             _announce_cluster(DETACHED_KINDS[source.kind], source, say)
         else:
-            say(f"{describe_origin(source)}: this start or run is still going on")
+            say(f"{describe_origin(source)}: this start or run is still in progress")
         logs = _logs_of_cluster(source)
         if replica is not None and "replicas" in source.facts and replica not in logs:
             _check_replica(source, replica)
     if replica is None:
         return logs
     if replica not in logs:
-        others = f"; there are those of {', '.join(logs)}" if logs else ", nor of any other member"
+        others = f"; available logs: {', '.join(logs)}" if logs else ", and there are no other logs"
         raise ClusterError(f"there is no log of {replica}{others}")
     return {replica: logs[replica]}
 
@@ -268,7 +270,7 @@ def _choose_logs(last: bool) -> ClusterRecord | FailedStart:
     if len({source.folder for source in others}) > 1:
         raise _ambiguous_cluster_error(others)
     if not others:
-        raise ClusterError("no cluster is up, and no start has failed: `rashomon up my.yaml` starts one")
+        raise ClusterError("no cluster is up, and no start has failed: start a cluster with `rashomon up my.yaml`")
     return others[0]
 
 
@@ -293,7 +295,7 @@ def _describe_system(record: ClusterRecord) -> list[str]:
 
     def describe_role(replica: str) -> str:
         status = system.status(Place(replica, replica, 0, 0))
-        return "does not answer" if status is None else status["role"] or "answers"
+        return "not responding" if status is None else status["role"] or "responding"
 
     if addresses := record.facts.get("addresses"):
         return [f"{replica:<4}{address}  {describe_role(replica)}" for replica, address in addresses.items()]
@@ -304,7 +306,7 @@ def _describe_system(record: ClusterRecord) -> list[str]:
     return [
         *lines,
         "",
-        "rashomon exec n1 COMMAND   runs a command beside a replica",
+        "rashomon exec n1 COMMAND   runs a command in a replica's environment",
         "rashomon logs n1           prints its output",
     ]
 
@@ -326,11 +328,11 @@ def _line(replica: DetachedReplica) -> str:
     start = f"{replica.place.replica:<4}{replica.address}  {replica.state:<7}"
     status = replica.status()
     if status is None:
-        return start + ("does not answer" if replica.state == "up" else "")
+        return start + ("not responding" if replica.state == "up" else "")
     if not status.get("protocol"):
-        return start + "answers, without a protocol so far"
+        return start + "responding, but not running a protocol yet"
     is_member = replica.place.replica in status.get("members", [replica.place.replica])
-    words = [f"{status['protocol']}, {status['role'] if is_member else 'no member'}"]
+    words = [f"{status['protocol']}, {status['role'] if is_member else 'not a member'}"]
     if status.get("term") is not None:
         words.append(f"term {status['term']}")
     words += [f"log {status['log_index']}, applied {status['commit_index']}", f"state {status['digest']}"]
@@ -345,7 +347,7 @@ def _example(replicas: Iterable[DetachedReplica]) -> list[str]:
             operation = {"f": "write", "key": "x", "value": 1}
             body = {"run": status["run"], "client": "me", "sequence": 1, "operation": operation, "timeout_seconds": 2}
             return [
-                "Clients talk to these addresses through their proxies. Count `sequence` up from one request to the next:",
+                "Clients reach the replicas through proxies at these addresses. Increment `sequence` for each request:",
                 f"  curl {replica.address}/op -H 'Content-Type: application/json' -d '{json.dumps(body)}'",
             ]
     return []

@@ -93,7 +93,7 @@ class DetachedProcesses(DetachedKind):
         stopped = record.stop_children()
         remove_cluster(record)
         if "addresses" in record.facts:
-            return "Rashomon's own processes are stopped; the replicas run on, since it had not started them"
+            return "stopped Rashomon's own processes; the replicas keep running, because Rashomon did not start them"
         return f"stopped {stopped} processes of the local cluster and removed their data"
 
 
@@ -110,8 +110,8 @@ class DetachedContainers(DetachedKind):
         owner = describe_origin(other) if other else f"containers of {_list_files(directories)}" if directories else ""
         there = other.folder if other else "" if _is_here(directories) else next(iter(directories), "")
         raise ClusterError(
-            f"a docker cluster is up already{f' ({owner})' if owner else ''}, and as its ports are fixed, a machine can have "
-            f"only one: call `rashomon down --cluster docker`{f' in {there}' if there else ''}, or add --cluster local"
+            f"a docker cluster is already up{f' ({owner})' if owner else ''}, and its fixed ports allow only one per machine: "
+            f"run `rashomon down --cluster docker`{f' in {there}' if there else ''}, or add --cluster local"
         )
 
     def remember(self, system: System) -> None:
@@ -126,7 +126,7 @@ class DetachedContainers(DetachedKind):
     def describe_unrecorded(self) -> str | None:
         if not _find_containers():
             return None
-        return f"the containers of {_list_files(_folders_of_containers())}, which `rashomon up` has not started"
+        return f"the containers of {_list_files(_folders_of_containers())}, which were not started by `rashomon up`"
 
     def is_up(self, record: ClusterRecord) -> bool:
         """Return whether the containers that `rashomon up` started still exist, and have not been recreated since."""
@@ -163,14 +163,14 @@ def describe_foreign_containers() -> list[str]:
     """Return a line about the containers of other directories, if there are any."""
     directories = _folders_of_containers()
     return (
-        [f"not of this folder: the containers of {_list_files(directories)} (--cluster docker means them)"]
+        [f"in another directory: the containers of {_list_files(directories)} (select them with --cluster docker)"]
         if directories
         else []
     )
 
 
 def describe_origin(record: ClusterRecord | FailedStart) -> str:
-    return f"{record.title}, started in {record.folder or 'an unknown folder'}"
+    return f"{record.title}, started in {record.folder or 'an unknown directory'}"
 
 
 def replica_state(record: ClusterRecord, replica: str) -> ReplicaState:

@@ -53,7 +53,7 @@ def keep(title: str, save_logs: Callable[[Path], Any] | None = None) -> FailedSt
     """Save the logs of a start that failed in the current directory. Without `save_logs`, only record that
     `rashomon up` failed.
     """
-    folder, by_hand = present_folder(), save_logs is None
+    directory, by_hand = present_folder(), save_logs is None
     try:
         path = _root() / f"{time.time_ns()}-{os.getpid()}"
         path.mkdir()
@@ -65,14 +65,14 @@ def keep(title: str, save_logs: Callable[[Path], Any] | None = None) -> FailedSt
                 return None
             for log in logs:
                 _shorten(log)
-        facts = {"folder": folder, "title": title, "by_hand": by_hand}
+        facts = {"folder": directory, "title": title, "by_hand": by_hand}
         (path / _FACTS).write_text(json.dumps(facts), "utf-8")
     except (ClusterError, OSError):
         return None  # do not hide the error of the start itself
-    _remove([start for start in failed_starts() if start.folder == folder and start.by_hand == by_hand], own=False)
+    _remove([start for start in failed_starts() if start.folder == directory and start.by_hand == by_hand], own=False)
     for old in sorted(_root().iterdir())[:-_MAX_STARTS]:
         shutil.rmtree(old, ignore_errors=True)
-    return FailedStart(path, folder, title, by_hand)
+    return FailedStart(path, directory, title, by_hand)
 
 
 def failed_starts() -> list[FailedStart]:
@@ -169,5 +169,5 @@ def _shorten(log: Path) -> None:
         end = file.read().partition(b"\n")[2]
         left_out = size - len(beginning) - len(end)
         file.seek(0)
-        file.write(b"%s\n... %d bytes are left out ...\n%s" % (beginning, left_out, end))
+        file.write(b"%s\n... %d bytes omitted ...\n%s" % (beginning, left_out, end))
         file.truncate()

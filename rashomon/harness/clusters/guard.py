@@ -44,7 +44,8 @@ def main() -> None:
         path = Path(sys.argv[1])
         try:
             record = ClusterRecord.load(path)
-        except FileNotFoundError:  # the whole folder was removed, as test runners do: the mark of its processes is left
+        except FileNotFoundError:
+            # A test runner may have removed the whole directory. The processes can still be found by their environment mark.
             record = ClusterRecord(path.stem, "local", identify(os.getpid()))
         if record.owner is None:  # left running on purpose
             return

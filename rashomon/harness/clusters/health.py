@@ -56,16 +56,18 @@ def wait_until_healthy(replicas: ReplicaSet, deadline: float) -> None:
         if not unreadable:
             unreadable_since = None
         elif time.monotonic() - (unreadable_since := unreadable_since or time.monotonic()) > tolerance_seconds:
-            raise ClusterError(f"the client can't read the answers of {', '.join(unreadable)}: {errors[unreadable[0]]}")
+            raise ClusterError(
+                f"the client cannot parse the responses of {', '.join(unreadable)}: {errors[unreadable[0]]}"
+            )
         if time.monotonic() > deadline:
-            lacking = f"no replica became {replicas.leader_role}, only {', '.join(sorted(set(map(str, roles))))}"
+            problem = f"no replica became {replicas.leader_role}, only {', '.join(sorted(set(map(str, roles))))}"
             if missing:
-                has_answered = OperationError.parse(errors[missing[0]]).http_status is not None
-                what = "gave no usable answer" if has_answered else "did not answer"
-                lacking = f"{', '.join(missing)} {what}{_why_silent(replicas, missing[0])}"
+                has_responded = OperationError.parse(errors[missing[0]]).http_status is not None
+                symptom = "gave no usable response" if has_responded else "did not respond"
+                problem = f"{', '.join(missing)} {symptom}{_why_silent(replicas, missing[0])}"
             if (count := len(replicas.names)) > _MANY_REPLICAS:
-                lacking += f"; this machine may be too slow for {count} replicas: use fewer, or raise their timeouts"
-            raise ClusterError(f"the cluster was not healthy within {replicas.ready_seconds:.0f} s: {lacking}")
+                problem += f"; this machine may be too slow for {count} replicas: use fewer, or raise their timeouts"
+            raise ClusterError(f"the cluster was not healthy within {replicas.ready_seconds:.0f} s: {problem}")
         time.sleep(POLL_SECONDS)
 
 

@@ -93,7 +93,7 @@ def running_behind_proxies(replicas: int, system: System, detached: bool = False
 def _addresses(replicas: int, system: System) -> dict[str, str]:
     assert isinstance(system, DescribedSystem)
     if replicas > len(listed := system.description.addresses):
-        raise ClusterError(f"{system.path} has addresses of {len(listed)} replicas, not of {replicas}")
+        raise ClusterError(f"{system.path} lists addresses for {len(listed)} replicas, not {replicas}")
     return dict(zip(names(replicas), listed, strict=False))
 
 

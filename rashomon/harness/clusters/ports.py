@@ -54,7 +54,7 @@ class PortLease:
         if len(self.ports) < count:
             raise ClusterError(
                 f"the cluster needs {count} free ports between {FIRST} and {LAST}, and only {len(self.ports)} are left: "
-                "end other clusters or take fewer replicas"
+                "stop other clusters or use fewer replicas"
             )
         del self.ports[count:]
 

@@ -61,7 +61,7 @@ class _CannotRollBack(Exception):
 def why_no_tracing() -> str | None:
     """Return why `strace` cannot trace replicas on this machine and how to fix that, or None if tracing works."""
     if shutil.which(STRACE[0]) is None:
-        return "strace is not installed: install it, as by `sudo apt install strace`"
+        return "strace is not installed: install it, for example with `sudo apt install strace`"
     needed = ".".join(map(str, _MIN_STRACE_VERSION))
     banner = subprocess.run([STRACE[0], "-V"], capture_output=True, text=True, check=False).stdout
     version = re.search(r"version (\d+)\.(\d+)", banner)
@@ -69,7 +69,7 @@ def why_no_tracing() -> str | None:
         return f"strace {version[1]}.{version[2]} is too old to show working directories: install version {needed} or later"
     done = subprocess.run([*STRACE, "-o", os.devnull, "true"], capture_output=True, text=True, check=False)
     if done.returncode:
-        return f"strace doesn't work here ({last_line(done.stderr)}): it needs version {needed}, and the right to use ptrace"
+        return f"strace does not work here ({last_line(done.stderr)}): it needs version {needed} and permission to use ptrace"
     return None
 
 
@@ -150,14 +150,14 @@ def _lost_changes(file: File, paths: Sequence[Path], record: Path) -> list[FileC
     if doubt := next((change.doubt for change in unsynced if change.doubt), ""):
         raise _CannotRollBack(doubt)
     if status.st_nlink != len(paths) or not all(real.samefile(path) for path in paths):
-        raise _CannotRollBack("it has a hard link that can't be followed")
+        raise _CannotRollBack("it has a hard link that cannot be tracked")
     born_at = None if file.created_at is None else birth_time(real)
     if born_at and file.created_at and born_at < file.created_at - _TIMESTAMP_SLACK_SECONDS:
         # `O_CREAT` opened an existing file that a program outside the replica had created.
         raise _CannotRollBack(NOT_CREATED)
     apply_changes([], file.synced)
     if file.has_races and not _only_extend([*file.pending, *file.interrupted], file.synced.stat().st_size):
-        # The comparison below can't reveal a wrong order of writes whose bytes were overwritten later.
+        # The comparison below cannot reveal a wrong order of writes whose bytes were overwritten later.
         raise _CannotRollBack("the order of concurrent writes is not known")
     for completed in islice(_subsets(file.interrupted), _MAX_OUTCOMES):
         copy_content(file.synced, replayed := record / "replayed")

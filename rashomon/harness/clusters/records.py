@@ -43,11 +43,11 @@ def state_folder() -> Path:
         owner = directory.lstat()
     except OSError as error:
         raise ClusterError(
-            f"cannot make the folder {directory} ({error.strerror}): set TMPDIR to one that works"
+            f"cannot create the directory {directory} ({error.strerror}): set TMPDIR to a writable directory"
         ) from error
     if directory.is_symlink() or owner.st_uid != os.getuid() or owner.st_mode & 0o077:
         raise ClusterError(
-            f"the folder {directory} is not this user's alone, so nothing is kept in it: remove it, or set TMPDIR"
+            f"the directory {directory} is not private to this user, so it is not used: remove it, or set TMPDIR"
         )
     return directory
 
@@ -137,7 +137,7 @@ class ClusterRecord:
             write_atomically(self.path, text)
         except OSError as error:
             raise ClusterError(
-                f"cannot write in {self.path.parent} ({error.strerror}): free some space there, or set TMPDIR to another folder"
+                f"cannot write in {self.path.parent} ({error.strerror}): free some space, or set TMPDIR to another directory"
             ) from error
 
     def remove_data(self) -> None:

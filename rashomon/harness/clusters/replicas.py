@@ -125,7 +125,7 @@ class ReplicaSet:
 
     def wipe(self, replica: str, unnoticed: bool = False) -> WipeResult:
         if unnoticed and self.system.changes_members:
-            raise ClusterError(f"{replica} notices that it has lost its data: only simulated replicas don't")
+            raise ClusterError(f"cannot wipe {replica} without the replica noticing: that needs `cluster: simulated`")
         with self._locks[replica]:
             # A replica must be up to erase its own data, so it may serve requests for a few more milliseconds.
             if self.system.begin_run_erases and self.state(replica) != "up":
@@ -138,7 +138,9 @@ class ReplicaSet:
     def lose_unsynced(self, replica: str) -> int | None:
         with self._locks[replica]:
             if (state := self.state(replica)) != "down":
-                raise ClusterError(f"{replica} is {state}, so it can't lose what it has not synced: kill it first")
+                raise ClusterError(
+                    f"cannot discard the unsynced writes of {replica} while it is {state}: kill it first"
+                )
             return self.host.lose_unsynced(replica)
 
     # Starts
@@ -181,7 +183,7 @@ class ReplicaSet:
 
         seconds = _RESTART_SECONDS if self.system.needs_others else self.ready_seconds
         if not wait_until(is_ready, seconds) and not self.system.needs_others:
-            raise ClusterError(f"{replica} did not answer within {seconds:.0f} s: see its log", replica=replica)
+            raise ClusterError(f"{replica} did not respond within {seconds:.0f} s: see its log", replica=replica)
 
     # Deaths
 

@@ -75,7 +75,7 @@ class FolderWatch:
             raise
 
     def _refusal(self, limit: str) -> ClusterError:
-        return ClusterError(f"files can't be watched ({os.strerror(ctypes.get_errno())}): raise fs.inotify.{limit}")
+        return ClusterError(f"cannot watch files ({os.strerror(ctypes.get_errno())}): raise fs.inotify.{limit}")
 
     def _watch(self, directory: Path) -> Iterator[Path]:
         """Watch a directory and its subdirectories. Yields the paths that they already contain."""

@@ -86,8 +86,8 @@ class PatientFinalReads:
             error = self._clients.outcomes.commonest_error()
             self._record(
                 UNREAD,
-                f"no final read succeeded within {self._spec.recovery_seconds:g} s, so nothing shows that the cluster has kept "
-                f"its data{f' (after healing, {error})' if error else ''}: "
+                f"no final read succeeded within {self._spec.recovery_seconds:g} s, so it is unknown whether the cluster has "
+                f"kept its data{f' (after healing, {error})' if error else ''}: "
                 "fix the client, or raise `clients.timeout_seconds` or `recovery_seconds`",
             )
         return len(operations)
@@ -134,7 +134,7 @@ class PatientFinalReads:
             has_settled = state is not None and state == previous_state
             is_last = has_settled or not self._seconds_left
             if is_last:
-                why = "all replicas report the same state" if has_settled else "`recovery_seconds` are over"
+                why = "all replicas report the same state" if has_settled else "`recovery_seconds` has expired"
                 self._record(LAST_ROUND, f"acknowledged writes are still missing, and {why}")
             seconds = self._spec.recovery_seconds if is_last else self._seconds_left
             reads = self._clients.send_final_operations(self._on_every_replica(operations, keys), seconds)

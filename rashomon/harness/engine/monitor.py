@@ -160,7 +160,7 @@ def monitor_replicas(
                 sampled_at = began
             except OSError as error:  # the report will lack the roles, but the run continues
                 if write is not None:
-                    _log.warning("no more samples of the replicas: %s", error)
+                    _log.warning("replica statuses are no longer recorded: %s", error)
                 write = None
         if stopping:
             return
@@ -247,11 +247,13 @@ class LinkPings:
         """Return a reason why clients might have received no responses even from a healthy system, or None."""
         if (seconds := self.slowest_seconds) >= self._patience_seconds:
             return (
-                f"a ping that only the harness itself had to answer took {seconds:.1f} s, and clients wait "
-                f"{self._patience_seconds:g} s: use a quieter machine, or raise `clients.timeout_seconds`"
+                f"a ping within the harness itself took {seconds:.1f} s, and the client timeout is "
+                f"{self._patience_seconds:g} s: use a less busy machine, or raise `clients.timeout_seconds`"
             )
         if self._failed is not None:
-            return f"the healed link {self._failed.link} let no ping through ({self._failed.detail or self._failed.outcome})"
+            return (
+                f"a ping on the healed link {self._failed.link} failed ({self._failed.detail or self._failed.outcome})"
+            )
         return None
 
 

@@ -103,7 +103,7 @@ class Nemesis:
         peak = max_concurrent(self.plan)
         if peak > self._max_active:
             problems.append(
-                f"the faults {self._spec.name!r} would be {peak} at the same time, more than {self._max_active}: "
+                f"the faults {self._spec.name!r} would have {peak} active injections at once (limit: {self._max_active}): "
                 "raise `every_seconds` or shorten `for_seconds`"
             )
         return list(dict.fromkeys(problem for problem in problems if problem))
@@ -112,11 +112,11 @@ class Nemesis:
         if stream.trigger is not None:
             if not (self._context.cluster_kind.reports_protocol_events or stream.trigger.is_of_real_replicas):
                 return (
-                    f"the faults {self._spec.name!r} wait for what a replica does, and no {self._context.cluster} cluster "
-                    "tells of it: use `cluster: simulated`"
+                    f"the faults {self._spec.name!r} are triggered by protocol events, which a {self._context.cluster} cluster "
+                    "does not report: use `cluster: simulated`"
                 )
         elif stream.at_seconds is None and stream.every_seconds is None:
-            return f"the faults {self._spec.name!r} have no schedule: say `every_seconds` or `at_seconds`"
+            return f"the faults {self._spec.name!r} have no schedule: set `every_seconds` or `at_seconds`"
         return None
 
     def start(self, triggered: Sequence[Callable[[Nemesis], Task[None]]] = ()) -> None:
@@ -248,7 +248,7 @@ class Nemesis:
         problem = yield from self._go_on(fault.finish_injecting(self._faults, injection), Wait)
         applied = self._history.now()
         if problem:
-            evidence = Evidence(None, f"not injected as a whole: {problem}")
+            evidence = Evidence(None, f"not fully injected: {problem}")
         else:
             evidence = yield from self._measure(
                 lambda: fault.verify(self._faults, injection), Wait(REPEAT_SECONDS), until
@@ -294,11 +294,11 @@ class Nemesis:
             extra_fields["packets"] = _hit_since(hit_before, hit, injection.links)
         if injection is not None and injection.links:  # links are healed at once; a replica may still be restarting
             self._record_step("heal", planned)
-        evidence = Evidence(None, "not measured: it was not injected as a whole")
+        evidence = Evidence(None, "not measured: the fault was not fully injected")
         problem = injection and (yield from self._go_on(fault.finish_healing(self._faults, injection), Sleep))
         applied = self._history.now()
         if problem:
-            evidence = Evidence(None, f"not healed as a whole: {problem}")
+            evidence = Evidence(None, f"not fully healed: {problem}")
         elif injection is not None:
             # Use `Sleep` so that a stop does not end the retries. A stop heals all other faults, so a retry is then
             # likely to succeed.

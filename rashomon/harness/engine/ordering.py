@@ -83,7 +83,7 @@ class StepOrder:
         self._poll_leaders()
         with self._lock:
             while 0 < index < len(self._steps) and self._steps[index - 1].at_seconds == self._steps[index].at_seconds:
-                index -= 1  # events of the same instant don't wait for each other
+                index -= 1  # events of the same instant do not wait for each other
             if None in self._happened_at[:index]:
                 return _POLL_SECONDS
             left = max(0.0, self._last_time_before(index) + self._gap_before(index) - self._now())
@@ -130,8 +130,8 @@ class StepOrder:
         """If the next event is an election, poll the replicas to see whether it has happened."""
         with self._lock:
             now = self._now()
-            place = next((place for place, moment in enumerate(self._happened_at) if moment is None), None)
-            if place is None or self._steps[place].event != "lead" or now - self._polled_at < _LEADER_POLL_SECONDS:
+            index = next((index for index, happened_at in enumerate(self._happened_at) if happened_at is None), None)
+            if index is None or self._steps[index].event != "lead" or now - self._polled_at < _LEADER_POLL_SECONDS:
                 return
         if not self._polling.acquire(blocking=False):
             return
@@ -139,10 +139,10 @@ class StepOrder:
             leaders = frozenset(self._leaders())
             with self._lock:
                 self._polled_at = now
-                self._waiting_since = max(self._waiting_since, self._last_time_before(place))
+                self._waiting_since = max(self._waiting_since, self._last_time_before(index))
                 waited = now - self._waiting_since
-                if self._match_leader(self._steps[place].replica, leaders) or waited > MAX_ELECTION_SECONDS:
-                    self._happened_at[place] = self._happened_at[place] or self._now()
+                if self._match_leader(self._steps[index].replica, leaders) or waited > MAX_ELECTION_SECONDS:
+                    self._happened_at[index] = self._happened_at[index] or self._now()
                     self._known_leaders = leaders
         finally:
             self._polling.release()

@@ -257,7 +257,7 @@ class Phases:
         succeeded, tried = after["ok"] - before["ok"], sum(after.values()) - sum(before.values())
         if succeeded:
             return f"new clients can still read: {succeeded} of {tried} final reads succeeded"
-        return f"what was acknowledged can't be read: 0 of {tried} final reads succeeded" if tried else None
+        return f"the acknowledged data cannot be read: 0 of {tried} final reads succeeded" if tried else None
 
     @property
     def _stall_sentence(self) -> str:
@@ -269,24 +269,24 @@ class Phases:
         if self._unhealed:
             return f"not everything was healed: {self._unhealed[0]}"
         if down := [replica for replica in replicas if self._cluster.state(replica) != "up"]:
-            return f"{', '.join(down)} did not run"
+            return f"{', '.join(down)} {'was' if len(down) == 1 else 'were'} not running"
         if doubt := pings.doubt():
             return doubt
         error = OperationError.parse(self.clients.outcomes.commonest_error() or "")
         if error.process_ended:
-            return f"{ENDED}: the client, or its library, has crashed it"
+            return f"{ENDED}: the client class or its library crashed that process"
         if error.was_abandoned:
-            # Calls that were given up go on in the clients' process, and can keep all others from running.
-            return "the clients may be too busy: lower `clients.concurrency`, or let every call of the client obey `timeout`"
+            # Abandoned calls keep running in the client process, and can starve all other calls.
+            return "the clients may be overloaded: lower `clients.concurrency`, or make every client call respect `timeout`"
         if self.clients.outcomes.recovered_at is not None:
             return "an operation succeeded a little later: raise `recovery_seconds`"
         if self.clients.outcomes.last_failure_at < half_time:
-            return "no client asked for anything in the second half of that time: raise `recovery_seconds`"
+            return "no client request completed in the second half of that time: raise `recovery_seconds`"
         if self._leaders is not None and (replica := self._leaders.may_be_missed()):
-            return f"clients use only the leader, which may be {replica}, whose role is unknown: try `mode: pinned`"
+            return f"clients use only the leader, which may be {replica}, but its role is unknown: try `mode: pinned`"
         if not clients.use_all(len(replicas)):
-            remedy = "raise `clients.concurrency`" if clients.replica is None else "choose another `clients.mode`"
-            return f"no client asked the other replicas: {remedy}"
+            advice = "raise `clients.concurrency`" if clients.replica is None else "choose another `clients.mode`"
+            return f"no client sent requests to the other replicas: {advice}"
         return None
 
     def _read_finally(self) -> None:
@@ -301,7 +301,7 @@ class Phases:
         else:
             failed = self.clients.read_finally(self._spec.recovery_seconds)
         if failed:
-            self._history.note(f"{failed} of the last operations did not succeed")
+            self._history.note(f"{failed} of the final operations did not succeed")
 
     def _record_silent_replicas(self) -> None:
         silent = [replica for replica in self.clients.present_replicas if self._is_silent(replica)]
@@ -333,7 +333,7 @@ class Phases:
             try:
                 self._progress.tick(self.clients.outcomes.counts(), faults, seconds_left)
             except Exception:
-                _log.exception("progress can't be shown")
+                _log.exception("the progress display failed")
         return not self._must_end()
 
 
@@ -347,4 +347,4 @@ def show_phase(progress: ProgressDisplay | None, phase: str) -> None:
     try:
         progress.phase(phase)
     except Exception:
-        _log.exception("progress can't be shown")
+        _log.exception("the progress display failed")

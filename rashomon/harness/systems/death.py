@@ -69,8 +69,8 @@ class Death(NamedTuple):
 
     @property
     def sentence(self) -> str:
-        what = "died on its own" if self.doubt or self.by_fault else "crashed"
-        return f"{self.replica} {what}: {self.reason}"
+        event = "exited unexpectedly" if self.doubt or self.by_fault else "crashed"
+        return f"{self.replica} {event}: {self.reason}"
 
 
 def describe_death(replica: str, exit_code: int | None, log: str, harmless: Mapping[int, str], lines: int = 1) -> Death:
@@ -80,24 +80,24 @@ def describe_death(replica: str, exit_code: int | None, log: str, harmless: Mapp
     shells). `log` is the end of the replica's log, and the last `lines` lines of it are quoted. `harmless` maps the
     exit codes that do not indicate a crash to their meaning.
     """
-    last_words = f"; its last words: {last_words_of(log, lines)}" if log.strip() else ""
+    last_output = f"; last output: {last_words_of(log, lines)}" if log.strip() else ""
     if exit_code is None:
-        return Death(replica, f"it never started{last_words}", "it never started")
+        return Death(replica, f"it never started{last_output}", "it never started")
     number = _signal_number(exit_code)
     if number is not None and number not in _CRASH_SIGNALS:
-        outside = f"{number.name} came from outside, or the machine ran out of memory"
+        outside = f"{number.name} came from another process, or the machine ran out of memory"
         return Death(replica, f"ended by {number.name}", outside)
     doubt: str | None
     if shortage := _SHORTAGE.search(log[-_SHORTAGE_CHARACTERS:]):
-        doubt = f"the machine ran short of something: {shortage.group()}"
+        doubt = f"the machine ran out of a resource: {shortage.group()}"
     elif number is signal.SIGBUS:
-        doubt = "SIGBUS also ends a program that writes to a mapped file when the disk is full"
+        doubt = "a full disk can cause SIGBUS in a program that writes to a memory-mapped file"
     elif exit_code == 0:
-        doubt = "it ended in good order, as after a signal from outside"
+        doubt = "it exited normally, possibly after a signal from another process"
     else:
         doubt = harmless.get(exit_code)
     end = f"exit code {exit_code}" if number is None else f"ended by {number.name}"
-    return Death(replica, end + last_words, doubt)
+    return Death(replica, end + last_output, doubt)
 
 
 def last_line(log: str) -> str:

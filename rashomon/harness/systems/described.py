@@ -49,6 +49,7 @@ from rashomon.harness.errors import BadInput
 from rashomon.harness.systems.client_class import ClientClass, read_class
 from rashomon.harness.systems.described_client import DescribedClient
 from rashomon.harness.systems.description import HTTP_ARGUMENTS, Description
+from rashomon.harness.systems.install_advice import install_advice
 from rashomon.harness.systems.redact import redact
 from rashomon.harness.systems.system import (
     HARNESS,
@@ -181,7 +182,7 @@ class DescribedSystem(System):
     @property
     def how_to_install(self) -> str:
         """Advice on installing the missing software of a built-in system description. Empty for a user's description."""
-        return f" (`sudo scripts/install-systems {self.path.stem}` installs what it needs)" if self._is_shipped else ""
+        return install_advice(self.path.stem) if self._is_shipped else ""
 
     @property
     def _is_shipped(self) -> bool:
@@ -278,7 +279,7 @@ class DescribedSystem(System):
                 return run(member, command, {"REPLICAS": " ".join(replicas)})
             except ProgramEnded as error:
                 hint = self.how_to_install if error.exit_code == _EXIT_NOT_FOUND else ""
-                reason = str(error) or "the client's class can't be started"
+                reason = str(error) or "the client class cannot be started"
                 raise ClusterError(reason + hint) from error
 
         self.socket_path, self.status_socket_path = start(CLIENT), start(HARNESS)
@@ -290,8 +291,8 @@ class DescribedSystem(System):
     def hint_for_death(self, place: Place, exit_code: int | None, reason: str) -> str:
         if (user := self.description.user) and "Permission denied" in reason and Path(self._python).name in reason:
             return (
-                f"; the user {user} may not run $PYTHON, which leads to {Path(self._python).resolve()}: use a Python that "
-                "every user can reach, such as /usr/bin/python3, in the script or as `python:`"
+                f"; the user {user} is not allowed to run $PYTHON ({Path(self._python).resolve()}). Use an interpreter that "
+                "every user can run, such as /usr/bin/python3, either in the script or with the `python:` key"
             )
         for script in self.programs.values():
             for name in files_without_here(script, self.path.parent):
@@ -302,8 +303,8 @@ class DescribedSystem(System):
     def hint_for_silence(self, replica: str, ports: Sequence[int]) -> str:
         if "ConnectionRefusedError" not in self.last_error:
             return ""
-        listens = f"; {replica} listens at port {' and '.join(map(str, ports))}" if ports else ""
-        return f"{listens}; a program must listen on all addresses, as 0.0.0.0, not only on localhost"
+        listens = f"; {replica} listens on port {' and '.join(map(str, ports))}" if ports else ""
+        return f"{listens}; the program must listen on all addresses (0.0.0.0), not only on localhost"
 
     def facts_for_commands(self, places: Sequence[Place]) -> dict[str, Any]:
         return {
@@ -314,7 +315,7 @@ class DescribedSystem(System):
 
     def client(self) -> DescribedClient:
         if self.socket_path is None:
-            raise ClusterError("the cluster is not up, so it serves no clients")
+            raise ClusterError("cannot create a client because the cluster is not running")
         return DescribedClient(self.socket_path, self.key_prefix)
 
     def shared_by_clients(self) -> Sequence[str]:
@@ -407,11 +408,11 @@ def _read(path: Path, modified_ns: int) -> type[DescribedSystem]:
             raise document.error(problem, ("client",))
     if description.leader_role and methods is not None and "role" not in methods:
         kind = "an operation" if client is None else "a method"
-        raise document.error(f"`leader_role` needs {kind} `role`, which asks a replica for its role", ("leader_role",))
+        raise document.error(f"`leader_role` needs {kind} `role` that returns a replica's role", ("leader_role",))
     if description.compose and not (path.parent / description.compose).is_file():
         raise document.error(f"there is no compose file {path.parent / description.compose}", ("compose",))
     if program := _program_without_here(description, path.parent):
-        sentence = f"replicas run in folders of their own, where there is no {program}: did you mean $HERE/{program}?"
+        sentence = f"each replica runs in its own directory, which has no {program}. Did you mean $HERE/{program}?"
         raise document.error(sentence, ("run",))
     fields: dict[str, Any] = {option: (type(default), default) for option, default in description.options.items()}
     options = create_model("Options", __base__=SystemOptions, **fields)
@@ -428,12 +429,16 @@ def _read(path: Path, modified_ns: int) -> type[DescribedSystem]:
 def _reject_common_errors(document: Document) -> None:
     """Reject a campaign or compose file that was passed as a description, and unquoted placeholders such as `{value}`."""
     if not isinstance(document.data, dict):
-        raise document.error("a description is a mapping with keys such as `run` and `client`; this file is not")
+        raise document.error(
+            "this file is not a system description: expected a mapping with keys such as `run` and `client`"
+        )
     name = document.path.name
     for key in {"systems", "cases"} & document.data.keys():
-        raise document.error(f"this file is a campaign: `rashomon run {name}`", (key,))
+        raise document.error(f"this file is a campaign, not a system description: use `rashomon run {name}`", (key,))
     if "services" in document.data:
-        sentence = f"this is a compose file: `rashomon init {name}` writes a description of its replicas"
+        sentence = (
+            f"this is a compose file, not a system description: run `rashomon init {name}` to generate a description"
+        )
         raise document.error(sentence, ("services",))
     options = document.data.get("options")
     for place, word in document.words_in_braces.items():
@@ -446,11 +451,11 @@ def _problem_of_variable(name: str) -> str | None:
     if value is None:
         return "is not set"
     if not value.isprintable():
-        return "has a line break, or another character that can't be in a header"
+        return "contains a line break or another character that is not allowed in a header"
     if value in redact(value):
         return (
-            "would be seen in logs and reports: its value needs six characters, and its name has to say that it is secret, as "
-            "API_TOKEN does"
+            "would appear in logs and reports. To be redacted, it needs a value of at least six characters and a name that "
+            "marks it as secret, such as API_TOKEN"
         )
     return None
 

@@ -27,7 +27,7 @@ _PLACEHOLDER = re.compile(r"(?<!\$)\{(\w+)\}")
 def _check_headers(headers: dict[str, str]) -> dict[str, str]:
     for name, value in headers.items():
         if not re.fullmatch(r"[\w!#$%&'*+.^`|~-]+", name, re.ASCII):
-            raise validation_error(f"{name!r} can't be the name of a header", name)
+            raise validation_error(f"{name!r} is not a valid header name", name)
         if re.search(r"[\x00-\x1f\x7f]", value):
             raise validation_error(f"the header {name!r} has a line break or another control character", name)
     return headers
@@ -51,14 +51,33 @@ class HttpOperation(BaseModel):
 
     model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
 
-    request: str = Field(description="method and path")
-    body: Any = Field(default=None, description="is sent as JSON")
+    request: str = Field(
+        description="The HTTP method and the path, with an optional query string, such as `GET /kv/{key}`. Every operation "
+        "except `role` must use `{key}` here or in `body`."
+    )
+    body: Any = Field(
+        default=None,
+        description="The request body, which is sent as JSON. A string that consists of exactly one placeholder, such as "
+        '`"{value}"`, is replaced by that value. Placeholders within longer strings are not replaced. By default, the '
+        "request has no body.",
+    )
     result: str | None = Field(
         default=None,
-        description="where the result is in the answer, as `data.value`; empty: the whole answer; default: no result",
+        description="The location of the operation's result in the JSON response, as a dotted path such as `data.value`. "
+        'An empty string (`""`) selects the whole response. By default, the operation has no result. Operations that '
+        "return a value, such as `read` and `cas`, need `result` or `results`.",
     )
-    results: dict[int, Any] = Field(default={}, description="the results that certain statuses stand for")
-    headers: Headers = Field(default={}, description="headers of this request; `$NAME` is an environment variable")
+    results: dict[int, Any] = Field(
+        default={},
+        description="Maps HTTP status codes to fixed results. With `{404: null}`, a missing key reads as null. With "
+        "`{200: true, 412: false}`, the status says whether a `cas` succeeded. A response with a listed status counts as "
+        "a successful operation, and its body is ignored.",
+    )
+    headers: Headers = Field(
+        default={},
+        description="Additional HTTP headers of this request, which override those in `http.headers`. A value can contain "
+        'placeholders and secret environment variables (`$NAME`). Example: `{Idempotency-Key: "{key}-{value}"}`.',
+    )
 
     @field_validator("results", mode="before")
     @classmethod
@@ -69,17 +88,19 @@ class HttpOperation(BaseModel):
         statuses = {int(key) if str(key).isdecimal() else key: value for key, value in results.items()}
         if wrong := [key for key in statuses if key not in range(100, 600)]:
             raise validation_error(
-                f"{wrong[0]!r} is no status: write a number, as in `results: {{404: null}}`", wrong[0]
+                f"{wrong[0]!r} is not an HTTP status code: use a number, as in `results: {{404: null}}`", wrong[0]
             )
         if len(statuses) < len(results):
-            raise validation_error("a status is given twice: keep one")
+            raise validation_error("a status code is listed twice: remove the duplicate")
         return statuses
 
     @field_validator("request")
     @classmethod
     def _has_a_method(cls, request: str) -> str:
         if not re.fullmatch(r"[A-Z]+ /\S*", request):
-            raise validation_error(f"{request!r}: a request is a method and a path, as in `GET /kv/{{key}}`")
+            raise validation_error(
+                f"{request!r} is not a valid request: write a method and a path, as in `GET /kv/{{key}}`"
+            )
         return request
 
 
@@ -92,12 +113,25 @@ class HttpDescription(BaseModel):
 
     model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
 
-    port: int = Field(ge=1, le=65535)
+    port: int = Field(ge=1, le=65535, description="The TCP port on which every replica serves HTTP.")
     operations: dict[str, HttpOperation] = Field(
-        min_length=1, description="by function; `role` tells the replica's role"
+        min_length=1,
+        description="Maps the name of each supported operation, such as `read`, `write` or `cas`, to its HTTP request. The "
+        "optional operation `role` returns the replica's role (see `leader_role`) and also serves as the health check. Its "
+        "`results` must list every status of 300 or higher that a healthy replica can return. Without `role`, the health "
+        "check is `GET /`, and any status is accepted.",
     )
-    not_done: list[int] = Field(default=[], description="the statuses after which an operation certainly did nothing")
-    headers: Headers = Field(default={}, description="headers of every request")
+    not_done: list[int] = Field(
+        default=[],
+        description="HTTP status codes which guarantee that the operation had no effect, such as `[409]`. The operation is "
+        "then recorded as failed instead of having an unknown outcome.",
+    )
+    headers: Headers = Field(
+        default={},
+        description='HTTP headers of every request, for example for authentication: `{Authorization: "Bearer $API_TOKEN"}`. '
+        "`$NAME` is replaced by an environment variable, and `{name}` by an option. To keep the variable out of logs, its "
+        "value must have at least six characters and its name must mark it as secret, like `API_TOKEN` or `DB_PASSWORD`.",
+    )
 
     def check(self, options: Iterable[str]) -> None:
         """Reject operations that lack a required placeholder or a result. `options` names the additional valid
@@ -105,23 +139,30 @@ class HttpDescription(BaseModel):
         """
         known = dict.fromkeys([*HTTP_ARGUMENTS, *options])
         if wrong := sorted(_placeholders_of(self.headers) - {*options}):
-            sentence = f"{{{wrong[0]}}} is known to a single operation only: put the header there"
+            sentence = f"{{{wrong[0]}}} is not an option, so it cannot be used here: move the header to an operation"
             raise validation_error(sentence, "http", "headers")
         for name, operation in self.operations.items():
             used = {*_PLACEHOLDER.findall(operation.request), *_placeholders_in(operation.body)}
             if unknown := sorted((used | _placeholders_of(operation.headers)) - {*known}):
-                raise _problem(f"there is no {{{unknown[0]}}}, only {', '.join(f'{{{one}}}' for one in known)}", name)
+                available = ", ".join(f"{{{placeholder}}}" for placeholder in known)
+                raise _problem(f"unknown placeholder {{{unknown[0]}}}: use one of {available}", name)
             if name != "role" and "key" not in used:
-                sentence = f"{name!r} has no {{key}}: clients use several keys, which the system would take for one"
-                raise _problem(sentence, name)
-            if lacking := [f"{{{one}}}" for one in _REQUIRED_ARGUMENTS.get(name, ()) if one not in used]:
-                is_inside = lacking[0] in json.dumps(operation.body)
-                hint = (
-                    "a text in `body` is replaced only as a whole" if is_inside else "put it into `request` or `body`"
+                sentence = (
+                    f"{name!r} has no {{key}}: without it, the system cannot distinguish the keys that clients use"
                 )
-                raise _problem(f"{name!r} has no {lacking[0]}: {hint}", name)
+                raise _problem(sentence, name)
+            if missing := [f"{{{argument}}}" for argument in _REQUIRED_ARGUMENTS.get(name, ()) if argument not in used]:
+                is_inside = missing[0] in json.dumps(operation.body)
+                hint = (
+                    "a placeholder in `body` must be the entire string"
+                    if is_inside
+                    else "add it to `request` or `body`"
+                )
+                raise _problem(f"{name!r} has no {missing[0]}: {hint}", name)
             if name in _NEED_RESULT and operation.result is None and not operation.results:
-                sentence = f'{name!r} has no `result`: say where it is in the answer; `result: ""` is the whole answer'
+                sentence = (
+                    f'{name!r} has no `result`: give its path in the response, or `result: ""` for the whole response'
+                )
                 raise _problem(sentence, name)
 
 
@@ -153,34 +194,92 @@ class Description(BaseModel):
 
     model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
 
-    description: str = Field(default="", description="one sentence for `rashomon list systems`")
-    client: str = Field(default="", pattern=r"^(.+\.py:\w+)?$", description="`file.py:Class`, the file beside this one")
+    description: str = Field(default="", description="One sentence about the system, shown by `rashomon list systems`.")
+    client: str = Field(
+        default="",
+        pattern=r"^(.+\.py:\w+)?$",
+        description="The Python client class, as `file.py:Class`, with a path relative to the description. The class needs "
+        "`connect(host, timeout)` and one method per operation, such as `read(key)` and `write(key, value)`. Use either "
+        "`client` or `http`.",
+    )
     http: HttpDescription | None = Field(
-        default=None, description="in place of `client`: the operations as HTTP requests"
+        default=None,
+        description="The operations as HTTP requests, for a system with an HTTP or REST API. Use this key instead of `client`.",
     )
     run: str | dict[str, str] = Field(
-        default="", description="the shell script that runs a replica, or several by name"
+        default="",
+        description="The shell script that runs one replica in the foreground. Start its last command with `exec`, so that "
+        "the program receives signals. If a replica consists of several programs, give a mapping of names to scripts, such "
+        "as `{redis: ..., sentinel: ...}`. These programs are killed and paused together. Each replica has its own network "
+        "namespace, in which all ports are free, and its own `/tmp`.",
     )
     addresses: list[str] = Field(
         default=[],
-        description="in place of `run`: where the replicas of a cluster are that runs already, as `host:port`",
+        description="The addresses of an existing cluster that is already running, as `host:port`, or `host` for all ports "
+        "of a machine. Use this key instead of `run`. The client reaches the replicas as `n1`, `n2`, and so on. Rashomon "
+        "never stops these replicas, and faults affect only the links between clients and replicas. Each run uses new keys "
+        "that start with `rashomon-`, and does not delete them.",
     )
-    compose: str = Field(default="", description="in place of `run`: a compose file with the replicas' containers")
-    replicas: list[str] = Field(default=[], description="the services of `compose` that are the replicas, in order")
-    prepare: str = Field(default="", description="a shell script for a replica's folder while it is empty")
+    compose: str = Field(
+        default="",
+        description="A Docker Compose file that runs the replicas in containers, with a path relative to the description. Use "
+        "this key instead of `run`, together with `replicas`. All services are started, with new containers, networks and "
+        "volumes that are removed at the end. Needs a local Docker engine, Docker Compose and the Python package `docker`.",
+    )
+    replicas: list[str] = Field(
+        default=[],
+        description="The services in the `compose` file that are replicas. Reports and commands call them `n1`, `n2`, and so "
+        "on, in this order. Required with `compose`, and not allowed without it.",
+    )
+    prepare: str = Field(
+        default="",
+        description="A shell script that initializes a replica's directory while it is still empty, before `run`. Use it to "
+        "create configuration files or an empty database. In a simulated power loss, its files count as synced. Allowed "
+        "only with `run`.",
+    )
     assemble: str = Field(
         default="",
-        description="a shell script that runs once, on n1, when all replicas run; repeated until it succeeds",
+        description="A shell script that forms (bootstraps) the cluster after all replicas have started. It is retried until "
+        "it succeeds. It runs in the network of `n1`, as the current user instead of `user`, in the parent directory of the "
+        "replicas' directories. With `compose`, it runs in the first replica's container. Not allowed with `addresses`.",
     )
-    user: str = Field(default="", description="the user that the programs run as")
-    python: str = Field(default="", description="the Python that has the client's libraries; default: that of rashomon")
-    leader_role: str | None = Field(default=None, description="the role of the replica that leads")
-    options: dict[str, Any] = Field(default={}, description="options that a campaign can set, with their defaults")
+    user: str = Field(
+        default="",
+        description="The user account that runs the programs, for servers that do not run as root, such as `postgres`. This "
+        "does not need root privileges. The programs see their directory as `/mnt`, which is also their `$HOME`. Allowed "
+        "only with `run`.",
+    )
+    python: str = Field(
+        default="",
+        description="The Python interpreter that runs the client class and has its libraries installed, such as the "
+        "interpreter of a virtual environment. Scripts get it as `$PYTHON`. The default is the interpreter that runs Rashomon.",
+    )
+    leader_role: str | None = Field(
+        default=None,
+        description="The value that the client's `role` method or HTTP operation returns for the leader (primary). With this "
+        "key, faults can use the target `leader`, and `clients: {mode: leader}` sends all operations to the leader. If a "
+        "sharded system has several leaders, faults target one of them. By default, no replica is treated as the leader.",
+    )
+    options: dict[str, Any] = Field(
+        default={},
+        description="The system's options and their default values. A campaign overrides them with "
+        "`systems: [{my.yaml: {quick: true}}]`. Scripts get each option as an environment variable (`$quick`), HTTP "
+        "requests as a placeholder (`{quick}`), and a client class in `self.options`. An option called `isolation` names "
+        "the isolation level of transactions.",
+    )
     levels: dict[str, str] = Field(
         default={},
-        description="what the values of the option `isolation` mean: `{repeatable read: snapshot-isolation}`",
+        description="Maps the database's names of isolation levels, which are the values of the option `isolation`, to the "
+        "levels that Rashomon checks. Example: `{repeatable read: snapshot-isolation}`. Without such an entry, "
+        "`repeatable read` is checked only as read committed.",
     )
-    ready_seconds: float = Field(default=30.0, gt=0, le=3600, description="how long the system may take to start")
+    ready_seconds: float = Field(
+        default=30.0,
+        gt=0,
+        le=3600,
+        description="The startup timeout: how many seconds the system may take to become ready. The limit is four times as "
+        "long in runs with a simulated power loss, because the replicas then run under `strace`.",
+    )
 
     @field_validator("run", mode="before")
     @classmethod
@@ -190,18 +289,22 @@ class Description(BaseModel):
         if run is None:
             raise validation_error(f"`run` is empty: {example}")
         if not isinstance(run, str | dict):
-            raise validation_error(f"`run` is a shell script, or several by name, not {run!r:.60}: {example}")
+            raise validation_error(
+                f"`run` must be a shell script or a mapping of names to scripts, not {run!r:.60}: {example}"
+            )
         for name, script in run.items() if isinstance(run, dict) else ():
             if not isinstance(name, str) or not isinstance(script, str):
                 raise validation_error(
-                    f"the program {name!r} of `run` needs a name and a shell script, both as text", name
+                    f"the name and the script of the program {name!r} in `run` must be strings", name
                 )
         return run
 
     @model_validator(mode="after")
     def _has_one_client(self) -> Description:
         if bool(self.client) == (self.http is not None):
-            raise ValueError("a system has either `client: file.py:Class` or `http`, with its operations as requests")
+            raise ValueError(
+                "a system needs exactly one of `client` (a class, as `file.py:Class`) and `http` (HTTP requests)"
+            )
         return self
 
     @field_validator("levels")
@@ -220,23 +323,21 @@ class Description(BaseModel):
 
     @model_validator(mode="after")
     def _says_what_runs(self) -> Description:
+        choices = (
+            "a system needs exactly one of `run` (a script that runs a replica), `compose` (a compose file) and "
+            "`addresses` (replicas that are already running)"
+        )
         if not (self.run or self.compose or self.addresses):
             problem = "empty" if "run" in self.model_fields_set else "missing"
-            raise ValueError(
-                f"`run` is {problem}: a system has one of `run`, the script that runs a replica, `compose`, a compose file, "
-                "and `addresses`, if its replicas run already"
-            )
+            raise ValueError(f"`run` is {problem}: {choices}")
         if [bool(self.run), bool(self.compose), bool(self.addresses)].count(True) != 1:
-            raise ValueError(
-                "a system has one of `run`, the script that runs a replica, `compose`, a compose file, and `addresses`, if "
-                "its replicas run already"
-            )
+            raise ValueError(choices)
         if bool(self.compose) != bool(self.replicas):
-            raise ValueError("`compose` and `replicas`, the services that are the replicas, belong together")
+            raise ValueError("`compose` and `replicas` (the services that are replicas) must be used together")
         if self.compose and (self.prepare or self.user):
-            raise ValueError("`prepare` and `user` are for `run`: with `compose` the compose file says that")
+            raise ValueError("`prepare` and `user` cannot be used with `compose`: configure this in the compose file")
         if wrong := [address for address in self.addresses if not _ADDRESS.fullmatch(address)]:
-            raise ValueError(f"{wrong[0]!r} is no address: write it as host:port, such as db1:2379 or [::1]:2379")
+            raise ValueError(f"{wrong[0]!r} is not a valid address: write host:port, such as db1:2379 or [::1]:2379")
         if self.addresses and (useless := [key for key in ("prepare", "assemble", "user") if getattr(self, key)]):
             raise ValueError(f"`{useless[0]}` is for replicas that Rashomon starts, not for `addresses`: remove it")
         return self

@@ -45,16 +45,15 @@ class ShippedReplicas(System):
     has_clocks: ClassVar[bool] = True
     records_syncs: ClassVar[bool] = True
     harmless_exit_codes: ClassVar[Mapping[int, str]] = {
-        EXIT_BAD_INPUT: "it could not use its port or its folder",
-        EXIT_CORRUPT: "its journal was damaged from outside",
+        EXIT_BAD_INPUT: "it could not use its port or its directory",
+        EXIT_CORRUPT: "its journal was corrupted externally",
         EXIT_JOURNAL_FAILED: "its disk failed",
     }
     begin_run_erases: ClassVar[bool] = True
     needs_state_machine = True
     network_namespaces = "optional"
-    most_stored_bytes = (
-        512 * 1024**2
-    )  # the journal becomes a snapshot again and again, and `rashomon.node.acts` has a limit
+    # The journal is regularly compacted into a snapshot, and the action log has a size limit.
+    most_stored_bytes = 512 * 1024**2
 
     def __init__(
         self, protocol: str, options: Mapping[str, Any] | None = None, machine: str = "kv", bugs: Sequence[str] = ()
@@ -124,7 +123,7 @@ class ShippedReplicas(System):
 
     def client_over(self, connect: Connect) -> Client:
         if self._run is None:
-            raise ClusterError("the replicas have no run yet, so they serve no clients")
+            raise ClusterError("cannot create a client because no run has begun on the replicas")
         return HttpClient(self._run, connect)
 
     def ping(self, address: str, timeout_seconds: float) -> None:
@@ -181,7 +180,7 @@ class ShippedReplicas(System):
         after = self._journal_bytes(place)
         if after is None:
             raise ClusterError(
-                f"{place.replica} did not tell what its journal holds after it was wiped: see its log",
+                f"{place.replica} did not report the size of its journal after it was wiped: see its log",
                 replica=place.replica,
             )
         return WipeResult(before, after)
@@ -195,7 +194,7 @@ class ShippedReplicas(System):
             value = response.json()
             return Ping(link, value["outcome"], float(value["seconds"]), str(value.get("detail", "")))
         except (ClusterError, ValueError, KeyError, TypeError) as error:
-            return Ping(link, "unprobed", time.monotonic() - began, f"{place.replica} could not be asked: {error}")
+            return Ping(link, "unprobed", time.monotonic() - began, f"the request to {place.replica} failed: {error}")
 
     def set_clock(self, place: Place, offset_seconds: float, rate: float) -> None:
         self._post(place, "clock", {"offset_seconds": offset_seconds, "rate": rate}, _CALL_SECONDS)
@@ -236,11 +235,11 @@ class ShippedReplicas(System):
             response = _send(place, "POST", f"/control/{path}", timeout_seconds, body)
         except requests.RequestException as error:
             raise ClusterError(
-                f"{place.replica} did not answer /control/{path}: {plain_reason(error)}", replica=place.replica
+                f"{place.replica} did not respond to /control/{path}: {plain_reason(error)}", replica=place.replica
             ) from error
         if not response.ok:
             raise ClusterError(
-                f"{place.replica} refused /control/{path}: {_rejection_reason(response)}", replica=place.replica
+                f"{place.replica} rejected /control/{path}: {_rejection_reason(response)}", replica=place.replica
             )
         return response
 

@@ -219,7 +219,9 @@ class System(ABC):
     network_namespaces: ClassVar[Literal["unused", "optional", "required"]] = "unused"
     """Whether each replica of a local cluster gets its own network namespace. With `optional`, proxies are the fallback."""
     membership_requirements: ClassVar[str] = ""
-    """What the user has to provide for `changes_members`, for error messages. Empty if the user cannot enable it."""
+    """Describes, for error messages, what the user must provide to enable membership changes. Empty if they cannot be
+    enabled.
+    """
 
     most_stored_bytes: ClassVar[int | None] = None
     """An upper bound on the disk space that one replica uses, or None if unknown. With a small bound, the cluster may
@@ -356,7 +358,7 @@ class System(ABC):
 
     def set_clock(self, place: Place, offset_seconds: float, rate: float) -> None:
         """Set the offset (in seconds) and the rate of the replica's clock, to simulate clock skew. Requires `has_clocks`."""
-        raise ClusterError(f"the clock of {place.replica} can't be set: {type(self).__name__} has no way to do it")
+        raise ClusterError(f"cannot set the clock of {place.replica}: {type(self).__name__} does not support that")
 
     def clock(self, place: Place) -> ClockReading | None:
         """Read the replica's clock, or return None if that is not possible."""
@@ -369,7 +371,7 @@ class System(ABC):
 
         Requires `changes_members`. See `rashomon.node.protocol.Protocol.on_change` for the meaning of the outcome.
         """
-        raise ClusterError(f"the members of {self.title_for_people} can't change")
+        raise ClusterError(f"{self.title_for_people} does not support membership changes")
 
     def starts_anew(self, replica: str, members: Sequence[str]) -> bool:
         """Notify the system that `replica` has joined or left. `members` is the new member list, or is empty if the

@@ -16,10 +16,15 @@ _WEIGHTS = {"register": 2.0, "open": 2.0, "bid": 5.0, "close": 1.0, "look": 2.0}
 
 class AuctionOptions(KeyedOptions):
     operations_per_key: int = Field(
-        default=40, ge=1, le=1_000_000_000, description="a process moves to its next house after so many"
+        default=40,
+        ge=1,
+        le=1_000_000_000,
+        description="The number of operations after which a client moves on to a new auction house (key).",
     )
-    auctions: int = Field(default=4, ge=1, le=1_000, description="how many auctions there can be in a house")
-    highest_bid: int = Field(default=1_000, ge=1, le=1_000_000_000, description="bids are drawn from 1 to this")
+    auctions: int = Field(default=4, ge=1, le=1_000, description="The maximum number of auctions in one auction house.")
+    highest_bid: int = Field(
+        default=1_000, ge=1, le=1_000_000_000, description="Bids are chosen at random between 1 and this amount."
+    )
 
 
 class Auction(KeyedWorkload):
@@ -31,7 +36,9 @@ class Auction(KeyedWorkload):
     """
 
     name = "auction"
-    summary = "People register, open auctions, bid and close: what one may do depends on the order of all."
+    summary = (
+        "Users register, open auctions, bid and close them; each result depends on the order of all earlier operations."
+    )
     key_prefix = "h"
     processes_per_epoch = 1
     machine = "auction"

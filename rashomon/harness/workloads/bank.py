@@ -22,8 +22,8 @@ from rashomon.harness.workloads.workload import WorkloadTraits
 
 
 class BankOptions(TransactionOptions):
-    keys: int = Field(default=5, ge=2, le=1000, description="how many accounts there are")
-    steps: int = Field(default=2, ge=2, le=2, description="the steps of a transfer")
+    keys: int = Field(default=5, ge=2, le=1000, description="The number of bank accounts.")
+    steps: int = Field(default=2, ge=2, le=2, description="The number of writes in a transfer. It must be 2.")
 
 
 class Bank(TransactionWorkload):
@@ -38,7 +38,7 @@ class Bank(TransactionWorkload):
     """
 
     name = "bank"
-    summary = "Transfers between accounts, which hold the same total whenever somebody looks at all of them."
+    summary = "Transactions transfer money between accounts, and every read of all accounts must see the same total."
     key_prefix = "a"
     checkers = ("bank", "isolation", "availability", "faults")
     Options = BankOptions

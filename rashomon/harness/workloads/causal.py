@@ -16,10 +16,21 @@ from rashomon.node.machine import Operation
 
 
 class CausalWorkloadOptions(KeyedOptions):
-    processes_per_key: int = Field(default=6, ge=1, le=1_000_000, description="about how many clients share their keys")
-    keys_at_once: int = Field(default=3, ge=1, le=1_000, description="among how many keys an operation chooses")
-    read: float = Field(default=12.0, ge=0, le=1e6, description="how often an operation is a read, against write")
-    write: float = Field(default=1.0, gt=0, le=1e6, description="how often an operation is a write")
+    processes_per_key: int = Field(
+        default=6, ge=1, le=1_000_000, description="The approximate number of clients that share the same set of keys."
+    )
+    keys_at_once: int = Field(
+        default=3,
+        ge=1,
+        le=1_000,
+        description="The number of keys that a group of clients uses at the same time. Each operation picks one at random.",
+    )
+    read: float = Field(
+        default=12.0, ge=0, le=1e6, description="The weight of reads in the operation mix, relative to `write`."
+    )
+    write: float = Field(
+        default=1.0, gt=0, le=1e6, description="The weight of writes in the operation mix, relative to `read`."
+    )
 
 
 class Causal(KeyedWorkload):
@@ -34,7 +45,7 @@ class Causal(KeyedWorkload):
     """
 
     name = "causal"
-    summary = "Reads and writes of values written once, each of one of several shared keys."
+    summary = "Clients read and write unique values on several shared keys, to test causal consistency."
     key_prefix = "x"
     machine = "kv"
     model = "register"

@@ -49,7 +49,7 @@ _FIRST_BACKOFF_OF_TRANSACTIONS_SECONDS = 0.005  # shorter, because healthy datab
 _MAX_BACKOFF_SECONDS = 0.25
 _FIRST_CONNECT_BACKOFF_SECONDS = 0.25
 _MAX_CONNECT_BACKOFF_SECONDS = 1.0
-_LATE_REPETITIONS = 0.2  # share of the repetitions after an unknown outcome that come when the cluster has long gone on
+_LATE_REPETITIONS = 0.2  # fraction of retries after an unknown outcome that are delayed by `_LATE_SECONDS`
 _LATE_SECONDS = (0.5, 3.0)
 
 

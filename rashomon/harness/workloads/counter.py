@@ -14,11 +14,23 @@ _ODD_UNITS = (LARGE + 1, -LARGE - 1, 2**31, -1)
 
 class CounterOptions(KeyedOptions):
     operations_per_key: int = Field(
-        default=50, ge=1, le=1_000_000_000, description="a process moves to its next key after so many"
+        default=50,
+        ge=1,
+        le=1_000_000_000,
+        description="The number of operations after which a client moves on to a new key.",
     )
-    add: float = Field(default=2.0, gt=0, le=1e6, description="how often an operation is an add, against read")
-    read: float = Field(default=1.0, ge=0, le=1e6, description="how often an operation is a read")
-    largest: int = Field(default=1, ge=1, le=1_000_000_000, description="an add adds 1 to so many")
+    add: float = Field(
+        default=2.0, gt=0, le=1e6, description="The weight of `add` in the operation mix, relative to `read`."
+    )
+    read: float = Field(
+        default=1.0, ge=0, le=1e6, description="The weight of reads in the operation mix, relative to `add`."
+    )
+    largest: int = Field(
+        default=1,
+        ge=1,
+        le=1_000_000_000,
+        description="The largest increment. Each `add` uses a random amount between 1 and this number.",
+    )
 
 
 class Counter(KeyedWorkload):
@@ -29,7 +41,7 @@ class Counter(KeyedWorkload):
     """
 
     name = "counter"
-    summary = "Processes add to counters, which return the sum, and read them."
+    summary = "Clients increment and read counters; each increment returns the new sum."
     key_prefix = "c"
     machine = "counter"
     model = "counter"

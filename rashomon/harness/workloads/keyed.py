@@ -56,29 +56,47 @@ NEAR_VALUES = {"near_values": (0.0, 0.0, 0.0, 0.3)}
 
 
 class KeyedOptions(WorkloadOptions):
-    processes_per_key: int = Field(default=3, ge=1, le=1_000_000, description="about how many clients share a key")
+    processes_per_key: int = Field(
+        default=3,
+        ge=1,
+        le=1_000_000,
+        description="The approximate number of clients that share a key. More clients per key cause more contention, and make "
+        "the history harder to check.",
+    )
     operations_per_key: int = Field(
-        default=100, ge=1, le=1_000_000_000, description="a process moves to its next key after so many"
+        default=100,
+        ge=1,
+        le=1_000_000_000,
+        description="The number of operations after which a client moves on to a new key.",
     )
     final_reads_per_key: int = Field(
-        default=3, ge=0, le=1_000, description="how often each key is asked for after healing"
+        default=3,
+        ge=0,
+        le=1_000,
+        description="How many times each key is read after all faults are healed, starting at a different replica each time. "
+        "These final reads detect lost writes. 0 disables them.",
     )
     final_keys: int = Field(
-        default=200, ge=1, le=10_000, description="no more keys than these are asked for after healing"
+        default=200,
+        ge=1,
+        le=10_000,
+        description="The maximum number of keys that are read after all faults are healed. If the run used more keys, half of "
+        "the chosen keys are the most recent keys, and the other half is a random sample.",
     )
     odd_values: float = Field(
         default=0.1,
         ge=0,
         le=1,
-        description="the share of values such as 0, empty text and numbers above 2**53; by default 0 for systems that aren't "
-        "Rashomon's own",
+        description="The fraction (0 to 1) of written values that are edge cases, such as Unicode strings, nested JSON and "
+        'integers above 2^53. Any fraction above 0 also enables empty values such as `0` and `""`. For external systems, '
+        "the default is 0.",
     )
     near_values: float = Field(
         default=0.0,
         ge=0,
         le=1,
-        description="the share of values that are near others of their key: the same, one more or less, an object with a field "
-        "renamed or missing",
+        description="The fraction (0 to 1) of written values that are similar to other values of the same key: equal, off by "
+        "one, or an object with a renamed or missing field. Such values find sloppy comparisons.",
     )
 
     @model_serializer(mode="wrap")

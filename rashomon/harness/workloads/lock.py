@@ -17,10 +17,17 @@ _FINAL_OWNER = "nobody"
 
 class LockOptions(KeyedOptions):
     operations_per_key: int = Field(
-        default=20, ge=1, le=1_000_000_000, description="a process moves to its next key after so many"
+        default=20,
+        ge=1,
+        le=1_000_000_000,
+        description="The number of operations after which a client moves on to a new lock.",
     )
     wrong_release: float = Field(
-        default=0.05, ge=0, le=1, description="how often a process that holds nothing tries to release all the same"
+        default=0.05,
+        ge=0,
+        le=1,
+        description="The probability (0 to 1) that a client tries to release a lock that it does not hold, instead of trying "
+        "to acquire it. The system must reject such a release.",
     )
 
 
@@ -36,7 +43,7 @@ class Lock(KeyedWorkload):
     """
 
     name = "lock"
-    summary = "Processes acquire and release locks with fencing tokens, and try to release what isn't theirs."
+    summary = "Clients acquire and release locks with fencing tokens, and try to release locks that they do not hold."
     key_prefix = "l"
     processes_per_epoch = 1
     machine = "lock"

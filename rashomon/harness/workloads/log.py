@@ -11,10 +11,17 @@ from rashomon.node.machine import Operation
 
 class LogOptions(KeyedOptions):
     operations_per_key: int = Field(
-        default=30, ge=1, le=1_000_000_000, description="a process moves to its next key after so many"
+        default=30,
+        ge=1,
+        le=1_000_000_000,
+        description="The number of operations after which a client moves on to a new log.",
     )
-    append: float = Field(default=2.0, gt=0, le=1e6, description="how often an operation is an append, against read")
-    read: float = Field(default=1.0, ge=0, le=1e6, description="how often an operation is a read")
+    append: float = Field(
+        default=2.0, gt=0, le=1e6, description="The weight of appends in the operation mix, relative to `read`."
+    )
+    read: float = Field(
+        default=1.0, ge=0, le=1e6, description="The weight of reads in the operation mix, relative to `append`."
+    )
 
 
 class Log(KeyedWorkload):
@@ -25,7 +32,7 @@ class Log(KeyedWorkload):
     """
 
     name = "log"
-    summary = "Values are appended to logs, each once, and whole logs are read: the total order itself."
+    summary = "Clients append unique values to logs and read whole logs, which tests total order directly."
     key_prefix = "g"
     takes_null = True
     machine = "log"

@@ -17,11 +17,23 @@ _MAX_REMEMBERED = 10
 
 class MailboxOptions(KeyedOptions):
     operations_per_key: int = Field(
-        default=30, ge=1, le=1_000_000_000, description="a process moves to its next mailbox after so many"
+        default=30,
+        ge=1,
+        le=1_000_000_000,
+        description="The number of operations after which a client moves on to a new mailbox.",
     )
-    send: float = Field(default=3.0, gt=0, le=1e6, description="how often an operation is a send, against the others")
-    mark: float = Field(default=2.0, ge=0, le=1e6, description="how often an operation marks a message as read")
-    list: float = Field(default=3.0, ge=0, le=1e6, description="how often an operation lists the mailbox")
+    send: float = Field(
+        default=3.0,
+        gt=0,
+        le=1e6,
+        description="The weight of sending a message in the operation mix, relative to `mark` and `list`.",
+    )
+    mark: float = Field(
+        default=2.0, ge=0, le=1e6, description="The weight of marking a message as read, relative to `send` and `list`."
+    )
+    list: float = Field(
+        default=3.0, ge=0, le=1e6, description="The weight of listing a mailbox, relative to `send` and `mark`."
+    )
 
 
 class Mailbox(KeyedWorkload):
@@ -33,7 +45,7 @@ class Mailbox(KeyedWorkload):
     """
 
     name = "mailbox"
-    summary = "Mail is sent, which must not be lost, and marked as read, which may."
+    summary = "Clients send mail and mark it as read; messages must never be lost, but read marks may be."
     key_prefix = "m"
     processes_per_epoch = 1
     machine = "mailbox"

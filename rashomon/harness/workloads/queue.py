@@ -11,15 +11,23 @@ from rashomon.node.machine import Operation
 
 class QueueOptions(KeyedOptions):
     final_reads_per_key: int = Field(
-        default=6, ge=0, le=1_000, description="how many values are taken out of each key's queue"
+        default=6,
+        ge=0,
+        le=1_000,
+        description="The number of dequeues that drain each queue after all faults are healed, to detect lost values.",
     )
     final_keys: int = Field(
-        default=100, ge=1, le=10_000, description="no more keys than these are asked for after healing"
+        default=100,
+        ge=1,
+        le=10_000,
+        description="The maximum number of queues that are drained after all faults are healed.",
     )
     enqueue: float = Field(
-        default=5.0, gt=0, le=1e6, description="how often an operation is an enqueue, against dequeue"
+        default=5.0, gt=0, le=1e6, description="The weight of enqueues in the operation mix, relative to `dequeue`."
     )
-    dequeue: float = Field(default=6.0, ge=0, le=1e6, description="how often an operation is a dequeue")
+    dequeue: float = Field(
+        default=6.0, ge=0, le=1e6, description="The weight of dequeues in the operation mix, relative to `enqueue`."
+    )
 
 
 class Queue(KeyedWorkload):
@@ -33,7 +41,7 @@ class Queue(KeyedWorkload):
     """
 
     name = "queue"
-    summary = "Values go into first-in-first-out queues, each once, and come out again."
+    summary = "Clients enqueue unique values into FIFO queues and dequeue them."
     key_prefix = "q"
     machine = "queue"
     model = "queue"

@@ -43,20 +43,45 @@ class RegisterOptions(KeyedOptions):
     values_in_older_runs: ClassVar[Mapping[str, Any]] = {"failing_cas": 0.0}
 
     read: float = Field(
-        default=5.0, ge=0, le=1e6, description="how often an operation is a read, against write and cas"
+        default=5.0,
+        ge=0,
+        le=1e6,
+        description="The weight of reads in the operation mix, relative to `write` and `cas`.",
     )
-    write: float = Field(default=3.0, ge=0, le=1e6, description="how often an operation is a write")
-    cas: float = Field(default=2.0, ge=0, le=1e6, description="how often an operation is a compare-and-set")
+    write: float = Field(
+        default=3.0,
+        ge=0,
+        le=1e6,
+        description="The weight of writes in the operation mix, relative to `read` and `cas`.",
+    )
+    cas: float = Field(
+        default=2.0,
+        ge=0,
+        le=1e6,
+        description="The weight of compare-and-set operations in the operation mix, relative to `read` and `write`. Use 0 for "
+        "a system without compare-and-set.",
+    )
     failing_cas: float = Field(
         default=0.1,
         ge=0,
         le=1,
-        description="the share of compare-and-sets that expect a value that was never written; five times as many on keys that "
-        "may be missing",
+        description="The fraction (0 to 1) of compare-and-sets that must fail, because they expect 999999, which no client "
+        "writes. The fraction is five times as large on keys that may not exist yet, so the client's `cas` must return false "
+        "for a missing key. A system that applies such an operation is reported for a `value from nowhere`. 0 disables "
+        "these operations.",
     )
-    readers: float = Field(default=0.0, ge=0, le=1, description="the share of the clients that only read")
+    readers: float = Field(
+        default=0.0,
+        ge=0,
+        le=1,
+        description="The fraction (0 to 1) of clients that only read. They find stale reads on a partitioned replica while "
+        "the writing clients are blocked. At least one client per key still writes.",
+    )
     shared_keys: bool = Field(
-        default=False, description="each group of clients stays with one busy key, and every other client only reads"
+        default=False,
+        description="If true, each group of clients keeps the same main key for the whole run, and every second client only "
+        "reads (unless `readers` is set). This finds stale reads in systems that read from a replica's local copy. For a "
+        "system description, the default is true.",
     )
 
     @model_serializer(mode="wrap")
@@ -72,7 +97,7 @@ class RegisterOptions(KeyedOptions):
     @model_validator(mode="after")
     def _something_to_do(self) -> Self:
         if self.write + self.cas == 0:
-            raise ValueError("write and cas can't both be 0: nothing would ever change")
+            raise ValueError("`write` and `cas` cannot both be 0, because no operation would change a value")
         return self
 
 
@@ -88,7 +113,7 @@ class Register(KeyedWorkload):
     """
 
     name = "register"
-    summary = "Reads, writes and compare-and-sets of values written once, on many keys with few clients each."
+    summary = "Clients read, write and compare-and-set unique values, on many keys with a few clients each."
     key_prefix = "k"
     takes_null = True
     machine = "kv"

@@ -18,12 +18,35 @@ _MAX_REMEMBERED = 20
 
 class SetOptions(KeyedOptions):
     operations_per_key: int = Field(
-        default=40, ge=1, le=1_000_000_000, description="a process moves to its next key after so many"
+        default=40,
+        ge=1,
+        le=1_000_000_000,
+        description="The number of operations after which a client moves on to a new set.",
     )
-    add: float = Field(default=4.0, gt=0, le=1e6, description="how often an operation is an add, against the others")
-    remove: float = Field(default=1.0, ge=0, le=1e6, description="how often an operation is a remove")
-    contains: float = Field(default=3.0, ge=0, le=1e6, description="how often an operation looks for one element")
-    read: float = Field(default=2.0, ge=0, le=1e6, description="how often an operation reads all elements")
+    add: float = Field(
+        default=4.0,
+        gt=0,
+        le=1e6,
+        description="The weight of adding an element, relative to `remove`, `contains` and `read`.",
+    )
+    remove: float = Field(
+        default=1.0,
+        ge=0,
+        le=1e6,
+        description="The weight of removing an element, relative to `add`, `contains` and `read`.",
+    )
+    contains: float = Field(
+        default=3.0,
+        ge=0,
+        le=1e6,
+        description="The weight of looking up one element, relative to `add`, `remove` and `read`.",
+    )
+    read: float = Field(
+        default=2.0,
+        ge=0,
+        le=1e6,
+        description="The weight of reading the whole set, relative to `add`, `remove` and `contains`.",
+    )
 
 
 class Set(KeyedWorkload):
@@ -38,7 +61,7 @@ class Set(KeyedWorkload):
     """
 
     name = "set"
-    summary = "Elements are added to sets, each once, removed, and looked for."
+    summary = "Clients add unique elements to sets, remove them, and look them up."
     key_prefix = "s"
     takes_null = True
     machine = "set"

@@ -63,29 +63,52 @@ TRANSACTION_OPTION_VALUES: Mapping[str, Sequence[Any]] = {
 
 
 class TransactionOptions(WorkloadOptions):
-    keys: int = Field(default=10, ge=1, le=10_000, description="how many keys are in use at the same time")
-    skew: float = Field(
-        default=1.0, ge=0, le=5, description="how much busier the first keys are than the last ones; 0: all are alike"
+    keys: int = Field(
+        default=10,
+        ge=1,
+        le=10_000,
+        description="The number of keys in use at the same time. Fewer keys cause more conflicts between transactions.",
     )
-    steps: int = Field(default=4, ge=1, le=9, description="the most reads and writes of a transaction")
-    read_only: float = Field(default=0.3, ge=0, le=0.95, description="the share of the transactions that only read")
+    skew: float = Field(
+        default=1.0,
+        ge=0,
+        le=5,
+        description="The exponent of the Zipf distribution from which keys are chosen. 0 chooses all keys equally often. "
+        "Larger values concentrate the transactions on a few hot keys.",
+    )
+    steps: int = Field(
+        default=4,
+        ge=1,
+        le=9,
+        description="The maximum number of randomly chosen reads and writes in a transaction that is not read-only.",
+    )
+    read_only: float = Field(
+        default=0.3, ge=0, le=0.95, description="The fraction (0 to 0.95) of transactions that are read-only."
+    )
     read_all: float = Field(
         default=0.5,
         ge=0,
         le=1,
-        description=f"the share of these that read all keys which are in use, if there are {_MAX_READ_KEYS} at most",
+        description="The fraction (0 to 1) of read-only transactions that read all keys in use, instead of a random subset. "
+        f"It applies only if `keys` is at most {_MAX_READ_KEYS}. In the `bank` workload, they always read all keys.",
     )
     read_replicas: bool = Field(
-        default=True, description="whether these are sent to all replicas in turn, and not only to the leader"
+        default=True,
+        description="If true, read-only transactions go to all replicas in turn, including followers and standbys, even when "
+        "clients otherwise use the leader. If false, they go to the same replica as the client's other transactions.",
     )
     writes_per_key: int = Field(
-        default=50, ge=1, le=100_000, description="about how many writes a key gets before a new one takes its place"
+        default=50,
+        ge=1,
+        le=100_000,
+        description="The approximate number of writes after which a key is replaced by a new key. This keeps lists short.",
     )
     final_keys: int = Field(
         default=200,
         ge=0,
         le=10_000,
-        description="so many of the latest keys are read first after healing, then up to 100 times as many earlier ones",
+        description="The number of most recently used keys that are read on every replica after all faults are healed, to "
+        "detect lost writes. Up to 100 times as many older keys are read afterwards. 0 disables the final reads.",
     )
 
 
@@ -241,7 +264,7 @@ class ListAppend(TransactionWorkload):
     """
 
     name = "list-append"
-    summary = "Transactions that read lists and append values to them: the reads show the order of all writes."
+    summary = "Transactions read lists and append values to them; each read reveals the order of the appends."
     checkers = ("isolation", "availability", "faults")
     traits = WorkloadTraits(option_values=TRANSACTION_OPTION_VALUES)
 
@@ -264,7 +287,7 @@ class RwRegister(TransactionWorkload):
     """
 
     name = "rw-register"
-    summary = "Transactions that read and write registers."
+    summary = "Transactions read and write registers."
     checkers = ("isolation", "availability", "faults")
     traits = WorkloadTraits(option_values=TRANSACTION_OPTION_VALUES)
 
@@ -275,14 +298,15 @@ class RwRegister(TransactionWorkload):
             default=0.5,
             ge=0,
             le=1,
-            description="the share of the writing transactions that also write a new key, which no later write replaces",
+            description="The fraction (0 to 1) of writing transactions that also write a fresh key that is never overwritten. "
+            "The final reads of these keys reveal lost writes.",
         )
         blind_writes: float = Field(
             default=0.0,
             ge=0,
             le=1,
-            description="the share of the writes whose transaction hasn't read the key: nobody sees what they replaced, so a "
-            "long run may stay undecided",
+            description="The fraction (0 to 1) of writes that are not preceded by a read of the same key in their "
+            "transaction. The value that a blind write replaced is unknown, so the checker may be unable to decide a long run.",
         )
 
     options: Options

@@ -11,10 +11,17 @@ from rashomon.node.machine import Operation
 
 class WriteOnceOptions(KeyedOptions):
     operations_per_key: int = Field(
-        default=6, ge=1, le=1_000_000_000, description="a process moves to its next key after so many"
+        default=6,
+        ge=1,
+        le=1_000_000_000,
+        description="The number of operations after which a client moves on to a new key.",
     )
-    read: float = Field(default=1.0, ge=0, le=1e6, description="how often an operation is a read, against write")
-    write: float = Field(default=1.0, gt=0, le=1e6, description="how often an operation is a write")
+    read: float = Field(
+        default=1.0, ge=0, le=1e6, description="The weight of reads in the operation mix, relative to `write`."
+    )
+    write: float = Field(
+        default=1.0, gt=0, le=1e6, description="The weight of writes in the operation mix, relative to `read`."
+    )
 
 
 class WriteOnce(KeyedWorkload):
@@ -25,7 +32,7 @@ class WriteOnce(KeyedWorkload):
     """
 
     name = "write-once"
-    summary = "Processes race to write registers that take one value for ever, and read them."
+    summary = "Clients race to write registers that accept only their first value, and read them."
     key_prefix = "o"
     machine = "write-once"
     model = "write-once"

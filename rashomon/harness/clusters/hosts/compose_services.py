@@ -128,13 +128,13 @@ class Services(Host):
                 others = [record.folder for record in records() if _has_other_project(record, self._project)]
                 there = f", such as the cluster that was started in {others[0]}" if others else ""
                 raise ClusterError(
-                    f"the compose file fixes addresses (`ipam`) that are taken: stop what has them{there} ({error})"
+                    f"the fixed addresses (`ipam`) in the compose file are in use: stop whatever uses them{there} ({error})"
                 ) from error
             services = json.loads(self._file.read_text("utf-8"))["services"].values()
             missing = [service["image"] for service in services if not self._the_engine.has_image(service["image"])]
             if missing:
                 raise ClusterError(
-                    f"the image {missing[0]} is not on this machine, and can't be pulled: {error}"
+                    f"the image {missing[0]} is not on this machine and cannot be pulled: {error}"
                 ) from error
             raise
 
@@ -146,7 +146,7 @@ class Services(Host):
         for replica, service in self.services.items():
             if not all(addresses_by_replica[replica].values()):
                 log = self._the_engine.end_of_log(holders[service + NETWORK_SUFFIX])
-                raise ClusterError(f"{replica} can't have a network of its own: {last_line(log)}", replica=replica)
+                raise ClusterError(f"cannot create a separate network for {replica}: {last_line(log)}", replica=replica)
         self.networks = {
             replica: {
                 address: [
@@ -188,7 +188,7 @@ class Services(Host):
             return
         self._the_engine.call("kill", self._containers[self.services[replica]])
         if not wait_until(lambda: self.state(replica) == "down", _STOP_SECONDS):
-            raise ClusterError(f"{replica} is not gone {_STOP_SECONDS:.0f} s after docker kill")
+            raise ClusterError(f"{replica} is still running {_STOP_SECONDS:.0f} s after docker kill")
 
     def pause(self, replica: str) -> None:
         self._the_engine.call("pause", self._containers[self.services[replica]])
@@ -312,5 +312,5 @@ def _find(engine: Engine, record: ClusterRecord, replica: str) -> Container:
     service = record.facts["services"][replica]
     container = engine.services(record.facts["compose_project"]).get(service)
     if container is None:
-        raise ClusterError(f"the container of {service} is gone; somebody removed it")
+        raise ClusterError(f"the container of {service} no longer exists; it was removed outside Rashomon")
     return container

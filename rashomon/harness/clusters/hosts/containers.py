@@ -78,7 +78,7 @@ class Containers(Host):
         containers = self.engine.containers()
         if TOXIPROXY in containers and listen_port(Link(CLIENT, self.replicas[-1])) not in containers[TOXIPROXY].ports:
             raise ClusterError(
-                f"the containers that are there have no place for {self.replicas[-1]}: remove them with `rashomon down`"
+                f"the existing containers were not set up for {self.replicas[-1]}: remove them with `rashomon down`"
             )
         for container in containers.values():
             if container.state == "paused":
@@ -150,7 +150,7 @@ class Containers(Host):
             return
         self.engine.call("kill", self._containers[replica])
         if not wait_until(lambda: self.state(replica) == "down", _STOP_SECONDS):
-            raise ClusterError(f"{replica} is not gone {_STOP_SECONDS:.0f} s after docker kill")
+            raise ClusterError(f"{replica} is still running {_STOP_SECONDS:.0f} s after docker kill")
 
     def state(self, replica: str) -> ReplicaState:
         return self.inspect(replica).state

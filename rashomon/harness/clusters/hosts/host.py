@@ -49,7 +49,7 @@ class Host(ABC):
 
     def leave_running(self, facts: Mapping[str, Any]) -> None:
         """Let the replicas keep running after `close` and after this process exits. `facts` is stored for later commands."""
-        raise ClusterError("the replicas of this cluster end with the command that started them")
+        raise ClusterError("the replicas of this cluster cannot outlive the command that started them")
 
     def facts(self) -> dict[str, Any]:
         """Return the facts about this host that later commands need in order to use a detached cluster."""
@@ -80,27 +80,27 @@ class Host(ABC):
 
     def pause(self, replica: str) -> None:
         """Pause a running replica, and wait until it is paused."""
-        raise ClusterError(f"{replica} can't be paused here")
+        raise ClusterError(f"this cluster cannot pause {replica}")
 
     def resume(self, replica: str) -> None:
         """Resume a replica that is paused."""
-        raise ClusterError(f"{replica} can't be resumed here")
+        raise ClusterError(f"this cluster cannot resume {replica}")
 
     def execute(self, place: Place, command: Sequence[str], variables: Mapping[str, str], seconds: float) -> str:
         """Run a command in the environment of a running replica. Returns an error message, or an empty string on success."""
-        raise ClusterError(f"nothing can be run beside {place.replica}")
+        raise ClusterError(f"this cluster cannot run commands in the environment of {place.replica}")
 
     # Data
 
     def empty(self, replica: str) -> WipeResult:
         """Delete the stored data of a replica that is down."""
-        raise ClusterError(f"the data of {replica} can't be deleted from outside")
+        raise ClusterError(f"this cluster cannot delete the data of {replica}")
 
     def lose_unsynced(self, replica: str) -> int | None:
         """Discard the unsynced writes of a stopped replica, to simulate a power loss. See
         `rashomon.faults.cluster.Cluster`.
         """
-        raise ClusterError("this cluster doesn't know what its replicas have synced: use a local one")
+        raise ClusterError("this cluster does not know which writes its replicas have synced: use `cluster: local`")
 
     def notes(self) -> list[str]:
         """Return notes for the run's results, about anything that the host did that affects how to read the verdict."""
@@ -133,7 +133,7 @@ class Host(ABC):
         """Return the paths of a replica's log file and data directory. Raises `ClusterError` if they are not on this
         machine.
         """
-        raise ClusterError(f"the log and the files of {replica} can't be watched here")
+        raise ClusterError(f"this cluster cannot watch the log and the files of {replica}")
 
     def log_sizes(self) -> dict[str, int]:
         """Return the current size in bytes of each replica's log. Replicas whose log size cannot be read quickly are

@@ -92,7 +92,7 @@ class Processes(Host):
             process.wait(seconds)
         if process.returncode == 0:
             return ""
-        return last_words_of(self._children.end_of_log(_ASSEMBLE), 3) or "it prints no reason"
+        return last_words_of(self._children.end_of_log(_ASSEMBLE), 3) or "it printed no error message"
 
     def empty(self, replica: str) -> WipeResult:
         directory = self._children.folder / replica
@@ -111,7 +111,7 @@ class Processes(Host):
             else:
                 loss = power.Loss(lose_unsynced(directory), {})
         except (OSError, ClusterError) as error:
-            raise ClusterError(f"{replica} can't lose what it has not synced: {error}") from error
+            raise ClusterError(f"cannot discard the unsynced writes of {replica}: {error}") from error
         self._kept.update({f"{replica}/{name}": reason for name, reason in loss.kept.items()})
         self._lost_bytes.append(loss.lost_bytes)
         return loss.lost_bytes
@@ -119,7 +119,7 @@ class Processes(Host):
     def notes(self) -> list[str]:
         notes = []
         if self._lost_bytes and not any(self._lost_bytes):
-            files = "the files that can be followed" if self._kept else "the replicas' directories"
+            files = "the files that could be tracked" if self._kept else "the replicas' directories"
             notes.append(
                 f"no power loss in this run discarded a single byte: there was no unsynced data in {files} "
                 "at the time of the kills"
@@ -129,7 +129,7 @@ class Processes(Host):
             names_by_reason.setdefault(reason, []).append(name)
         if groups := [f"{', '.join(names)} ({reason})" for reason, names in names_by_reason.items()]:
             notes.append(
-                f"the loss of power took nothing from files that can't be followed: {redact('; '.join(groups))}"
+                f"the power loss did not roll back files that could not be tracked: {redact('; '.join(groups))}"
             )
         return notes
 

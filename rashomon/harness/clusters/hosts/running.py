@@ -50,7 +50,7 @@ class Running(Host):
         """Do nothing, because the replica is already running."""
 
     def kill(self, replica: str) -> None:
-        raise ClusterError(f"{replica} was not started by Rashomon, so it isn't stopped either")
+        raise ClusterError(f"cannot stop {replica}, because Rashomon did not start it")
 
     def pause(self, replica: str) -> None:
         self.kill(replica)
@@ -73,6 +73,4 @@ def _check_address(replica: str, address: str) -> None:
         else:
             socket.getaddrinfo(address.strip("[]"), None)
     except (OSError, ValueError) as error:
-        raise ClusterError(
-            f"{replica} can't be reached at {address} ({plain_reason(error)}): is it running?"
-        ) from error
+        raise ClusterError(f"cannot reach {replica} at {address} ({plain_reason(error)}): is it running?") from error

@@ -106,7 +106,7 @@ class Namespaces(ClusterNetwork):
         if not first:
             requests.close()
             reason = last_line(self._children.end_of_log(NETWORK))
-            raise ClusterError(f"replicas can't have networks of their own here ({reason}): see `rashomon doctor`")
+            raise ClusterError(f"cannot create network namespaces for the replicas ({reason}): see `rashomon doctor`")
         self._namespaces = json.loads(first)["namespaces"]
         self._wire = WireNetwork(process, requests, addresses, all_links(self.replicas))
 

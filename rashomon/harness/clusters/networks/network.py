@@ -63,7 +63,7 @@ class ClusterNetwork(ABC):
         """Create the links between a new replica and all other replicas and clients during a run, so that the host can
         start the replica.
         """
-        raise ClusterError(f"{replica} can't join this network: start the cluster with more replicas")
+        raise ClusterError(f"cannot add {replica} to this network: start the cluster with more replicas")
 
     def facts(self) -> dict[str, Any]:
         """Return the facts about this network that later commands need in order to use a detached cluster."""
@@ -98,7 +98,7 @@ class ClusterNetwork(ABC):
 
         Returns the path of that socket. Raises `ProgramEnded` if the program exits before it listens.
         """
-        raise ClusterError("clients have no processes of their own here")
+        raise ClusterError("this cluster cannot run clients in separate processes")
 
     # Conditions
 
@@ -157,7 +157,7 @@ class ClusterNetwork(ABC):
 
 
 def _packet_faults_unsupported() -> ClusterError:
-    return ClusterError("this cluster cannot lose, repeat or delay single messages: use a simulated one")
+    return ClusterError("this cluster cannot drop, duplicate or delay individual messages: use `cluster: simulated`")
 
 
 def ping(system: System, link: Link, address: str, timeout_seconds: float) -> Ping:

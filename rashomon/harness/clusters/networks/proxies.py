@@ -137,13 +137,13 @@ class Proxies(ProxiedLinks):
         while True:
             if self._children.state(PROXY) == "down":
                 reason = last_line(self._children.end_of_log(PROXY))
-                raise ClusterError(f"the proxies' server ended at once: {reason}")
+                raise ClusterError(f"the proxy server exited during startup: {reason}")
             try:
                 wait_for_server(HOST, self._ports[PROXY], timeout_seconds=0.2)
                 return
             except NetworkError as error:
                 if time.monotonic() > deadline:
-                    raise ClusterError(f"the proxies' server does not answer: {error}") from error
+                    raise ClusterError(f"the proxy server does not respond: {error}") from error
 
     def restart_server(self) -> None:
         self._children.kill(PROXY)
@@ -158,8 +158,8 @@ class ProxiesToRunning(Proxies):
     """
 
     restriction = (
-        "clients have no network of their own here (see `rashomon doctor`), but proxies: so there are no faults of packets, "
-        "and client libraries that don't let Python look up names can't be used"
+        "this machine has no network namespaces (see `rashomon doctor`), so clients use proxies: packet faults are "
+        "unavailable, and client libraries must resolve host names through Python"
     )
 
     def __init__(self, addresses: Mapping[str, str], children: Children, system: DescribedSystem) -> None:

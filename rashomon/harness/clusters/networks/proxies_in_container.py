@@ -62,7 +62,7 @@ class ProxiesInContainer(ProxiedLinks):
                 if time.monotonic() > deadline:
                     raise ClusterError(
                         f"Toxiproxy's API could not be opened on port {port}: if the images are older than this code, "
-                        "run `make images`"
+                        "run `make images` in a clone of the Rashomon repository"
                     ) from error
 
     def restart_server(self) -> None:
@@ -97,4 +97,4 @@ class ProxiesInContainer(ProxiedLinks):
             or ping(system, link, f"{address}:{listen_port(link)}", timeout_seconds=1.0).outcome != "refused"
         ):
             return result
-        return Ping(link, "refused", result.seconds, "seen in the containers' network; clients see a cut connection")
+        return Ping(link, "refused", result.seconds, "seen in the containers' network; clients see a closed connection")

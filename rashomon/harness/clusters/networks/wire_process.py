@@ -42,7 +42,7 @@ _CALL_SECONDS = 5.0
 def why_no_networks() -> str | None:
     """Return why this machine cannot give replicas their own network namespaces, or None if it can."""
     if sys.platform != "linux":
-        return "only Linux has them"
+        return "network namespaces need Linux"
     command = [sys.executable, "-I", str(FOLDER / "wire.py"), json.dumps({"n1": "10.77.0.1"})]
     pipe = subprocess.PIPE
     with subprocess.Popen(command, stdin=pipe, stdout=pipe, stderr=pipe, text=True) as network:
@@ -115,7 +115,7 @@ class WireNetwork:
         self._numbers = count()
         self._answers: dict[int, Future[dict[str, Any]]] = {}
         self._detached = False
-        threading.Thread(target=self._read_answers, name="answers of the network", daemon=True).start()
+        threading.Thread(target=self._read_answers, name="network responses", daemon=True).start()
 
     def add(self, member: str, address: str, links: Iterable[Link]) -> int:
         """Add a network member with the given links. Returns the handle of its namespace, which `inside_command` takes."""
@@ -226,7 +226,9 @@ class WireNetwork:
             self._send(id=number, **request)
             return response.result(_CALL_SECONDS + extra_seconds)
         except FutureTimeoutError as error:
-            raise NetworkError(f"the network did not answer within {_CALL_SECONDS:g} s") from error
+            raise NetworkError(
+                f"the process that forwards all packets did not respond within {_CALL_SECONDS:g} s"
+            ) from error
         except OSError as error:
             raise NetworkError("the process that forwards all packets has ended") from error
         finally:

@@ -92,7 +92,7 @@ class ContainerNetwork(PacketForwarder):
         holder.sendall(json.dumps(request).encode() + b"\n")
         _, files, _, _ = socket.recv_fds(holder, 1, 1)
         if not files:
-            raise OSError(0, f"the network of {name} is gone")
+            raise OSError(0, f"the network container of {name} has exited")
         return files[0]
 
 
@@ -108,7 +108,9 @@ def _connect(name: str) -> socket.socket:
         except OSError as error:
             connection.close()
             if time.monotonic() > deadline:
-                raise OSError(error.errno, f"the network of {name} does not answer: {error.strerror}") from error
+                raise OSError(
+                    error.errno, f"the network container of {name} does not respond: {error.strerror}"
+                ) from error
         time.sleep(0.02)
 
 

@@ -135,7 +135,7 @@ def isolate(hosts: str, directory_on_mnt: str | None, temporary: str) -> None:
     namespace.
     """
     namespaces = _CLONE_NEWNS | _CLONE_NEWPID | _CLONE_NEWIPC | _CLONE_NEWUTS
-    _check(_libc.unshare(namespaces), "cannot make a process namespace")
+    _check(_libc.unshare(namespaces), "cannot create a PID namespace")
     _check(_libc.mount(None, b"/", None, _MS_REC | _MS_PRIVATE, None), "cannot make mounts private")
     _check(_libc.mount(hosts.encode(), b"/etc/hosts", None, _MS_BIND, None), "cannot replace /etc/hosts")
     order = Path(hosts).with_name("nsswitch.conf")
@@ -244,7 +244,7 @@ def run_programs(config: dict[str, Any], lifeline: int) -> NoReturn:
     """Act as PID 1 of the namespace: start the programs, and exit as soon as any of them exits."""
     # Some containers do not allow this mount, but most programs work without it.
     if _libc.mount(b"proc", b"/proc", b"proc", 0, None) and config["record"]:
-        sys.exit("strace needs a /proc of the replica's own, which can't be mounted here: leave out `power`")
+        sys.exit("strace needs a private /proc for the replica, which cannot be mounted here: remove `power: true`")
     user: Callable[[], None] = _user_switch(config["user"])
     directory = "/mnt" if config["user"] else config["folder"]
     environment = suitable_environment(os.environ, config)
@@ -344,7 +344,7 @@ def _begin_record(record: Path, directory: str) -> None:
         str(record / "synced"),
     ]
     if subprocess.run(copy, check=False).returncode:
-        sys.exit("for a loss of power the replica's folder has to be copied, which has failed")
+        sys.exit("could not copy the replica's directory, which is needed to simulate a power loss")
 
 
 def _open_for_all(path: Path) -> int:
@@ -373,7 +373,7 @@ def _user_switch(name: str) -> Callable[[], None]:
     try:
         wanted = pwd.getpwnam(name) if name else None
     except KeyError:
-        sys.exit(f"this machine has no user {name}: install the program that brings it, or change `user`")
+        sys.exit(f"this machine has no user {name}: install the package that creates this user, or change `user`")
     if wanted is not None and _has_all_users():
         os.chown("/mnt", wanted.pw_uid, wanted.pw_gid)
     groups = os.getgrouplist(name, wanted.pw_gid) if wanted else []
@@ -389,11 +389,13 @@ def _user_switch(name: str) -> Callable[[], None]:
             return
         # An unprivileged user cannot switch users, but can map its ID to another user's ID in a user namespace.
         try:
-            _check(_libc.unshare(_CLONE_NEWUSER), "cannot make a user namespace")
+            _check(_libc.unshare(_CLONE_NEWUSER), "cannot create a user namespace")
             for file, text in (("uid_map", f"{wanted.pw_uid} 0 1"), ("gid_map", f"{wanted.pw_gid} 0 1")):
                 Path(f"/proc/self/{file}").write_text(text, "ascii")
         except OSError as error:
-            os.write(2, f"programs can't run as {name} here, only as root would ({error.strerror})\n".encode())
+            os.write(
+                2, f"cannot run programs as the user {name} without root on this machine ({error.strerror})\n".encode()
+            )
             os._exit(1)
 
     return switch

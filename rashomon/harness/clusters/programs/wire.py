@@ -492,7 +492,7 @@ def _check(result: int, action: str) -> None:
 
 
 def _unshare(flags: int) -> None:
-    _check(_libc.unshare(flags), "cannot make a namespace")
+    _check(_libc.unshare(flags), "cannot create a namespace")
 
 
 def set_namespace(descriptor: int) -> None:

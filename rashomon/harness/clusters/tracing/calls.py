@@ -123,7 +123,9 @@ def _parse(lines: Iterable[bytes]) -> Iterator[tuple[SystemCall, bool]]:
     for line in lines:
         if (head := _LINE.match(line)) is None:
             if line.endswith(b"\n"):
-                raise ClusterError("the notes of strace are damaged, as by a full disk: free some space")
+                raise ClusterError(
+                    "the output of strace is damaged, possibly because the disk is full: free some space"
+                )
             continue  # the kill has cut off the last line
         thread, resumed_name, name = int(head[1]), head[3], head[4]
         if not (name or resumed_name):

@@ -30,8 +30,8 @@ from rashomon.harness.clusters.tracing.mounts import syncfs_applies
 from rashomon.harness.clusters.tracing.names import Directory, DirectoryTree, Location, Symlink, files_in
 from rashomon.harness.clusters.tracing.processes import Mapping, OpenFile, Thread
 
-NOT_CREATED = "strace doesn't show where it came from"
-_UNRESOLVED = "its name was changed through a path that can't be resolved"
+NOT_CREATED = "strace does not show where it came from"
+_UNRESOLVED = "its name was changed through a path that cannot be resolved"
 _RACING = "its name was changed during another call that used the name"
 _MAPPED = "mapped into memory"
 _MAYBE_SYNCED = "{} may have synced it"
@@ -260,9 +260,8 @@ class Replay:
         return file
 
     def _close(self, call: SystemCall, thread: Thread) -> _Steps:
-        thread.assign(
-            parse_descriptor(call.text).number, None
-        )  # another thread can get the number before the call ends
+        # Release the number now, because another thread can reuse it before this call ends.
+        thread.assign(parse_descriptor(call.text).number, None)
         yield
 
     def _close_range(self, call: SystemCall, thread: Thread) -> _Steps:
@@ -338,7 +337,7 @@ class Replay:
         descriptor = parse_descriptor(call.text)
         open_file = self._open_file(descriptor, thread)
         if open_file is None:  # if it is one of the replica's files, it was passed over a socket, with unknown flags
-            self._give_up(descriptor, thread, "written through a descriptor that strace didn't see being opened")
+            self._give_up(descriptor, thread, "written through a descriptor that strace did not see being opened")
             return
         file = open_file.file
         file.calls_in_progress[call] = []
@@ -396,7 +395,7 @@ class Replay:
     def _copy(self, call: SystemCall, thread: Thread) -> _Steps:
         yield
         arguments = call.arguments()
-        indexes = [place for place, argument in enumerate(arguments) if b"<" in argument]
+        indexes = [index for index, argument in enumerate(arguments) if b"<" in argument]
         if len(indexes) < 2 or not (call.result > 0 or call.is_interrupted):
             return
         target, source = indexes[:2] if call.name == "sendfile" else indexes[1::-1]
@@ -435,7 +434,7 @@ class Replay:
         yield
         if call.succeeded:  # strace is told to make these calls fail
             raise ClusterError(
-                f"it calls {call.name}, and strace doesn't show what is synced that way: switch that off"
+                f"it calls {call.name}, and strace cannot see the syncs of asynchronous I/O: configure it to use ordinary I/O"
             )
 
     # Memory mappings

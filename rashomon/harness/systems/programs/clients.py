@@ -122,7 +122,7 @@ def load_class(name: str) -> Any:
     sys.path.insert(0, str(path.parent))
     spec = importlib.util.spec_from_file_location(path.stem, path)
     if spec is None or spec.loader is None:
-        raise ImportError(f"{path} is no Python file")
+        raise ImportError(f"{path} is not a Python file")
     module = importlib.util.module_from_spec(spec)
     sys.modules[path.stem] = module
     spec.loader.exec_module(module)
@@ -269,7 +269,7 @@ class Session:
         done = self.call("transaction", steps)
         if not steps.all_taken:
             raise ValueError("`transaction` has returned before it had taken all of its steps")
-        if not isinstance(done, (list, tuple)) or [list(one[:2]) for one in done] != [one[:2] for one in requested]:
+        if not isinstance(done, (list, tuple)) or [list(step[:2]) for step in done] != [step[:2] for step in requested]:
             raise TypeError(f"`transaction` returns the list of its steps with what was read, not {done!r:.200}")
         return [[f, key, read if f == "r" else value] for (f, key, value), (_, _, read) in zip(requested, done)]  # noqa: B905 (for older Pythons)
 
@@ -530,7 +530,7 @@ def main() -> None:
         client_class = load_class(name)
     except ModuleNotFoundError as error:
         print(
-            f"{name}: {error}, in {sys.executable}: install it there, or name another Python by `python:`",
+            f"{name}: {error}, in {sys.executable}: install it there, or choose another interpreter with the `python:` key",
             file=sys.stderr,
         )
         sys.exit(127)  # as a shell does for a missing program
@@ -540,7 +540,7 @@ def main() -> None:
         isinstance(None, not_done(client_class))
     except TypeError:
         sys.exit(
-            f"{name}: `not_done` lists classes of errors, as in (ConnectionRefusedError,), not {client_class.not_done!r}"
+            f"{name}: `not_done` must list exception classes, as in (ConnectionRefusedError,), not {client_class.not_done!r}"
         )
     # A normal import could pick up a module of the same name from the client's directory.
     shared = runpy.run_path(str(Path(__file__).with_name("shared_state.py")))["SharedState"](client_class)

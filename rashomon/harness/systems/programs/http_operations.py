@@ -57,7 +57,7 @@ class HttpOperations:
             self.connection.getresponse().read()
         except HTTPException as error:
             raise ConnectionError(
-                "GET / has no answer: any status would do, or describe the operation `role`"
+                "GET / got no response: make the server respond to it with any status, or describe a `role` operation"
             ) from error
         return None
 
@@ -101,8 +101,8 @@ class HttpOperations:
         quoted = "" if is_not_done else f": {body[:2000].decode('utf-8', 'replace')}"
         if function == "role":
             return RuntimeError(
-                f"{operation_errors.unexpected_status(status, is_role=True)}, which is not in its `results`: let them say "
-                f"what it means, as in `results: {{{status}: follower}}`, or mend the request{quoted}"
+                f"{operation_errors.unexpected_status(status, is_role=True)}, which is not in its `results`: add the status "
+                f"there, as in `results: {{{status}: follower}}`, or fix the request{quoted}"
             )
         return (NotDone if is_not_done else RuntimeError)(operation_errors.unexpected_status(status) + quoted)
 

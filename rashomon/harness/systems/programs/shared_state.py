@@ -137,7 +137,7 @@ def _held_by(value: Any, name: str, seen: set[int]) -> Iterator[tuple[str, Any]]
             if isinstance(held, FunctionType):
                 yield from _held_by(held, name, seen)
             else:
-                yield f"`{variable}` around `{name}`", held
+                yield f"`{variable}` in the closure of `{name}`", held
     for attribute, held in vars(value).items():
         if attribute != "__wrapped__":
             yield f"`{name}.{attribute}`", held

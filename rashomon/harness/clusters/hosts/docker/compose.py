@@ -39,7 +39,10 @@ def compose_file(services: Sequence[str] = ()) -> Path:
     for directory in (Path(rashomon.__file__).resolve().parents[1], Path.cwd()):
         if (directory / name).is_file():
             return directory / name
-    raise ClusterError(f"there is no {name} here: run the command in a checkout of Rashomon")
+    raise ClusterError(
+        f"cannot find {name}, which is not part of the installed package: run the command in a clone of the Rashomon "
+        "repository, or use --cluster local"
+    )
 
 
 def up(project: str, services: Sequence[str], environment: Mapping[str, str]) -> None:
@@ -120,14 +123,14 @@ def _reason(output: str) -> str:
     lines = [line.strip() for line in output.splitlines() if line.strip()]
     lines = [line for line in lines if not line.startswith("Encountered errors")]  # the last line of docker-compose
     errors = [line for line in lines if "error" in line.lower() or "denied" in line.lower()] or lines
-    return errors[-1] if errors else "it did not say why"
+    return errors[-1] if errors else "no error message was printed"
 
 
 def _with_advice(reason: str) -> str:
     if taken := _TAKEN.search(reason):
-        return f"the port {taken[1]} is taken: end what listens there, or use --cluster local"
+        return f"the port {taken[1]} is in use: stop the program that listens on it, or use --cluster local"
     if "image" in reason.lower() or "pull" in reason.lower() or "lookup" in reason.lower():
-        return f"{reason} (if an image is missing: run `make images`)"
+        return f"{reason} (if an image is missing, run `make images` in a clone of the Rashomon repository)"
     return reason
 
 
@@ -139,4 +142,4 @@ def _command() -> tuple[str, ...]:
             return ("docker", "compose")
     if shutil.which("docker-compose"):
         return ("docker-compose",)
-    raise ClusterError("neither `docker compose` nor `docker-compose` is here: install one of them")
+    raise ClusterError("neither `docker compose` nor `docker-compose` is installed: install Docker Compose")

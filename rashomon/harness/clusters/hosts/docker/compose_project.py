@@ -57,7 +57,7 @@ def separate_project(
             raise ClusterError(f"{file} has no service {name}: it has {', '.join(services)}")
         if mode := services[name].get("network_mode"):
             raise ClusterError(
-                f"{name} has `network_mode: {mode}` in {file}, so {replica} has no network that can be cut"
+                f"{name} has `network_mode: {mode}` in {file}, so faults cannot affect the network of {replica}: remove it"
             )
     names = {service: replica for replica, service in replicas.items()}
     containers = {f"container:{service.get('container_name')}": f"service:{name}" for name, service in services.items()}

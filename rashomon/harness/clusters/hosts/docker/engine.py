@@ -24,7 +24,7 @@ try:
     import docker
     from docker.errors import APIError, DockerException, NotFound
 except ImportError as error:
-    raise ClusterError("the docker SDK is not installed: pip install docker") from error
+    raise ClusterError("the Python package `docker` (the Docker SDK) is not installed: pip install docker") from error
 
 LABEL = "rashomon.part"
 """The label on every container of Rashomon's compose file. Its value is `n1`, `n2`, ... or `toxiproxy`."""
@@ -63,8 +63,8 @@ class Engine:
 
     def __init__(self, advice: str = "start it, or use --cluster local") -> None:
         address = engine_address()
-        with _as_cluster_error(f"{address.name} does not answer; {advice}"):
-            # It asks for the engine's version, so the engine has to be there.
+        with _as_cluster_error(f"{address.name} does not respond; {advice}"):
+            # This call queries the engine's version, so it fails if the engine is not running.
             self._client = docker.from_env(timeout=30, environment={**os.environ, **address.variables})
 
     def __enter__(self) -> Self:
@@ -142,7 +142,7 @@ class Engine:
 
     def fill(self, container: Container, target: str, archive: IO[bytes]) -> None:
         """Unpack a tar archive at `target` in a container that is not running."""
-        with _as_cluster_error(f"{target} of {container.part} could not be filled"):
+        with _as_cluster_error(f"files could not be copied to {target} in {container.part}"):
             self._client.api.put_archive(container.id, target, archive)
 
     def remove_with_data(self, container: Container) -> int:
@@ -220,7 +220,7 @@ def _as_cluster_error(failure: str) -> Iterator[None]:
     try:
         yield
     except NotFound as error:
-        raise ClusterError(f"{failure}: the container is gone; somebody removed it") from error
+        raise ClusterError(f"{failure}: the container no longer exists; it was removed outside Rashomon") from error
     except (APIError, DockerException, requests.RequestException) as error:
         raise ClusterError(f"{failure}: {_reason(error)}") from error
 
