@@ -1,6 +1,7 @@
-"""Counts what happened in the runs of an exploration: a bug that needs something that never happened can't have been found.
+"""Counts what happened in the runs of an exploration. If a situation never occurred, bugs that require it went
+untested.
 
-A count has a section, a row and a column, such as `("messages", "accept", "lost")`. The sections::
+Each count is identified by a section, a row and a column, such as `("messages", "accept", "lost")`. The sections are::
 
     sizes       runs by number of replicas:             {"3 replicas": {"runs": 812}}
     faults      injections by fault:                    {"kill": {"injected": 96, "verified": 90, "ineffective": 6}}
@@ -8,7 +9,7 @@ A count has a section, a row and a column, such as `("messages", "accept", "lost
     messages    messages by type:                       {"accept": {"sent": 9120, "lost": 77, "duplicated": 3}}
     events      elections, exits of replicas and so on: {"elections": {"count": 410}}
     operations  operations by function:                 {"write": {"ok": 8011, "fail": 12, "info": 300}}
-    network     runs by problem of network or clocks:   {"lost": {"runs": 400}}
+    network     runs by network or clock problem:       {"lost": {"runs": 400}}
 """
 
 from __future__ import annotations
@@ -34,7 +35,7 @@ _NETWORK_OPTIONS = (
 
 
 class Coverage:
-    """Counts by section, row and column."""
+    """Counters of the events that occurred in explored runs, keyed by the section, row and column of the coverage tables."""
 
     def __init__(self) -> None:
         self.counts: Counter[tuple[str, str, str]] = Counter()
@@ -47,7 +48,7 @@ class Coverage:
         self.counts.update(other.counts)
 
     def rows(self, section: str) -> dict[str, dict[str, int]]:
-        """The counts of one section, rows and columns sorted by name."""
+        """Return the counts of one section as a nested mapping from row to column to count, sorted by name."""
         rows: dict[str, dict[str, int]] = {}
         for name, row, column in sorted(self.counts):
             if name == section:
@@ -59,7 +60,7 @@ class Coverage:
 
 
 def count_circumstances(coverage: Coverage, spec: RunSpec) -> None:
-    """Count the size of the cluster, and the problems of its network and clocks."""
+    """Add a run's cluster size, and each network or clock problem that it enables, to the coverage counts."""
     coverage.count("sizes", f"{spec.replicas} replicas", "runs")
     defaults = SimulationSpec()
     for name in _NETWORK_OPTIONS:
@@ -68,7 +69,7 @@ def count_circumstances(coverage: Coverage, spec: RunSpec) -> None:
 
 
 def count_events(coverage: Coverage, simulated: SimulationResult) -> None:
-    """Count what happened in one run: faults, operations, messages, elections."""
+    """Add a simulated run's faults, operations, messages and elections to the coverage counts."""
     for injection in find_injections(simulated.events):
         coverage.count("faults", injection.fault, "injected")
         coverage.count("faults", injection.fault, injection.proof)

@@ -1,13 +1,13 @@
-"""Carries out runs on the workers of a Dask cluster, as a `concurrent.futures.Executor`.
+"""A `concurrent.futures.Executor` that executes calls on the workers of a Dask cluster.
 
     with DaskExecutor("tcp://scheduler:8786") as executor:
         future = executor.submit(function, argument)
 
-    DaskExecutor --- batches of calls --- scheduler --- worker: carry_out --- LocalExecutor --- processes on that machine
+    DaskExecutor --- batches of calls --- scheduler --- worker: execute_batch --- LocalExecutor --- processes on that machine
 
-Each call costs the scheduler some milliseconds, so calls are sent in batches that take about half a second. On a worker they
-are carried out as on this machine: in processes of their own, with the same time limits. The modules that this process has
-imported from the user's files are sent with them. If a worker dies, Dask gives its batches to another one.
+Each task costs the scheduler several milliseconds, so calls are sent in batches that take about half a second to
+execute. A worker executes them just as this machine would: in separate processes, with the same time limits. Any user
+modules that this process has imported are sent along. If a worker dies, Dask reassigns its batches to another worker.
 """
 
 from __future__ import annotations
@@ -43,19 +43,20 @@ WORKER_SECONDS = 60.0  # how long to wait for the first worker: some clusters st
 BATCH_SECONDS = 0.5
 MAX_BATCH = 50  # calls
 GATHER_SECONDS = 0.005  # how long a batch waits for more calls
-IDLE_SECONDS = 60.0  # after which a worker ends its processes, in case the user's machine was lost
+IDLE_SECONDS = 60.0  # After this idle time a worker stops its processes, in case the submitting machine has gone away.
 
 P = ParamSpec("P")
 T = TypeVar("T")
 Call = bytes
-"""A pickled function with its arguments. It is unpickled where the user's modules can be imported."""
+"""A pickled function with its arguments. It is unpickled only in a process that can import the user's modules."""
 Results = list[tuple[Any, BaseException | None]]
 
 
 class DaskExecutor(RemoteExecutor):
-    """Uses a Dask cluster that is up. At the end of its `with` block unfinished calls are abandoned.
+    """Executes calls on a running Dask cluster. Unfinished calls are abandoned at the end of the `with` block.
 
-    Its futures raise `WorkersLost` if the cluster is lost, `CallFailed` if a call failed, else as those of `LocalExecutor`.
+    A future raises `WorkersLost` if the connection to the cluster is lost, and `CallFailed` if the call raised an
+    exception. Other errors are the same as for `LocalExecutor`.
     """
 
     timeout_seconds = 60.0
@@ -63,7 +64,8 @@ class DaskExecutor(RemoteExecutor):
     def __init__(self, address: str) -> None:
         """Connect to the scheduler at `address` (`tcp://host:8786`).
 
-        Raises `BadInput` if none answers, if no worker comes, or if a worker has another version of Rashomon.
+        Raises `BadInput` if the scheduler does not respond, if no worker joins in time, or if a worker has a different
+        version of Rashomon.
         """
         try:
             from distributed import Client
@@ -94,7 +96,7 @@ class DaskExecutor(RemoteExecutor):
 
     @property
     def jobs(self) -> int:
-        if time.monotonic() > self._jobs_known_until:  # asking the scheduler takes a moment
+        if time.monotonic() > self._jobs_known_until:  # the value is cached, because querying the scheduler is slow
             self._jobs = max(1, sum(self._ask(self._client.nthreads, {}).values()))
             self._jobs_known_until = time.monotonic() + 1
         return self._jobs
@@ -111,7 +113,7 @@ class DaskExecutor(RemoteExecutor):
     def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
         self._calls.put(None)
         self._sender.join()
-        self._batches.shutdown(wait=not cancel_futures)  # without waiting, it cancels
+        self._batches.shutdown(wait=not cancel_futures)  # with `wait=False`, Dask cancels the pending batches
         self._ask(partial(self._client.run, end_processes, self._token, on_error="ignore"), None)
         self._client.close()
 
@@ -119,10 +121,12 @@ class DaskExecutor(RemoteExecutor):
         self.shutdown(cancel_futures=True)
 
     def _ask(self, question: Callable[[], T], otherwise: T) -> T:
-        """Return what the cluster answers, or `otherwise` if it is lost: then all futures get that error."""
+        """Return the result of `query`, or `default` if the cluster is unreachable. The futures report the lost
+        connection.
+        """
         try:
             return question() if self._client.status == "running" else otherwise
-        except (OSError, RuntimeError):  # it was lost just now
+        except (OSError, RuntimeError):  # the connection was lost during the query
             return otherwise
 
     @property
@@ -130,7 +134,7 @@ class DaskExecutor(RemoteExecutor):
         return max(1, min(MAX_BATCH, round(BATCH_SECONDS / self._seconds_a_call)))
 
     def _send_batches(self) -> None:
-        """Gather calls and send them, until `shutdown`."""
+        """Collect submitted calls into batches and send them to the cluster, until `shutdown` is called."""
         modules: Mapping[str, bytes] | None = None
         while (call := self._calls.get()) is not None:
             batch = [call]
@@ -162,12 +166,13 @@ class DaskExecutor(RemoteExecutor):
                 else:
                     future.set_exception(failure)
 
-        # The scheduler imports what a task refers to, and may not have Rashomon. So the task is to unpickle a `_Batch`.
+        # The scheduler imports everything that a task refers to, but may not have Rashomon installed. The task is
+        # therefore just `pickle.loads`, and unpickling the `_Batch` on the worker executes the calls.
         self._batches.submit(pickle.loads, pickle.dumps(_Batch(session, calls))).add_done_callback(on_done)
 
 
 def _as_seen_here(error: BaseException) -> Exception:
-    """The error of each call of a batch that has no results."""
+    """Convert the Dask error of a failed batch into the exception that each of its futures raises."""
     if type(error).__name__ == "KilledWorker":
         return CallFailed("the workers that tried it died")
     return WorkersLost(f"a Dask worker can't carry out runs: {error}")
@@ -179,7 +184,7 @@ def _other_version(worker: str) -> str:
 
 @lru_cache(maxsize=1)
 def code_digest() -> str:
-    """The SHA-256 of all of Rashomon's code: only the same code has the same findings."""
+    """Return the SHA-256 of Rashomon's source code. Workers must have identical code to produce identical findings."""
     digest = hashlib.sha256()
     folder = Path(rashomon.__file__).parent
     for part in ("node", "faults", "harness"):
@@ -189,7 +194,10 @@ def code_digest() -> str:
 
 
 def _imported_from_user() -> dict[str, bytes]:
-    """The files of modules that were imported from neither Python nor installed packages, by their path in a package."""
+    """Return the source of every imported module that is outside the standard library and installed packages.
+
+    The keys are file paths relative to the import root, such as `package/module.py`.
+    """
     installed = (sysconfig.get_path("stdlib"), *site.getsitepackages(), site.getusersitepackages())
     files = {}
     for name, module in list(sys.modules.items()):
@@ -207,18 +215,18 @@ def _imported_from_user() -> dict[str, bytes]:
 
 @dataclass(frozen=True)
 class ExecutorSession:
-    """What the calls of one executor have in common."""
+    """The settings that all calls of one `DaskExecutor` share. They are sent to the workers with each batch."""
 
     token: str
     code: str
-    """The `code_digest` of the machine that submits them."""
+    """The `code_digest` of Rashomon on the machine that submits the calls."""
     timeout_seconds: float
     modules: Mapping[str, bytes]
-    """Files of the user."""
+    """The contents of the user's Python modules, keyed by relative file path."""
 
 
 class _Batch(NamedTuple):
-    """Becomes the result of `carry_out` when it is unpickled."""
+    """A batch of calls. Unpickling it runs `execute_batch` and yields that function's result."""
 
     session: ExecutorSession
     calls: Sequence[Call]
@@ -228,12 +236,13 @@ class _Batch(NamedTuple):
 
 
 class _Processes:
-    """The processes of one worker for one session."""
+    """The process pool that a Dask worker uses to execute the calls of one session."""
 
     def __init__(self, session: ExecutorSession) -> None:
         from distributed import get_worker
 
-        # Dask's workers are daemonic, which Python allows no processes of their own. These end with their parent by themselves.
+        # Dask workers are daemonic, and Python does not let daemonic processes have children. Lifting that restriction
+        # is safe, because these children exit by themselves when their parent does.
         multiprocessing.process.current_process()._config["daemon"] = False  # type: ignore[attr-defined]
         self.folder = tempfile.mkdtemp(prefix="rashomon-modules-")
         for name, content in session.modules.items():
@@ -250,12 +259,12 @@ class _Processes:
 
 
 _processes: dict[tuple[str, float], _Processes] = {}
-"""By the session's token and time limit."""
+"""The process pools of this worker, keyed by session token and time limit."""
 _lock = threading.Lock()
 
 
 def carry_out(session: ExecutorSession, calls: Sequence[Call]) -> tuple[float, Results]:
-    """Carry out the calls on this worker. Returns the seconds that each took on average, and each result or error."""
+    """Execute a batch of calls on this worker. Return the average seconds per call, and the result or error of each call."""
     if session.code != code_digest():  # a worker that joined later
         raise RuntimeError("its version of Rashomon is another one")
     key = session.token, session.timeout_seconds
@@ -289,7 +298,7 @@ def _result(future: Future[Any]) -> tuple[Any, BaseException | None]:
     error = future.exception()
     if error is None:
         return future.result(), None
-    # A traceback would be lost on the way.
+    # A traceback does not survive pickling, so other exceptions are sent as formatted text.
     travels = isinstance(error, ProcessExpired | RashomonError) or (
         isinstance(error, TimeoutError) and error.__cause__ is None
     )
@@ -297,7 +306,7 @@ def _result(future: Future[Any]) -> tuple[Any, BaseException | None]:
 
 
 def end_processes(token: str, only_idle: bool = False) -> None:
-    """End the processes that this worker has for a session, and what they carry out."""
+    """Stop this worker's processes for a session, aborting their calls. With `only_idle`, busy pools are left running."""
     with _lock:
         keys = [key for key, one in _processes.items() if key[0] == token and not (only_idle and one.batches)]
         ended = [_processes.pop(key) for key in keys]

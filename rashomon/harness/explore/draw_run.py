@@ -1,23 +1,24 @@
-"""Draws the runs of an exploration: `draw_run(case, seed)` returns the run of this seed, with its faults, clients and network.
+"""Generates the randomized runs of an exploration. `generate_run(case, seed)` returns the run for one seed.
 
-Every run has only some of the case's faults, each with its own rate and duration. All faults at once would hide bugs: if
-leaders are killed all the time, no replica gets as far as a snapshot. This is swarm testing (Groce, Zhang, Eide, Chen and
-Regehr, "Swarm testing", ISSTA 2012).
+Each run enables only some of the case's faults, each with a random rate and duration. Enabling all faults at once would
+hide bugs: if leaders are killed constantly, no replica ever gets as far as taking a snapshot. This technique is swarm
+testing (Groce, Zhang, Eide, Chen and Regehr, "Swarm testing", ISSTA 2012).
 
-    faults      some of the case's, concurrent or one at a time: how often, for how long, with which options. In some runs
-                also at the moment when they do harm: see `rashomon.harness.explore.targeted_faults`
-    network     delay, reordering, loss and duplication, old messages that come once more (also just when a question has the
-                number of an earlier one), slow disks, clocks that drift: some of them in each run, if the campaign's
-                `simulation` sets nothing but `liveness_seconds`
-    protocol    one factor for all its timeouts; sizes, such as how often it makes a snapshot
-    clients     how many, how fast, their timeout and attempts, whether they follow the leader
-    workload    how many clients share a key, for how long; the shares of the operations
-    liveness    whether clients that are alone get answers, if the protocol recognizes repeated requests; and whether a minority
-                is killed, cut off, deaf or mute while the others have to answer, as far as the campaign has such partitions
-    size        2 replicas up to the case's number, mostly 3; 5 seconds up to the case's duration
+The following is randomized:
 
-Options that the campaign sets are never drawn. Its `explore` (`rashomon.harness.spec.ExploreSpec`) says what else not to draw,
-and what to add.
+- Faults: which of the case's faults are used, whether they overlap, and their frequency, duration and options. Some
+  runs also aim faults at critical events; see `rashomon.harness.explore.targeted_faults`.
+- Network, disks and clocks: delay, reordering, loss, duplication, stale copies of messages and replies, slow disks and
+  clock drift. This applies only if the campaign's `simulation` sets nothing except `liveness_seconds`.
+- Protocol: a common factor for all timeouts, and sizes such as the snapshot interval.
+- Clients: their number, rate, timeout and retries, and whether they follow the leader.
+- Workload: how many clients share a key and for how long, and the mix of operations.
+- Liveness check: whether the minority is killed, isolated, or cut off in one direction, as far as the campaign has such
+  partitions. If the protocol deduplicates requests, `last_requests` is enabled too.
+- Size: from 2 replicas up to the case's number, most often 3, and from 5 seconds up to the case's duration.
+
+Options that the campaign sets are never randomized. The campaign's `explore` key (`rashomon.harness.spec.ExploreSpec`)
+can restrict or extend what is randomized.
 """
 
 from __future__ import annotations
@@ -63,34 +64,37 @@ from rashomon.node.registry import declared_traits
 MIN_SECONDS = 5.0
 MIN_REPLICAS = 3
 
-_SIZES = (2, 3, 3, 3, 3, 4, 4, 5, 5, 6, 7)  # few replicas are hit more often; even numbers show wrong majorities
+# In a small cluster each replica is hit more often. Even sizes expose errors in computing majorities.
+_SIZES = (2, 3, 3, 3, 3, 4, 4, 5, 5, 6, 7)
 _OPERATIONS_PER_SECOND = (20.0, 60.0)
-MAX_SMALL_POOL = 4  # faults of a campaign: of so few, a run has half on average
-_FAULT_SHARES = (0.1, 0.15, 0.25, 0.5)  # of a longer list: under many faults at once a cluster gets nowhere
-_QUIET_FACTOR = 1.5  # from one injection of a fault to the next, times its duration
+MAX_SMALL_POOL = 4  # If a campaign has at most this many faults, a run uses half of them on average.
+# The fraction of a longer list of faults that a run uses. With many faults at once, a cluster makes no progress.
+_FAULT_SHARES = (0.1, 0.15, 0.25, 0.5)
+_QUIET_FACTOR = 1.5  # The interval between injections of a fault is at least this multiple of its duration.
 _INTERVAL_SECONDS = (0.4, 5.0)  # between injections of one fault
 _FAULT_SECONDS = (0.02, 3.0)
 _TIMEOUT_FACTORS = (0.3, 0.5, 1.0, 1.0, 2.0)
-_USUAL_TIMEOUT_MS = 400  # the shortest after which a shipped protocol gives up an election, before the factor
-_ATTEMPTS = {"leader": (1, 2, 3, 5, 15, 15), "pinned": (1, 1, 2, 3)}  # by mode of the clients
-_BURSTS_SHARE = 0.4  # of the runs with an isolated leader
-_BURST_CLIENTS = (4, 4, 16)  # times as many as the campaign has
+_USUAL_TIMEOUT_MS = 400  # The shortest election timeout of any built-in protocol, before the random factor is applied.
+_ATTEMPTS = {"leader": (1, 2, 3, 5, 15, 15), "pinned": (1, 1, 2, 3)}  # keyed by client mode
+_BURSTS_SHARE = 0.4  # the fraction of runs with an isolated leader that also have request bursts
+_BURST_CLIENTS = (4, 4, 16)  # multiples of the campaign's number of clients
 _SECONDS_TO_FIND_LEADER = 1.5
 _BURST_TIMEOUT = (0.1, 0.5)
-_RELIABLE_NETWORK_SHARE = 0.33  # of the runs: there only faults lose or delay messages, so that their effect shows
+# The fraction of runs in which only faults lose or delay messages, so that their effect is visible.
+_RELIABLE_NETWORK_SHARE = 0.33
 _MESSAGE_PROBLEMS = ("lost", "duplicated", "late", "overtaking", "old_copies")
 _NETWORK_SHARES = (
     0.2,
     0.55,
 )  # of the runs, for each problem of the network: some runs have few of them, some have many
 _DRIFT_SHARE_WITH_TWO_LEADERS = 0.75
-_OLD_ANSWERS_SHARE = 0.5  # of the runs in which old messages come once more
+_OLD_ANSWERS_SHARE = 0.5  # the fraction of runs with `old_copies` that also get `old_answers`
 _OLD_OPTION_NAMES = {"replication_interval_seconds": "ship_seconds", "failure_timeout_seconds": "suspect_seconds"}
-"""The names that `run_rng` gets for renamed options, so that the same seeds draw the same runs."""
+"""The former names of renamed options. They still seed `run_rng`, so that each seed generates the same run as before."""
 
 
 def draw_run(case: RunSpec, seed: int) -> RunSpec:
-    """Draw the run of this seed. It follows from the case and the seed alone."""
+    """Generate the randomized run for a seed. The result depends only on the case and the seed."""
     allowed = case.explore or ExploreSpec()
     replicas = _draw_replicas(case, allowed, run_rng(seed, "replicas"))
     system, _ = _draw_protocol(case, allowed, seed)
@@ -129,13 +133,14 @@ def draw_run(case: RunSpec, seed: int) -> RunSpec:
 
 
 def without_seed(name: str) -> str:
-    """The name of a case without `, seed 7`."""
+    """Return the name of a case without its seed suffix, such as `, seed 7`."""
     return re.sub(r", seed \d+", "", name)
 
 
 def _draw_replicas(case: RunSpec, allowed: ExploreSpec, rng: random.Random) -> int:
     sizes = allowed.replicas or [size for size in _SIZES if size <= case.replicas]
-    if case.parts:  # without spare replicas nobody could join, and without its last group a cluster isn't whole
+    # Keep all initial members, so that no group is missing, and at least one spare, so that a replica can join.
+    if case.parts:
         sizes = [size for size in sizes if len(case.first_members) < size < case.replicas] + [case.replicas]
     return rng.choice([size for size in sizes if size >= case.clients.least_replicas] or [case.replicas])
 
@@ -172,12 +177,12 @@ def _draw_nemesis(
 
 
 def _begin_later(isolation: FaultStream) -> FaultStream:
-    """First the clients must find the leader, or a burst doesn't reach it."""
+    """Delay the isolation of the leader until the clients have found the leader, so that their burst reaches it."""
     return isolation.model_copy(update={"first_seconds": isolation.first_seconds + _SECONDS_TO_FIND_LEADER})
 
 
 def _draw_fault(fault: FaultChoice, context: RunContext, rng: random.Random) -> FaultChoice | None:
-    """Draw duration, weight and options of a fault; None if ten draws give no options that the cluster supports."""
+    """Choose a random duration, weight and options for a fault. Return None if ten attempts give no supported options."""
     named = Named(name=fault.fault, options=fault.options, stated=fault.stated)
     for_seconds = round(log_uniform(rng, *_FAULT_SECONDS), 2)
     for _ in range(10):
@@ -190,7 +195,7 @@ def _draw_fault(fault: FaultChoice, context: RunContext, rng: random.Random) -> 
 
 
 def _draw_schedule(faults: Sequence[FaultChoice], rng: random.Random) -> list[FaultStream]:
-    """Draw when to inject the faults: each at its own interval, or all from one stream, one at a time."""
+    """Generate a random schedule. Either each fault gets a separate interval, or all faults take turns in a single stream."""
     if not faults:
         return []
     groups = [list(faults)] if rng.random() < 0.3 else [[fault] for fault in faults]
@@ -208,7 +213,9 @@ def _draw_schedule(faults: Sequence[FaultChoice], rng: random.Random) -> list[Fa
 
 
 def describe_contradictions(case: RunSpec, seeds: Sequence[int]) -> str | None:
-    """Say which of these runs lack options of the protocol that were drawn, since they contradict each other; None if none."""
+    """Return a warning if some of these seeds generate contradictory protocol options, which are then dropped. Else
+    return None.
+    """
     problems = {seed: _draw_protocol(case, case.explore or ExploreSpec(), seed)[1] for seed in seeds}
     contradictory = [seed for seed, problem in problems.items() if problem is not None]
     if not contradictory:
@@ -227,9 +234,10 @@ def _draw_timeout_factor(allowed: ExploreSpec, seed: int) -> float:
 def _draw_protocol(
     case: RunSpec, allowed: ExploreSpec, seed: int, least_factor: float = 0.0
 ) -> tuple[Named, str | None]:
-    """Draw timeouts and sizes of the protocol that nobody has set, and the options in `allowed.options`.
+    """Randomize the protocol's timeouts and sizes that the campaign does not set, and the options in `allowed.options`.
 
-    Some are left out if they contradict each other, or what the campaign states. Then the second value says why.
+    Random values are dropped if they contradict each other or the campaign. Return the system, and the reason for
+    dropping values or None.
     """
     model = PROTOCOLS[case.system.name].Options
     defaults = model().model_dump(mode="json")
@@ -267,7 +275,8 @@ def _draw_workload(case: RunSpec, has_bursts: bool, seed: int) -> Named:
     traits = declared_traits(WORKLOADS[workload.name], WorkloadTraits)
     drawn = draw_options(workload, model, traits.option_values, run_rng(seed, "workload"))
     drawn = draw_options(drawn, model, traits.more_option_values, run_rng(seed, "near values"))
-    # Bursts leave many unknown outcomes: with equal values their check could take too long. Some checkers skip such keys.
+    # Bursts leave many unknown outcomes, and checking them can take too long if written values repeat. Some checkers
+    # also skip keys with repeated values.
     checkers = [declared_traits(CHECKERS.trusted(name), CheckerTraits) for name in checker_names(case)]
     needs_distinct_values = has_bursts or any(checker.needs_distinct_values for checker in checkers)
     if needs_distinct_values and "near_values" not in workload.options:
@@ -276,14 +285,14 @@ def _draw_workload(case: RunSpec, has_bursts: bool, seed: int) -> Named:
 
 
 def _draw_clients(clients: ClientsSpec, replicas: int, has_two_leaders: bool, rng: random.Random) -> ClientsSpec:
-    """Draw how many clients there are, and how they behave.
+    """Choose the number of clients and their rate, routing mode, timeout and attempts at random.
 
-    If a leader is cut off while another one is elected, mostly both have clients: else nobody notices that they disagree.
-
-    They are pinned to replicas only if every replica gets one: else the surviving replicas may be those without clients.
+    If the run isolates a leader while another is elected, clients are usually pinned to replicas. Both leaders then
+    have clients, which can notice that the leaders disagree. Clients are pinned only if there are enough for every
+    replica, since otherwise the surviving replicas might have no clients.
     """
     max_rate = min(clients.rate_per_second or math.inf, _OPERATIONS_PER_SECOND[1])
-    # The larger of two draws, since more clients notice more.
+    # Take the larger of two random numbers, since more clients observe more anomalies.
     concurrency = max(rng.randint(min(2, clients.concurrency), clients.concurrency) for _ in range(2))
     rate = round(log_uniform(rng, min(_OPERATIONS_PER_SECOND[0], max_rate), max_rate), 1)
     mode = rng.choice(("leader", "pinned", "pinned") if has_two_leaders else ("leader", "leader", "pinned"))
@@ -305,9 +314,11 @@ def _draw_clients(clients: ClientsSpec, replicas: int, has_two_leaders: bool, rn
 
 
 def _draw_bursts(limits: ClientsSpec, clients: ClientsSpec, cut_at: Sequence[float], rng: random.Random) -> ClientsSpec:
-    """Send many operations to a leader that was just cut off, from clients that stay with it.
+    """Change the client settings so that many clients send a burst of operations to a leader that has just been
+    partitioned.
 
-    Else it has only a few requests that it can't finish: clients have one open operation each, and soon leave.
+    Without a burst, that leader would have only a few uncommitted requests, because each client has one pending
+    operation and soon switches to another replica.
     """
     changes: dict[str, Any] = {
         "concurrency": min(rng.choice(_BURST_CLIENTS) * limits.concurrency, 200),
@@ -323,22 +334,24 @@ def _draw_bursts(limits: ClientsSpec, clients: ClientsSpec, cut_at: Sequence[flo
 
 
 def _seconds_of_an_operation(simulation: SimulationSpec) -> float:
-    """Estimate how long six messages in a row take, and two syncs. Clients that give up sooner may never see a success."""
+    """Estimate an operation's duration as six sequential messages and two syncs. With a shorter timeout, none may succeed."""
     others_ms = simulation.jitter_ms + simulation.uneven_ms + simulation.sync_ms
     return round((6 * _delay_ms(simulation) + 2 * others_ms) / 1000, 2)
 
 
 def _delay_ms(simulation: SimulationSpec) -> float:
-    """The least delay of a message between the replicas that are farthest apart."""
+    """Return the minimum message delay between the two replicas that are farthest apart, in milliseconds."""
     placed = [name for names in simulation.places.values() for name in names]
     farthest_ms = max((simulation.distance_ms(one, other) for one in placed for other in placed), default=0.0)
     return simulation.delay_ms + farthest_ms
 
 
 def _draw_network(case: RunSpec, system: Named, has_two_leaders: bool, seed: int) -> SimulationSpec:
-    """Return network, disks and clocks as the campaign sets them; else draw some problems of them.
+    """Return simulation settings with random network, disk and clock problems, unless the campaign fixes these
+    settings.
 
-    Clocks drift mostly while there may be two leaders: then it matters who believes how much time has passed.
+    Clock drift is more likely in runs that can have two leaders, because that is when a wrong measure of elapsed time
+    does harm.
     """
     simulation, allowed = case.simulation, case.explore or ExploreSpec()
     drifts = _possible_drifts(system)
@@ -373,20 +386,20 @@ def _draw_network(case: RunSpec, system: Named, has_two_leaders: bool, seed: int
         drawn["minority"] = minority
     is_repeated = case.clients.attempts > 1 or "attempts" not in case.clients.model_fields_set
     if is_repeated and PROTOCOLS[system.name].recognizes_repetitions:
-        drawn["last_requests"] = True  # these repeat a request that gets no answer
+        drawn["last_requests"] = True  # this test resends a request that gets no response
     if "old_copies" in drawn and run_rng(seed, "same number").random() < _OLD_ANSWERS_SHARE:
         drawn["old_answers"] = True
     return simulation.model_copy(update=drawn)
 
 
 def _possible_minorities(case: RunSpec) -> Sequence[str]:
-    """What may happen to a minority while the others have to answer: a kill, or what partitions of the campaign do."""
+    """Return what the liveness check may do to the minority: kill it, or cut it off as the campaign's partitions do."""
     choices = [choice for stream in case.nemesis.streams for choice in stream.choices]
     return ("killed", *sorted({kind for choice in choices for kind in _minorities(choice)}))
 
 
 def _minorities(fault: FaultChoice) -> Sequence[str]:
-    """The kinds of `SimulationSpec.minority` that a fault may bring about."""
+    """Return the values of `SimulationSpec.minority` that correspond to the partitions that this fault can create."""
     isolation, model = fault_traits(fault.fault).isolation, FAULTS[fault.fault].Options
     if isolation is None:
         return ()
@@ -396,6 +409,6 @@ def _minorities(fault: FaultChoice) -> Sequence[str]:
 
 
 def _possible_drifts(protocol: Named) -> Sequence[float]:
-    """Clock drifts to draw from; for a protocol with the option `max_drift` they are smaller than that."""
+    """Return the clock drifts to choose from. If the protocol has a `max_drift` option, all values are below that bound."""
     bound = protocol.options.get("max_drift")
     return (0.001, 0.5 * bound, 0.95 * bound, 0.95 * bound) if bound else (0.001, 0.05, 0.2)

@@ -1,14 +1,16 @@
-"""Processes on this machine that carry out runs, as a `concurrent.futures.Executor`.
+"""A `concurrent.futures.Executor` that executes calls in processes on this machine.
 
     with LocalExecutor(max_workers=4, timeout_seconds=60, preload=function) as executor:
         future = executor.submit(function, argument)
 
-An exploration takes any other executor as well; `rashomon.harness.explore.dask_executor` has that of other machines. Errors of
-a future:
+An exploration also accepts any other executor. `rashomon.harness.explore.dask_executor` provides one for remote
+machines.
+
+A future can raise these exceptions:
 
     TimeoutError        the call took longer than `timeout_seconds`; its process was killed and replaced
     ProcessExpired      the process died during the call, and was replaced
-    BrokenExecutor      a process died before its first call: there may be too little memory
+    BrokenExecutor      a process died before its first call, possibly for lack of memory
     any other           raised by the function itself
 """
 
@@ -32,7 +34,7 @@ from pebble import ProcessExpired, ProcessPool
 from rashomon.harness.errors import RashomonError, RunFailed
 
 POLL_SECONDS = 0.2
-"""How long to wait for results before an interrupt is looked for."""
+"""How long to wait for results between two checks for an interrupt."""
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -44,9 +46,10 @@ class LocalExecutor(Executor):
     def __init__(
         self, max_workers: int, timeout_seconds: float, preload: Callable[..., object], modules: str | None = None
     ) -> None:
-        """Each process imports the module of `preload` before it accepts calls: the time limit doesn't include that.
+        """Create the pool. Each process imports the module of `preload` at start-up, so that imports do not count as
+        call time.
 
-        `modules` is a folder from which calls may import modules, in addition to those of this process.
+        `modules` is a directory to add to the import path of the processes.
         """
         context = multiprocessing.get_context("spawn")
         self._pool = ProcessPool(max_workers, initializer=_prepare, initargs=(preload, modules), context=context)
@@ -69,41 +72,41 @@ class LocalExecutor(Executor):
 
 
 class CallFailed(Exception):
-    """An exception of a call on another machine. The message is its description there."""
+    """A call raised an exception on a remote machine. The message is the formatted traceback or other description of it."""
 
 
 class WorkersLost(BrokenExecutor):
-    """Other machines can't carry out calls any more. The message is one sentence."""
+    """The remote machines can no longer execute calls. The message is one sentence for the user."""
 
 
 class RemoteExecutor(Executor):
-    """An executor on other machines, which may join and leave while it is used."""
+    """An executor that runs calls on remote machines, which may join and leave while it is in use."""
 
     timeout_seconds: float
-    """The time limit of each call that is submitted from now on."""
+    """The time limit of each call, in seconds. A change applies to calls that are submitted afterward."""
 
     @property
     @abstractmethod
     def jobs(self) -> int:
-        """How many calls are carried out at once now."""
+        """The number of calls that the remote machines can currently execute in parallel."""
 
     @property
     @abstractmethod
     def calls_ahead(self) -> int:
-        """How many calls should be submitted before their results come, so that no machine has to wait."""
+        """The number of calls to keep in flight so that no remote machine is idle."""
 
 
 def executor_or_local(
     executor: Executor | None, jobs: int, timeout_seconds: float, preload: Callable[..., object]
 ) -> AbstractContextManager[Executor]:
-    """Return the executor, which stays open after the `with` block, or a new `LocalExecutor` if it is None."""
+    """Return a context manager that yields `executor` and leaves it open, or yields a new `LocalExecutor` if it is None."""
     if isinstance(executor, RemoteExecutor):
         executor.timeout_seconds = timeout_seconds
     return LocalExecutor(jobs, timeout_seconds, preload) if executor is None else nullcontext(executor)
 
 
 def describe_error(error: BaseException) -> str:
-    """Return why a call has no result: a sentence if its process was killed or died, else the traceback."""
+    """Describe why a call failed: with a sentence if its process timed out or died, and otherwise with the traceback."""
     if isinstance(error, CallFailed):
         return str(error)
     if isinstance(error, ProcessExpired):
@@ -115,19 +118,21 @@ def describe_error(error: BaseException) -> str:
 
 
 def is_time_over(error: BaseException) -> bool:
-    """Whether a call was ended since it took too long, and didn't raise such an error itself."""
+    """Return whether the executor aborted a call for exceeding its time limit, as opposed to the call raising
+    `TimeoutError`.
+    """
     return isinstance(error, TimeoutError) and error.__cause__ is None
 
 
 def as_rashomon_error(error: BaseException) -> RashomonError:
-    """Return the error of a call as one that is printed as a sentence."""
+    """Convert the exception of a failed call into a `RashomonError`, which is printed without a traceback."""
     return error if isinstance(error, RashomonError) else RunFailed(describe_error(error).strip().splitlines()[-1])
 
 
 def _prepare(preload: object, modules: str | None) -> None:
-    """Find modules in that folder, too, and end this process as soon as its parent has ended, even if that was killed.
+    """Initialize a worker process: add `modules` to the import path, and exit as soon as the parent process dies.
 
-    `preload` isn't used: its module was imported when it was handed over.
+    `preload` is not called. Unpickling it has already imported its module, which is its only purpose.
     """
     if modules is not None:
         sys.path.insert(0, modules)
@@ -143,11 +148,13 @@ def _prepare(preload: object, modules: str | None) -> None:
 
 @contextmanager
 def _sigint_blocked() -> Iterator[None]:
-    """Processes started meanwhile ignore Ctrl-C from their first moment on: it would end them during their imports."""
+    """Block SIGINT, so that processes started inside the block inherit that. Ctrl-C would otherwise kill them during
+    imports.
+    """
     if not hasattr(signal, "pthread_sigmask"):  # Windows
         yield
         return
-    resource_tracker.ensure_running()  # its start would unblock the signal
+    resource_tracker.ensure_running()  # starting the tracker later would unblock the signal
     before = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT})
     try:
         yield

@@ -1,7 +1,7 @@
-"""Explores cases: carries out simulated runs on all cores, collects their findings, and stops when the budget is used up.
+"""Explores cases: executes simulated runs on all cores, collects their findings, and stops when the budget is used up.
 
-The cases take turns. The runs of each case have seeds that count up, and their results are counted in the order of these seeds:
-so a budget in runs gives the same findings on any number of cores.
+The cases take turns. The runs of a case have consecutive seeds, and their results are counted in seed order. A budget
+that is a number of runs therefore gives the same findings on any number of cores.
 """
 
 from __future__ import annotations
@@ -32,38 +32,38 @@ from rashomon.harness.invariants.declaration import InvariantsBug
 from rashomon.harness.spec import RunSpec
 
 RUN_TIMEOUT_SECONDS = 120.0  # real time; an ordinary run takes a tenth of a second
-MAX_RESULTS_AHEAD = 500  # of one case, that wait for a slow run with a lower seed
-MAX_SEEDS_LISTED = 20  # of runs that failed or could not be judged; all are counted
-MAX_DEATHS_IN_A_ROW = 3  # of worker processes: then something is wrong with the machine, not with a run
+MAX_RESULTS_AHEAD = 500  # per case: how many results may wait for a slow run with a lower seed
+MAX_SEEDS_LISTED = 20  # how many failed or undecided runs are listed; all of them are counted
+MAX_DEATHS_IN_A_ROW = 3  # this many dead worker processes in a row point to the machine rather than to a run
 
 RunFunction = Callable[[RunSpec, int], ExploredRun]
-"""Called with a case and a seed: draws this run, carries it out and checks it."""
+"""A function that takes a case and a seed, and generates, executes and checks the corresponding run."""
 
 
 @dataclass(frozen=True)
 class ExplorationBudget:
-    """When to stop exploring. At least one of `runs` and `minutes` is given."""
+    """The limits at which an exploration stops. At least one of `runs` and `minutes` must be given."""
 
     runs: int | None = None
-    """Per case."""
+    """The maximum number of runs per case."""
     minutes: float | None = None
-    """For all cases together."""
+    """The time limit for all cases together, in minutes."""
     keep_going: bool = False
-    """Whether a case continues after its first run with a finding."""
+    """Whether to keep exploring a case after a run of it has produced a finding."""
 
 
 @dataclass
 class DistinctFinding:
-    """The first finding of its kind in a case, and how many runs had one of that kind."""
+    """The first finding of a given kind in a case, and the number of runs that had a finding of that kind."""
 
     kind: FindingKind
     sentence: str
     seed: int
     runs: int = 1
     folder: str | None = None
-    """Where the run is saved."""
+    """The directory in which the run with this finding is saved, or None if it is not saved."""
     problem: str | None = None
-    """Why the run could not be saved or repeated."""
+    """Why the run could not be saved or reproduced, or None if there was no problem."""
 
 
 @dataclass
@@ -74,19 +74,19 @@ class CaseResult:
     first_seed: int
     runs: int = 0
     proving: int = 0
-    """Runs in which enough operations succeeded for a verdict."""
+    """The number of runs in which enough operations succeeded to support a verdict."""
     findings: dict[FindingKind, DistinctFinding] = field(default_factory=dict)
     violations: int = 0
-    """Runs with at least one finding."""
+    """The number of runs with at least one finding."""
     undecided: list[tuple[int, str]] = field(default_factory=list)
-    """Runs that could not be judged: seed and reason, of the first `MAX_SEEDS_LISTED`."""
+    """The seed and reason of each run that the checkers could not decide, up to `MAX_SEEDS_LISTED` runs."""
     undecided_total: int = 0
     failed: list[tuple[int, str]] = field(default_factory=list)
-    """Runs that failed: seed and reason, of the first `MAX_SEEDS_LISTED`."""
+    """The seed and reason of each run that failed with an error, up to `MAX_SEEDS_LISTED` runs."""
     failed_total: int = 0
     virtual_seconds: float = 0.0
     seconds: float = 0.0
-    """Sum of the durations of all runs."""
+    """The total real time of all runs, in seconds."""
     coverage: Coverage = field(default_factory=Coverage)
     anomalies: list[str] = field(default_factory=list)
     """The anomalies of all runs so far, named as in `expect`."""
@@ -107,7 +107,7 @@ class CaseResult:
 
     @property
     def mismatch(self) -> str | None:
-        """How these anomalies differ from the expected ones."""
+        """A sentence that says how the anomalies found differ from the expected ones, or None if they match."""
         return self.expectation.mismatch(self.anomalies)
 
     @property
@@ -133,7 +133,7 @@ class CaseResult:
         return f"no finding in {self.runs:,} runs, {self.virtual_seconds:,.0f} simulated seconds"
 
     def add(self, seed: int, result: ExploredRun | BaseException) -> list[DistinctFinding]:
-        """Count a run, or the error that ended it. Return its findings of new kinds."""
+        """Record the result of a run, or the exception that ended it. Return the findings whose kind is new for this case."""
         self.runs += 1
         if isinstance(result, BaseException):
             self.failed_total += 1
@@ -155,7 +155,7 @@ class CaseResult:
         return []
 
     def _describe_failure(self, seed: int, error: BaseException) -> str:
-        """Return why the run has no result. One that took too long may do so because of the options that were drawn."""
+        """Describe why a run failed. For a timeout, also list the randomized options, since they may be the cause."""
         if not is_time_over(error):
             return describe_error(error)
         system, usual = draw_run(self.spec, seed).system, self.spec.system.options
@@ -175,13 +175,13 @@ class CaseResult:
 
 @dataclass
 class _CaseQueue:
-    """The runs of one case: which seed is next, and results that wait for those of lower seeds."""
+    """Hands out the seeds of one case, and buffers results so that they are counted in seed order."""
 
     result: CaseResult
     max_runs: int | None
     started: int = 0
     waiting: dict[int, ExploredRun | BaseException] = field(default_factory=dict)
-    """By seed."""
+    """The results that are waiting for runs with lower seeds to finish, keyed by seed."""
     done: bool = False
 
     def wants_run(self) -> bool:
@@ -198,7 +198,7 @@ class _CaseQueue:
 
 
 class Exploration:
-    """Explores cases until the budget is used up, or until each has a finding."""
+    """Explores cases until the budget is used up, or until every case has a finding."""
 
     def __init__(
         self,
@@ -211,11 +211,11 @@ class Exploration:
         run_function: RunFunction = explore_run,
         executor: Executor | None = None,
     ) -> None:
-        """Prepare the exploration; `run` begins it.
+        """Prepare the exploration. Call `run` to start it.
 
-        first_seed    replaces the seeds of the cases
-        max_runs      for each case, a number that replaces the budget's runs, or None
-        jobs          how many processes to start; with an `executor`, how many calls it carries out at once
+        first_seed    if given, replaces the seed of every case
+        max_runs      for each case, a limit that replaces `budget.runs`, or None
+        jobs          the number of processes to start, or the number of calls that `executor` runs in parallel
         """
         if not cases:
             raise BadInput("there is no case to explore: name at least one")
@@ -223,7 +223,7 @@ class Exploration:
         self.jobs = jobs
         self.cases = [CaseResult(case, case.seed if first_seed is None else first_seed) for case in cases]
         self.seconds = 0.0
-        """Real time since the exploration began."""
+        """The real time since the exploration started, in seconds."""
         self.interrupted = False
         self._run_function = run_function
         self._executor = executor
@@ -254,12 +254,12 @@ class Exploration:
         on_found: Callable[[CaseResult, int, list[DistinctFinding]], None],
         on_progress: Callable[[], None],
     ) -> None:
-        """Explore until the end, or until `interrupt` is set, which abandons the runs in progress.
+        """Explore until the exploration is complete or `interrupt` is set. An interrupt abandons the runs in progress.
 
-        on_found       is called with case, seed and findings, if a run has findings of new kinds
-        on_progress    is called several times a second
+        `on_found` is called with the case, the seed and the findings whenever a run has a new kind of finding.
+        `on_progress` is called several times per second.
 
-        Raises `RunFailed` if worker processes keep dying, or if other machines are lost.
+        Raises `RunFailed` if worker processes keep dying, or if the connection to remote machines is lost.
         """
         began = time.monotonic()
         running: dict[Future[ExploredRun], tuple[_CaseQueue, int]] = {}
@@ -290,7 +290,7 @@ class Exploration:
         self.seconds = time.monotonic() - began
 
     def _choose_queue(self) -> _CaseQueue | None:
-        """The case whose turn it is. None if the time is over, or if no case wants another run now."""
+        """Return the queue of the next case in round-robin order, or None if time is up or no case needs another run now."""
         if self.budget.minutes is not None and self.seconds >= self.budget.minutes * 60:
             return None
         for step in range(len(self._queues)):

@@ -1,8 +1,8 @@
 """Chooses option values at random. Faults, protocols and workloads list the possible values in their `traits`.
 
-Only options that the campaign doesn't state are drawn. A value that is listed twice is drawn twice as often. Some
-combinations aren't supported, such as a bridge of two replicas, or the leader of a protocol without one: then `draw_run` draws
-again.
+Only options that the campaign does not set are randomized. A value that is listed twice is chosen twice as often. Some
+combinations are unsupported, such as a bridge partition of two replicas, or targeting the leader of a leaderless
+protocol. In that case `generate_run` tries again.
 """
 
 from __future__ import annotations
@@ -24,14 +24,15 @@ from rashomon.node.protocols import PROTOCOLS, protocol_traits
 OptionValues = Mapping[str, Sequence[Any]]
 
 SIZES = (1, 2, 2, 5, 5, 20, 100, 128, 256, 1000)
-"""Small ones, which a short run exceeds, and those at which code often changes what it does."""
+"""The candidate values for integer options: small sizes that a short run exceeds, and typical boundaries in code."""
 
 
 @functools.cache
 def free_options(model: type[ProtocolOptions]) -> Mapping[str, Sequence[Any]]:
-    """Return the sizes, switches and choices on which no promise depends, each with its possible values.
+    """Return the possible values of each integer, boolean or enumerated protocol option that is safe to randomize.
 
-    A class says it with `promise_depends_on`, for its own options and those that it inherits.
+    An option is safe if the protocol's guarantees do not depend on it. An options class declares this with
+    `promise_depends_on`, which covers its own options and the inherited ones.
     """
     for says in model.__mro__:
         if issubclass(says, ProtocolOptions) and (excluded := vars(says).get("promise_depends_on")) is not None:
@@ -41,7 +42,7 @@ def free_options(model: type[ProtocolOptions]) -> Mapping[str, Sequence[Any]]:
 
 
 def describe_undrawn(protocol: str) -> str | None:
-    """Say which options of a protocol aren't drawn since its class doesn't say whether its promise depends on them."""
+    """Return a hint that names the options that are not randomized because no `promise_depends_on` covers them, or None."""
     model = PROTOCOLS[protocol].Options
     said = {
         name for base in model.__mro__ if vars(base).get("promise_depends_on") is not None for name in base.model_fields
@@ -76,28 +77,29 @@ def _is_valid(size: int, field: FieldInfo) -> bool:
 
 
 def run_rng(seed: int, *names: object) -> random.Random:
-    """Return the random source for one thing that is drawn. Each has its own, so that one more changes no other."""
+    """Return an independent random generator for one named choice, so that adding a choice does not affect the others."""
     return random.Random(subseed(seed, "swarm", *names))
 
 
 def log_uniform(rng: random.Random, low: float, high: float) -> float:
-    """Draw a number from `low` to `high`, as likely between 1 and 2 as between 10 and 20."""
+    """Return a log-uniform random number between `low` and `high`: the range 1 to 2 is as likely as the range 10 to 20."""
     return math.exp(rng.uniform(math.log(low), math.log(high))) if 0 < low < high else high
 
 
 def is_free(named: Named, option: str, model: type[BaseModel]) -> bool:
-    """Whether nobody has set the option: the campaign doesn't state it, and it has the default of `model`."""
+    """Return whether an option may be randomized: the campaign does not set it, and it still has its default value."""
     default = model.model_fields[option].get_default(call_default_factory=True)
     return option not in named.stated and named.options.get(option, default) == default
 
 
 def draw_options(named: Named, model: type[BaseModel], values: OptionValues, rng: random.Random) -> Named:
-    """Draw the options that nobody has set, from `values`. `model` has the defaults."""
+    """Give each unset option a random value from `values`. `model` is the options class, which supplies the defaults."""
     options = dict(named.options)
     for option, choices in values.items():
         if option not in model.model_fields:
             continue
-        value = rng.choice(choices)  # drawn in any case, so that later draws don't depend on the campaign
+        # Always consume a random number, so that later choices do not depend on what the campaign sets.
+        value = rng.choice(choices)
         if is_free(named, option, model):
             options[option] = value
     return named.model_copy(update={"options": options})

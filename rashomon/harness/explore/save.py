@@ -1,4 +1,4 @@
-"""Saves the run of a finding: repeats it as an ordinary run, with its folder, trace and report."""
+"""Saves a run that has a finding, by repeating it as an ordinary run with a directory, a trace and a report."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from rashomon.harness.runs.directories import make_run_folder
 from rashomon.harness.runs.run import NoProgress, run
 
 SAVE_SECONDS = 10.0
-"""How often the result so far is saved."""
+"""The interval at which an exploration saves its intermediate results, in seconds."""
 NOT_REPRODUCED = (
     "the same run did not show it again: something in it doesn't follow from its seed, such as a protocol that reads the "
     "clock or iterates over a set"
@@ -28,7 +28,7 @@ NOT_REPRODUCED = (
 def save_run(
     case: CaseResult, seed: int, findings: Sequence[DistinctFinding], results: Path, interrupt: threading.Event
 ) -> None:
-    """Repeat the run with this seed, and save it. Sets `folder` or `problem` of its findings."""
+    """Repeat the run with this seed and save it. Update each finding with the run's directory, or with what went wrong."""
     spec = draw_run(case.spec, seed)
     try:
         folder = make_run_folder(results, spec)
@@ -45,9 +45,10 @@ def save_run(
 
 
 def at_most_every(seconds: float, save: Callable[[], object]) -> Callable[[], None]:
-    """Return a function, to be called often, that calls `save` now and then: what a killed command has found must stay.
+    """Return a rate-limited wrapper that calls `save` at most once per `seconds`, so that results survive a killed
+    command.
 
-    Errors of `save` are ignored: it is called once more at the end.
+    The wrapper ignores `RunFailed`, because the command saves once more at the end.
     """
     latest = -math.inf
 

@@ -1,4 +1,4 @@
-"""Simulates the cases of a campaign on other machines, several of them before the campaign gets to them."""
+"""Simulates the cases of a campaign on remote machines, starting upcoming cases before their results are needed."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ LIMIT_SECONDS = 86_400.0
 
 
 class SimulateAhead:
-    """Stands in for `simulate`. Cases are asked for in the order of the campaign; some may be left out."""
+    """A replacement for `simulate` that prefetches results. Cases must be requested in campaign order, but may be skipped."""
 
     def __init__(self, executor: RemoteExecutor, cases: Sequence[RunSpec]) -> None:
         executor.timeout_seconds = LIMIT_SECONDS
@@ -25,13 +25,13 @@ class SimulateAhead:
         self._running: deque[tuple[RunSpec, Future[SimulationResult]]] = deque()
 
     def __call__(self, spec: RunSpec, progress: ProgressDisplay, interrupt: threading.Event) -> SimulationResult:
-        """Return the result of the next case, `spec`. After an interrupt it is that of a run that was ended at once."""
+        """Return the result of simulating `spec`. After an interrupt, return the result of a run that stopped immediately."""
         show_phase(progress, "simulating")
         while self._left and len(self._running) < 2 * self._executor.jobs:
             case = self._left.popleft()
             self._running.append((case, self._executor.submit(simulate, case)))
         case, future = self._running.popleft()
-        while case is not spec:  # it was left out
+        while case is not spec:  # the campaign skipped this case
             case, future = self._running.popleft()
         while not interrupt.is_set():
             if wait([future], POLL_SECONDS).done:

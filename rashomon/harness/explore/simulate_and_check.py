@@ -20,18 +20,20 @@ from rashomon.harness.simulator.run import SimulationResult, simulate
 from rashomon.harness.spec import RunSpec
 
 _MEASUREMENTS = ("availability", "faults")
-"""Checkers that are left out: they only measure, and have no findings."""
+"""The checkers that are skipped during exploration, because they only take measurements and never report findings."""
 
 
 class FindingKind(NamedTuple):
-    """What a finding is called, and by which checker: `linearizable: stale read`. One bug mostly has findings of one kind."""
+    """A checker and an anomaly name, such as `linearizable: stale read`. The findings of one bug usually have the same
+    kind.
+    """
 
     checker: str
     anomaly: str
 
     @property
     def is_standstill(self) -> bool:
-        """Whether the finding is that the cluster doesn't answer any more. It shows only at the end of a run."""
+        """Whether the finding is that the cluster stopped making progress, which is detected only at the end of a run."""
         return self.anomaly == NO_PROGRESS
 
     def __str__(self) -> str:
@@ -40,17 +42,19 @@ class FindingKind(NamedTuple):
 
 @dataclass(frozen=True)
 class RunFinding:
-    """A finding of one run."""
+    """The kind, text and time of a finding in one simulated run."""
 
     kind: FindingKind
     sentence: str
     time_ns: int | None = None
-    """Time of the last event that proves the finding, in the history's clock; None if unknown."""
+    """The time of the last event that proves the finding, in nanoseconds on the history's clock. None if it is unknown."""
     detector_wrong: bool = False
-    """Whether a live replica was taken for dead in this run, which some protocols don't promise to survive."""
+    """Whether a live replica was suspected to be dead in this run. Some protocols do not promise to tolerate that."""
 
     def is_like(self, other: RunFinding) -> bool:
-        """Whether it is of the same kind, and no live replica was taken for dead unless this has happened in the other run."""
+        """Return whether this finding has the same kind as `other`, and involves a false suspicion only if `other` does
+        too.
+        """
         return self.kind == other.kind and self.detector_wrong <= other.detector_wrong
 
 
@@ -59,20 +63,20 @@ class ExploredRun:
     """Findings, coverage and counts of one run."""
 
     findings: tuple[RunFinding, ...] = ()
-    """At most one of each kind."""
+    """The first finding of each kind in the run."""
     undecided: tuple[str, ...] = ()
-    """Why checkers could not decide, one sentence each."""
+    """The reasons why the run could not be checked completely, such as a checker's time limit, with one sentence each."""
     coverage: Coverage = field(default_factory=Coverage)
     virtual_seconds: float = 0.0
     ok_operations: int = 0
     seconds: float = 0.0
-    """Real time that the run took."""
+    """The real time that the run took, in seconds."""
     anomalies: tuple[str, ...] = ()
-    """The names by which `expect` refers to the findings."""
+    """The names of the anomalies that were found, as used in a campaign's `expect`."""
 
 
 def explore_run(case: RunSpec, seed: int) -> ExploredRun:
-    """Draw the run of this seed, simulate it and check it. Any exception is a bug of Rashomon or of the protocol."""
+    """Generate, simulate and check the run for one seed. Any exception indicates a bug in Rashomon or in the protocol."""
     began = time.monotonic()
     spec = draw_run(case, seed)
     coverage = Coverage()
@@ -94,9 +98,9 @@ def explore_run(case: RunSpec, seed: int) -> ExploredRun:
 def findings_of(
     spec: RunSpec, stop_at_violation: bool = False, interrupt: threading.Event | None = None
 ) -> tuple[RunFinding, ...]:
-    """Simulate a run and return its findings; none if the run fails, or if `interrupt` was set before it was checked.
+    """Simulate a run and return its findings. The result is empty if the run fails or `interrupt` is set.
 
-    With `stop_at_violation` the run ends at the first violation of an invariant.
+    With `stop_at_violation`, the run ends at the first violation of an invariant.
     """
     try:
         simulated = simulate(spec, stop_at_violation=stop_at_violation, statuses=False, interrupt=interrupt)
@@ -107,16 +111,16 @@ def findings_of(
 
 
 def has_finding(spec: RunSpec, kind: FindingKind, stop_at_violation: bool = False) -> bool:
-    """Whether a run has a finding of this kind."""
+    """Simulate a run and return whether it has a finding of this kind."""
     return any(finding.kind == kind for finding in findings_of(spec, stop_at_violation))
 
 
 def simulate_and_check(
     spec: RunSpec, interrupt: threading.Event | None = None, until_ns: int | None = None
 ) -> tuple[SimulationResult, tuple[RunFinding, ...]]:
-    """Simulate a run with its trace, up to `until_ns`; return the result and its findings.
+    """Simulate a run with tracing up to `until_ns`, and return the result and its findings.
 
-    When `interrupt` is set, both have what there is by then.
+    If `interrupt` is set, the simulation and the check stop early and return what they have so far.
     """
     simulated = simulate(spec, trace=True, interrupt=interrupt, until_ns=until_ns)
     return simulated, check_run(spec, simulated, interrupt)[0]

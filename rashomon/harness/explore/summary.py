@@ -1,16 +1,18 @@
-"""The result of an exploration: `explore.json`, and the exit code.
+"""The results of an exploration: the file `explore.json`, and the exit code.
 
 The file is one JSON object::
 
-    {"format": 1, "campaign", "started": ISO 8601 in UTC, "seconds": real time, "jobs": processes,
-     "interrupted": true or false, "runs": of all cases, "virtual_seconds": of all runs,
-     "verdict": the worst of the cases, "as_expected": true or false,
+    {"format": 1, "campaign", "started": ISO 8601 in UTC, "seconds": real time, "jobs": number of processes,
+     "interrupted": true or false, "runs": total of all cases, "virtual_seconds": total of all runs,
+     "verdict": the worst verdict of the cases, "as_expected": true or false,
      "cases": [{"case", "expect", "verdict", "as_expected", "reason": one sentence,
                 "expected_anomalies", "tolerated_anomalies", "mismatch": as in results.json,
                 "first_seed", "runs", "proving": runs with enough operations, "violations": runs with a finding,
                 "virtual_seconds",
-                "findings": [{"checker", "anomaly", "sentence", "seed", "runs": how many had it, "folder": its run,
-                              "problem": why it could not be saved or repeated, or null, "repeat", "shrink": commands}],
+                "findings": [{"checker", "anomaly", "sentence", "seed", "runs": runs with this finding,
+                              "folder": directory of the saved run,
+                              "problem": why the run could not be saved or reproduced, or null,
+                              "repeat", "shrink": shell commands}],
                 "undecided_total", "undecided": [{"seed", "why"}],
                 "failed_total", "failed": [{"seed", "why"}],
                 "coverage": see rashomon.harness.explore.coverage}]}
@@ -41,7 +43,11 @@ FORMAT = 1
 
 
 def exit_code(exploration: Exploration) -> int:
-    """The exit code, by severity: a run failed, an unexpected violation, interrupted, no expected violation, unknown."""
+    """Return the exit code for the most severe outcome of an exploration.
+
+    From most to least severe, the outcomes are: a failed run, an unexpected violation, an interrupt, a missing expected
+    violation, and an unknown verdict.
+    """
     cases = exploration.cases
     if any(case.failed_total or any(finding.problem for finding in case.findings.values()) for case in cases):
         return EXIT_RUN_FAILED
@@ -56,7 +62,7 @@ def exit_code(exploration: Exploration) -> int:
 
 
 def as_json(exploration: Exploration, campaign: str, started: datetime) -> dict[str, Any]:
-    """The content of `explore.json`."""
+    """Return the content of `explore.json` for an exploration."""
     cases = exploration.cases
     return {
         "format": FORMAT,

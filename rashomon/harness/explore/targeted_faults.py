@@ -1,15 +1,15 @@
-"""Draws targeted faults for a run: faults at the moment when they do harm, instead of at a random time.
+"""Generates targeted faults, which strike when they can do the most harm instead of at a random time.
 
 At a random time most replicas are idle, and a fault changes little. There are three kinds of targeted faults:
 
-    isolated leader     the leader is cut off for seconds, again and again, while the other replicas elect a new one;
-                        sometimes it only isn't heard, or hears nobody, or another replica is cut off
-    staggered crash     the leader dies, the other replicas go on without it, then they die too, and all return together.
-                        Only without partitions: with them, an isolated leader falls behind in the same way
-    triggered fault     a replica is hit just after it sent or received a message, or wrote a record to its journal
+- Isolated leader: the leader is repeatedly partitioned for several seconds, while the other replicas elect a new one.
+  Sometimes the partition is one-way, or hits another replica.
+- Staggered crash: the leader crashes, the other replicas continue without it and then crash too, and all restart
+  together. This is used only if the campaign has no partitions, since an isolated leader falls behind in the same way.
+- Triggered fault: a replica is hit just after it sends or receives a message, or appends a record to its journal.
 
-Only faults of the campaign are used, and only if it doesn't state their target (nor the shape of a partition). Their
-`FaultTraits` say which of them can isolate a replica, kill it, or be triggered.
+Only the campaign's faults are used, and only if the campaign does not set their target or the shape of a partition. A
+fault's `FaultTraits` say whether it can isolate a replica, kill it, or be triggered.
 `rashomon.harness.simulator.triggers` injects the triggered faults during the run.
 """
 
@@ -30,18 +30,19 @@ from rashomon.harness.fault_catalogue import FAULTS, ISOLATE_LEADER, fault_trait
 from rashomon.harness.spec import FaultChoice, FaultStream, Named, Trigger, TriggerEvent
 from rashomon.node.protocols import protocol_traits
 
-# Shares of the runs.
+# The fraction of runs that get each kind of targeted fault.
 SHARE_WITH_ISOLATED_LEADER = 0.3  # if the campaign has partitions
 SHARE_WITH_TRIGGERED_FAULTS = 0.4
-SHARE_IF_REQUESTED = 0.9  # instead of these two, if the campaign's `explore.triggers` asks for such faults
+SHARE_IF_REQUESTED = 0.9  # replaces the two values above if the campaign's `explore.triggers` requests such faults
 SHARE_WITH_STAGGERED_CRASH = 0.1  # if the campaign has kills and no partitions
-SHARE_WITHOUT_RANDOM_FAULTS = 0.67  # of the runs with targeted faults: some bugs need a quiet cluster
-SHARE_WITH_CRASHES = 0.5  # of the runs with an isolated leader, if the campaign has kills
+SHARE_WITHOUT_RANDOM_FAULTS = 0.67  # among runs with targeted faults; some bugs need an otherwise quiet cluster
+SHARE_WITH_CRASHES = 0.5  # among runs with an isolated leader, if the campaign has kills
 
 _ISOLATION_SECONDS = (3.0, 6.0)
 _CRASH_INTERVAL_SECONDS = (0.25, 3.0)
 _CRASH_SECONDS = (0.01, 0.3)
-_STAGGER_SECONDS = (1.0, 3.0)  # from the first crash to that of all: mostly longer than it takes to replace a leader
+# From the leader's crash until all replicas crash. This is usually longer than a failover.
+_STAGGER_SECONDS = (1.0, 3.0)
 _MIN_TRIGGER_DELAY_MS = 0.001  # from the event to the fault
 _MAX_TRIGGER_DELAY_MS = 30.0
 _COOLDOWN_SECONDS = (0.02, 3.0)
@@ -49,12 +50,12 @@ _SHARE_WITH_COOLDOWN = (
     0.67  # of the triggered faults: without, they may hit every new leader before it has done anything
 )
 _REQUESTED_SHARE_WITH_COOLDOWN = 0.25
-_EVENT_SHARES = (0.02, 1.0)  # how many events of a trigger's type are followed by a fault
-_REQUESTED_EVENT_SHARES = (0.1, 1.0)  # the same for triggers of the campaign
+_EVENT_SHARES = (0.02, 1.0)  # the range of probabilities that a matching event triggers the fault
+_REQUESTED_EVENT_SHARES = (0.1, 1.0)  # the corresponding range for triggers that the campaign lists
 _TRIGGER_COUNTS = (1, 1, 2, 3)
 
 Triggers = Mapping[str, Sequence[str]]
-"""Events that trigger each fault: `{"kill": ["send vote", "append"]}`."""
+"""The events that may trigger each fault, keyed by fault name, such as `{"kill": ["send vote", "append"]}`."""
 
 
 def add_targeted_faults(
@@ -64,13 +65,14 @@ def add_targeted_faults(
     context: RunContext,
     seed: int,
 ) -> list[FaultStream]:
-    """Return the fault streams of a run: the random ones; in some runs also targeted ones, or only those.
+    """Return the fault streams of a run. In some runs, targeted faults are added to the random ones or replace them.
 
-    random_faults    the streams with faults at random times that were drawn for this run
+    random_faults    the streams that were generated for this run, with faults at random times
     faults           all faults of the campaign
-    triggers         the events that may trigger each fault, as in `ExploreSpec.triggers`; None: any event
+    triggers         the events that may trigger each fault, as in `ExploreSpec.triggers`; None allows any event
     """
-    rng = run_rng(seed, "aim")  # named as ever, so that the same seeds draw the same runs
+    # The names of the random streams must not change, or seeds would generate different runs.
+    rng = run_rng(seed, "aim")
     without_random_faults = rng.random() < SHARE_WITHOUT_RANDOM_FAULTS
     isolation_draw, triggers_draw = rng.random(), rng.random()
     isolation, triggered = [], []
@@ -90,9 +92,10 @@ def add_targeted_faults(
 def _draw_leader_isolation(
     faults: Sequence[FaultChoice], context: RunContext, is_requested: bool, rng: random.Random
 ) -> list[FaultStream]:
-    """A stream that cuts off the leader, again and again; in half of the runs another one, in which other replicas crash.
+    """Generate a stream that repeatedly isolates the leader. In half of the runs, add a stream that crashes other
+    replicas.
 
-    Unless the campaign requests just this, the leader may also be cut off in one direction, or another replica.
+    Unless the campaign explicitly requests `isolate-leader`, the partition may also be one-way or hit another replica.
     """
     partition = next((fault for fault in faults if _can_isolate(fault) and _has_free_target(fault)), None)
     if partition is None or (cut := fault_traits(partition.fault).isolation) is None:
@@ -115,14 +118,14 @@ def _draw_leader_isolation(
 
 
 def is_long_isolation(stream: FaultStream) -> bool:
-    """Whether the stream cuts off a replica for so long that another one can lead meanwhile."""
+    """Return whether the stream isolates a replica for long enough that another replica can take over as leader."""
     return any(_can_isolate(choice) and choice.for_seconds >= _ISOLATION_SECONDS[0] for choice in stream.choices)
 
 
 def _draw_crashes_of_others(
     faults: Sequence[FaultChoice], context: RunContext, rng: random.Random
 ) -> list[FaultStream]:
-    """A stream that kills and restarts one of the other replicas now and then."""
+    """Generate a stream that periodically kills and restarts a follower, or any replica if the protocol has no leader."""
     kill = _find_kill(faults)
     if kill is None:
         return []
@@ -134,9 +137,10 @@ def _draw_crashes_of_others(
 
 
 def _draw_staggered_crash(faults: Sequence[FaultChoice], context: RunContext, rng: random.Random) -> list[FaultStream]:
-    """In some runs, two streams after which all replicas restart, one of them with an old disk.
+    """In some runs, generate two streams that crash the leader first and all replicas later, and restart them together.
 
-    Random kills don't bring that about: each is healed before the next one.
+    The former leader then restarts with outdated data. Random kills never cause this, because each is healed before the
+    next.
 
         leader  |==============|
         all               |====|
@@ -165,7 +169,7 @@ def _draw_staggered_crash(faults: Sequence[FaultChoice], context: RunContext, rn
 def _draw_triggered_faults(
     faults: Sequence[FaultChoice], triggers: Triggers | None, context: RunContext, rng: random.Random
 ) -> Iterator[FaultStream]:
-    """A stream for each trigger of the campaign; if it has no `triggers`, up to three streams with drawn ones."""
+    """Yield a stream for each trigger that the campaign lists. If it lists none, yield up to three with random triggers."""
     usable = {
         fault.fault: fault for fault in faults if fault_traits(fault.fault).trigger_seconds and _has_free_target(fault)
     }
@@ -182,7 +186,9 @@ def _draw_triggered_faults(
 
 
 def possible_triggers(protocol: str) -> list[str]:
-    """The events of a protocol that may trigger a fault: `send vote`, or `append term` for a record in the journal."""
+    """Return the events of a protocol that can trigger a fault, such as `send vote`, or `append term` for a journal
+    record.
+    """
     traits = protocol_traits(protocol)
     messages, records = traits.trigger_messages or ("",), traits.trigger_records or ("",)
     pairs = [(event, kind) for event in ("send", "deliver") for kind in messages] + [
@@ -223,18 +229,18 @@ def _can_isolate(fault: FaultChoice) -> bool:
 
 
 def _find_kill(faults: Sequence[FaultChoice]) -> FaultChoice | None:
-    """The first fault that kills replicas and whose target the campaign leaves open."""
+    """Return the first fault that kills replicas and whose target the campaign does not set, or None."""
     return next((fault for fault in faults if fault_traits(fault.fault).kills_target and _has_free_target(fault)), None)
 
 
 def _has_free_target(fault: FaultChoice) -> bool:
-    """Whether the campaign states neither the target of the fault nor the shape of a partition."""
+    """Return whether the campaign sets neither the target of the fault nor the shape of a partition."""
     named, model = Named(name=fault.fault, options=fault.options, stated=fault.stated), FAULTS[fault.fault].Options
     options = fault_traits(fault.fault).placement_options
     return all(option in model.model_fields and is_free(named, option, model) for option in options)
 
 
 def without_fault(stream: FaultStream, *faults: str) -> FaultStream | None:
-    """The stream without these kinds of faults; None if it has no other."""
+    """Return the stream without the named faults, or None if no fault remains in it."""
     choices = [choice for choice in stream.choices if choice.fault not in faults]
     return stream.model_copy(update={"choices": choices}) if choices else None

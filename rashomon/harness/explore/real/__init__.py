@@ -1,15 +1,16 @@
-"""The search among runs on real replicas, for described systems. A run takes half a minute, so each is chosen with care.
+"""Searches for bugs in external systems on real replicas. A run takes about 30 seconds, so each run is chosen
+carefully.
 
     search = Search(subjects, SearchState(fingerprint=fingerprint(subjects), seed=1))
-    trial = search.next_trial()          # a campaign of one case, and why it is run
+    trial = search.next_trial()          # a single-case campaign, and the purpose of running it
     search.record(trial, outcome)
 
-The parts:
+The modules:
 
-    subject     a system, with the workloads and faults that its campaign allows
-    plan        the shapes of faults, and the runs that are drawn from them
-    moments     kinds of log lines and of changes of files, learned while replicas run
-    reduce      smaller versions of a run
-    search      decides which run is next, and collects findings
-    saved       the state between two calls, and the campaign of each finding
+    subject          a system, with the workloads and faults that its campaign allows
+    plan             the fault patterns ("shapes"), and the runs that are generated from them
+    trigger_events   patterns of log lines and file changes, learned while replicas run
+    reduce           smaller versions of a run
+    search           decides which run is next, and collects findings
+    saved            the state that is kept between invocations, and the campaign file of each finding
 """

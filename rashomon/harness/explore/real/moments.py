@@ -1,7 +1,9 @@
-"""Learns the moments of a system while it runs: kinds of log lines and of changes of files, each as a trigger.
+"""Learns trigger events by watching a running system: patterns of log lines and file changes that can trigger a fault.
 
-2026-03-01 10:00:02 INFO wrote snapshot 4711 in 12ms     {"log": "INFO wrote snapshot * in"}
-data/00af31.tmp is renamed to data/00af31.snap           {"file": "data/*.snap", "is": "replaced"}
+Examples of an observation and the resulting trigger:
+
+    2026-03-01 10:00:02 INFO wrote snapshot 4711 in 12ms     {"log": "INFO wrote snapshot * in"}
+    data/00af31.tmp is renamed to data/00af31.snap           {"file": "data/*.snap", "is": "replaced"}
 """
 
 from __future__ import annotations
@@ -25,24 +27,27 @@ _log = logging.getLogger(__name__)
 
 MOST_MOMENTS = 300
 _POLL_SECONDS = 0.2
-_MOST_LINES = 200  # of one replica in one poll: a flood must not take the clients' processor time
+_MOST_LINES = 200  # per replica and poll, so that a flood of log lines does not take CPU time from the clients
 _MOST_WORDS = 8
-_FEWEST_LETTERS = 8  # of a line's pattern: shorter ones match lines of many kinds
+_FEWEST_LETTERS = 8  # a shorter pattern would match many different kinds of lines
 _MOST_CHARACTERS = 200
-_WITH_DIGIT = re.compile(r"[\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12}|[^\W_]*\d[^\W_]*")  # a part of a UUID may have none
+# Matches a word that contains a digit, or a whole UUID, since a part of a UUID may have no digit.
+_WITH_DIGIT = re.compile(r"[\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12}|[^\W_]*\d[^\W_]*")
 
 MomentKey = tuple[tuple[str, str], ...]
-"""The keys of a trigger, with their values."""
+"""A trigger in hashable form, as pairs of key and value, such as `(("log", "wrote snapshot"),)`."""
 
 
 class MomentCounter:
-    """Counts the moments of one run."""
+    """Counts how often each pattern of log lines and file changes occurs during one run."""
 
     def __init__(self) -> None:
         self.counts: Counter[MomentKey] = Counter()
 
     def observe(self, cluster: RealCluster) -> Task[None]:
-        """Watch all replicas until the task is stopped. Ends at once if their logs and files aren't on this machine."""
+        """Watch the logs and files of all replicas until the task is stopped. Return at once if they are not on this
+        machine.
+        """
         try:
             with ExitStack() as stack:
                 paths = [cluster.host.paths(replica) for replica in cluster.replicas]
@@ -64,15 +69,15 @@ class MomentCounter:
 
 
 def line_pattern(line: str) -> str | None:
-    """Return a pattern that this line and others of its kind contain; None if it has too few words that stay the same.
+    """Return a pattern that matches this log line and similar ones, or None if the line has too little constant text.
 
-    An indented line, as of a traceback, belongs to the moment of the line before it.
+    Indented lines, such as those of a traceback, also give None, because they belong to the preceding line.
     """
     line = COLOUR.sub("", line)
     if line.startswith(("  ", "\t")):
         return None
     words = _WITH_DIGIT.sub("*", readable(redact(line))[:_MOST_CHARACTERS]).split()[:_MOST_WORDS]
-    while words and not contains(line, " ".join(words)):  # of a line in JSON only the message is as it was written
+    while words and not contains(line, " ".join(words)):  # In a JSON log line, only the message field appears verbatim.
         words.pop()
     pattern = re.sub(r"\*[\W_]*\*", "*", " ".join(words)).strip("* ")
     return pattern if sum(map(str.isalpha, pattern)) >= _FEWEST_LETTERS and pattern.isprintable() else None
@@ -80,6 +85,6 @@ def line_pattern(line: str) -> str | None:
 
 @lru_cache(maxsize=1024)
 def file_pattern(path: str) -> str | None:
-    """Return a pattern that matches this file and others of its kind; None if its name can't be shown."""
+    """Return a pattern that matches this file path and similar ones, or None if the path is unprintable or too long."""
     pattern = re.sub(r"[*?[]+", "*", _WITH_DIGIT.sub("*", redact(path)))
     return pattern if pattern.isprintable() and len(pattern) <= _MOST_CHARACTERS else None

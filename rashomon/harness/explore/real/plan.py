@@ -1,9 +1,10 @@
-"""Draws runs of real replicas: a shape of faults, or a fault that waits for a moment. Each is a campaign of one case.
+"""Generates runs on real replicas, each as a single-case campaign.
 
-Each shape of `playbook.yaml` comes at two paces, which find different bugs:
+A run has either a fault pattern from `playbook.yaml`, called a shape, or a fault that waits for a trigger event. Each
+shape is run under two loads, which find different bugs:
 
-    light    10 clients     ..====....====....       short faults, twice
-    heavy    100 clients    ....================.... one long fault: the others write snapshots and drop old logs meanwhile
+    light    10 clients     ..====....====....       two short faults
+    heavy    100 clients    ..============....       one long fault, during which the other replicas compact their logs
 """
 
 from __future__ import annotations
@@ -25,7 +26,8 @@ _HEAVY_CLIENTS = {"concurrency": 100, "rate_per_second": 1000, "timeout_seconds"
 _SHORT_SECONDS = (3, 8)
 _LONG_SECONDS = (20, 26)
 _QUIET_SECONDS = 4  # before, between and after faults
-_FIRST_SHAPE_EVERY = 4  # of the runs: a leader that returns has shown more bugs than any other shape
+# Every fourth run uses the first shape, because a returning leader has exposed more bugs than any other shape.
+_FIRST_SHAPE_EVERY = 4
 
 _PLAYBOOK = yaml.safe_load(Path(__file__).with_name("playbook.yaml").read_text("utf-8"))
 
@@ -36,37 +38,37 @@ SHAPES: dict[str, Faults] = _PLAYBOOK["shapes"]
 
 
 class Draw(NamedTuple):
-    """A run that was drawn."""
+    """A generated run as a campaign entry, with the name of its fault pattern."""
 
     shape: str
     entry: Entry
 
 
 class Reaction(NamedTuple):
-    """A fault that is injected at a moment."""
+    """A fault to inject in response to a trigger event, as listed in `playbook.yaml`."""
 
     words: str
     fault: str
     options: Mapping[str, Any]
     keeps_faults: bool
-    """Whether the run has the faults of the run that showed the moment: many moments are their consequence."""
+    """Whether to keep the faults of the run in which the trigger event was seen. Many events occur only after such faults."""
     is_alone: bool = False
-    """Whether there is a single replica, so that no other one has what it forgets."""
+    """Whether the run has a single replica, so that no peer can mask lost data."""
 
 
 REACTIONS = {sort: [Reaction(**fields) for fields in listed] for sort, listed in _PLAYBOOK["reactions"].items()}
-"""For each sort of moment, in the order in which they are tried."""
+"""The faults to try for each kind of trigger event (`file` or `log`), in order."""
 
 
 class Plan:
-    """The runs of one subject. All draws follow from the seed and the number of the draw."""
+    """Generates the runs for one system. Each run depends only on the seed, the workload and the run's sequence number."""
 
     def __init__(self, subject: Subject, seed: int) -> None:
         self.subject = subject
         self._seed = seed
         self.shapes: list[str] = []
         self.left_out: dict[str, str] = {}
-        """Why shapes that the campaign allows are impossible."""
+        """The fault patterns that the campaign allows but that cannot be run, each with the reason."""
         workload = next(iter(subject.workloads))
         for shape in SHAPES:
             if (entry := self._with_shape(workload, shape, False, rng_for(seed, "possible"))) is None:
@@ -79,7 +81,11 @@ class Plan:
         self.shapes = self.shapes or ["none"]
 
     def draw(self, workload: str, number: int) -> Draw:
-        """Return the run of this number. No shape comes twice at one pace before all have come, except for the first one."""
+        """Return the run with this sequence number.
+
+        Every fourth run uses the first fault pattern. The other runs go through all combinations of pattern and load in
+        random order before repeating any.
+        """
         rng = rng_for(self._seed, self.subject.name, workload, number)
         shape, is_heavy = self.shapes[0], True
         if number % _FIRST_SHAPE_EVERY:
@@ -95,13 +101,14 @@ class Plan:
         return Draw(shape, entry)
 
     def without_faults(self, workload: str) -> Entry:
-        """Return a short run that shows whether the client's methods mean what the workload takes them for."""
+        """Return a short run without faults, which tests whether the client's methods mean what the workload assumes."""
         return self._entry(workload, False, rng_for(self._seed, self.subject.name, workload), _QUIET_SECONDS, "", [])
 
     def at_moment(self, trigger: Mapping[str, Any], reaction: Reaction, seen_in: Entry, keep: bool) -> Entry | None:
-        """Return the run that showed a moment, with a fault at that moment; None if there can't be such a run.
+        """Return the run `seen_in` with a fault added that waits for `trigger`, or None if such a run is impossible.
 
-        Its own faults stay if the reaction wants that, and both `keep` and the campaign allow it.
+        The run's original faults are kept only if `reaction.keeps_faults` and `keep` are true and the campaign allows
+        the faults to overlap.
         """
         item = self.subject.allowed(reaction.fault, reaction.options)
         if item is None or (reaction.is_alone and not self.subject.can_be_alone):
@@ -116,14 +123,15 @@ class Plan:
         return None if why_impossible(entry) else entry
 
     def _with_shape(self, workload: str, shape: str, is_heavy: bool, rng: random.Random) -> Entry | None:
-        """Returns None if the campaign doesn't allow the shape."""
+        """Return a run with the given fault pattern, or None if the campaign does not allow that pattern."""
         if shape not in SHAPES or not self.subject.can_overlap(list(SHAPES[shape])):
             return None
         tried = self._items(SHAPES[shape], [], 1, random.Random(0))
         loses_power = any(one.get("power") for item in tried for one in item.values())
         is_heavy = is_heavy and not loses_power  # strace is slow
         seconds = float(rng.randint(*_LONG_SECONDS if is_heavy else _SHORT_SECONDS))
-        times = 1 if is_heavy or loses_power else 2  # nobody knows how long it takes to undo what was not synced
+        # A power loss is injected only once, because discarding the unsynced writes takes an unpredictable time.
+        times = 1 if is_heavy or loses_power else 2
         duration = _QUIET_SECONDS + times * (seconds + _QUIET_SECONDS)
         scale = min(1.0, self.subject.kept.get("duration_seconds", duration) / duration)
         starts = [_QUIET_SECONDS + number * (seconds + _QUIET_SECONDS) for number in range(times)]
@@ -169,7 +177,9 @@ class Plan:
 
 
 def _workload_options(workload: str, rng: random.Random) -> dict[str, Any]:
-    """Keys that clients share show stale reads; a key that has one client shows lost writes, which no later write hides."""
+    """Choose between shared keys, which reveal stale reads, and one client per key, where no later write hides a lost
+    write.
+    """
     if "shared_keys" in WORKLOADS[workload].Options.model_fields and rng.random() < 0.5:
         return {"shared_keys": False, "processes_per_key": 1}
     return {}
@@ -180,7 +190,7 @@ def _named(name: str, options: Mapping[str, Any]) -> Any:
 
 
 def faults_of(entry: Entry) -> list[FaultItem]:
-    """Return the faults of a drawn run."""
+    """Return the list of faults in a generated campaign entry."""
     return [] if entry["faults"] == "none" else list(*entry["faults"].values())
 
 
@@ -189,5 +199,5 @@ def with_faults(entry: Entry, name: str, faults: list[FaultItem]) -> Entry:
 
 
 def describe_moment(trigger: Mapping[str, Any]) -> str:
-    """Return `data/*.dump is replaced`, or `a replica logs "snapshot written"`."""
+    """Describe a trigger in words, such as `data/*.dump is replaced` or `a replica logs "snapshot written"`."""
     return f"{trigger['file']} is {trigger['is']}" if "file" in trigger else f'a replica logs "{trigger["log"]}"'

@@ -1,4 +1,7 @@
-"""Smaller versions of a run on real replicas: fewer faults, fewer clients, shorter. Each takes several runs to judge."""
+"""Generates smaller versions of a run on real replicas, with fewer faults, fewer clients or a shorter duration.
+
+Real runs are not deterministic, so it takes several runs to decide whether a version still shows a finding.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +18,7 @@ _SCALED = ("duration_seconds", "at_seconds", "for_seconds", "every_seconds", "fi
 
 
 def smaller_versions(entry: Entry) -> Iterator[tuple[str, Entry]]:
-    """Yield each version with the words for its change, first those that save most."""
+    """Yield each smaller version of a run with a description of the change, starting with the largest reductions."""
     faults = faults_of(entry)
     name = next(iter(entry["faults"])) if faults else ""
     for number, item in enumerate(faults):
@@ -43,7 +46,7 @@ def _with_options(item: FaultItem, **options: Any) -> FaultItem:
 
 
 def _describe(item: FaultItem) -> str:
-    """`kill`, `triggered kill`."""
+    """Return a short name for a fault, such as `kill` or `triggered kill`."""
     return "triggered " * ("trigger" in _options(item)) + next(iter(item))
 
 

@@ -1,7 +1,7 @@
-"""The files of a search among real runs: its state, from which the next call goes on, and a campaign for each finding.
+"""Reads and writes the files of a search on real replicas.
 
-results/<campaign>/<time>-explore/explore-real.json     see `rashomon.harness.explore.real.search.SearchState`
-results/<campaign>/<time>-explore/finding-1.yaml
+results/<campaign>/<time>-explore/explore-real.json     the `SearchState`, from which the next invocation resumes
+results/<campaign>/<time>-explore/finding-1.yaml        a campaign that reproduces the first finding
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ STATE = "explore-real.json"
 
 
 def fingerprint(subjects: Sequence[Subject]) -> str:
-    """Return a text that changes if the cases do, a file of their systems, or a program that these name as `$HERE/server`."""
+    """Return a hash of the cases, their systems' files, and the programs that those files refer to as `$HERE/server`."""
     cases = [[subject.entry, [case.case for case in subject.cases]] for subject in subjects]
     digest = hashlib.sha256(json.dumps(cases, default=str).encode())
     for description in [Path(subject.cases[0].system.name) for subject in subjects]:
@@ -38,7 +38,7 @@ def fingerprint(subjects: Sequence[Subject]) -> str:
 
 
 def find_state(results: Path, campaign: str, fingerprint: str) -> tuple[Path, SearchState] | None:
-    """Return the folder and the state of the latest search that has this fingerprint, and can be read."""
+    """Return the directory and state of the latest readable search with this fingerprint, or None if there is none."""
     for path in sorted(campaign_folder(results, campaign).glob(f"*/{STATE}"), key=lambda path: path.parent.name)[::-1]:
         with suppress(OSError, ValidationError):
             state = SearchState.model_validate_json(path.read_bytes())
@@ -48,12 +48,12 @@ def find_state(results: Path, campaign: str, fingerprint: str) -> tuple[Path, Se
 
 
 def campaign_path(folder: Path, number: int) -> Path:
-    """Return the campaign of a finding; `number` counts from 0."""
+    """Return the path of the campaign file for the finding with index `number`, counted from 0."""
     return folder / f"finding-{number + 1}.yaml"
 
 
 def save_state(folder: Path, state: SearchState) -> None:
-    """Write the state and the campaigns. Raises `RunFailed` if that fails."""
+    """Write the search state and a campaign file for each finding. Raises `RunFailed` if a file cannot be written."""
     try:
         for number, finding in enumerate(state.findings):
             write_atomically(campaign_path(folder, number), _campaign_text(finding))
@@ -72,6 +72,6 @@ def _campaign_text(finding: RealFinding) -> str:
         "expect": "violation",
         "until_violation": True,
     }
-    # By way of JSON no two values are the same object, which YAML would write as an alias.
+    # The round trip through JSON copies shared objects, which YAML would otherwise write as aliases.
     plain = json.loads(json.dumps(campaign))
     return yaml.safe_dump(plain, sort_keys=False, default_flow_style=None, allow_unicode=True, width=120)

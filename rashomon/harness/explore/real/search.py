@@ -1,12 +1,15 @@
-"""Decides which run on real replicas is next, and collects the findings. No I/O: all that it knows is in `SearchState`.
+"""Decides which run on real replicas comes next, and collects the findings. It does no I/O and keeps all state in
+`SearchState`.
 
-The next run is the first of these that there is:
+Each run has one of these purposes, in order of priority:
 
-    repetition   of a new finding, with another seed: it came in k of `REPETITIONS` runs
-    reduction    every other run, while a finding has smaller versions. One stays if it shows the finding as often
-    first try    of a workload that the campaign doesn't name, without faults
-    moment       every other one of the remaining runs: a fault at the moment that was tried least, of these the rarest
-    shape        of faults, as the plan has it
+- `repetition`: repeats a new finding with another seed, to measure in how many of `REPETITIONS` runs it occurs.
+- `reduction`: tries a smaller version of a finding, in every second run. The version is kept if it reproduces the
+  finding as often.
+- `first try`: runs a workload that the campaign does not name, without faults, to see whether the client supports it.
+- `moment`: injects a fault at a trigger event, in every second remaining run. The least tried event comes first, then
+  the rarest.
+- `shape`: injects the next fault pattern of the plan.
 """
 
 from __future__ import annotations
@@ -24,29 +27,29 @@ from rashomon.harness.explore.real.reduce import smaller_versions
 from rashomon.harness.explore.real.subject import Entry, Subject, load_entry, why_impossible
 
 REPETITIONS = 4
-_FEWEST_SIGHTINGS = 2  # of a moment: what came once may have a random name, and never come again
-_MOST_SKIPPED = 100  # draws in a row whose shape has a finding already
+_FEWEST_SIGHTINGS = 2  # an event that was seen only once may contain a random name, and never occur again
+_MOST_SKIPPED = 100  # consecutive planned runs that may be skipped because their shape already has a finding
 
 Purpose = Literal["shape", "moment", "first try", "repetition", "reduction"]
 
 
 @dataclass(frozen=True)
 class Trial:
-    """A run that the search asks for."""
+    """A run that the search wants to have executed, together with its purpose."""
 
     purpose: Purpose
     subject: int
     entry: Entry
     words: str = ""
-    """The shape, the workload of a first try, or the change of a reduction."""
+    """The name of the fault pattern, the workload of a first try, or the change that a reduction makes."""
     number: int = 0
-    """Of the draw, of the moment or of the finding; each counts from 0."""
+    """The index of the planned run, trigger event or finding that this trial belongs to, depending on `purpose`."""
     reaction: int = 0
 
 
 @dataclass(frozen=True)
 class RunOutcome:
-    """What a run showed."""
+    """The result of executing a `Trial`: its verdict, its anomalies, and the trigger events that were observed."""
 
     verdict: Verdict | Literal["failed"]
     reason: str
@@ -56,6 +59,8 @@ class RunOutcome:
 
 
 class Run(BaseModel):
+    """The record of one completed run in `explore-real.json`."""
+
     subject: int
     purpose: Purpose
     case: str
@@ -66,19 +71,23 @@ class Run(BaseModel):
 
 
 class SavedTrigger(BaseModel):
+    """A trigger event that the search has observed, with how often it occurred and how often it was used to trigger a
+    fault.
+    """
+
     subject: int
     trigger: dict[str, str]
     count: int
     seen_in: Entry
-    """The first run that showed it; if possible, one without a finding."""
+    """The first run in which the event occurred. A run without a finding is preferred."""
     keeps_faults: bool
-    """False if that run had a finding, which its faults would only show again."""
+    """Whether the faults of `seen_in` may be reused. False if that run had a finding, since they would only repeat it."""
     tried: int = 0
     next_reaction: int = 0
 
 
 class Version(BaseModel):
-    """A run that may show a finding, and the seeds with which it was tried."""
+    """A candidate run for reproducing a finding, with the number of attempts and the seeds that reproduced the finding."""
 
     entry: Entry
     change: str = ""
@@ -91,16 +100,18 @@ class Version(BaseModel):
 
 
 class RealFinding(BaseModel):
+    """A violation that was found on real replicas, with the progress of reproducing and reducing it."""
+
     subject: int
     anomalies: list[str]
     sentence: str
     folder: str
-    """Of the first run, and later of the last one that showed the best version."""
+    """The directory of the run that first showed the finding, or later of the latest run of `best` that reproduced it."""
     runs: int = 1
-    """Of the search, without repetitions and reductions."""
+    """The number of search runs that showed this finding, not counting repetitions and reductions."""
     best: Version
     smaller: Version | None = None
-    """The version that is being tried."""
+    """The smaller version that is currently being tested, or None."""
     changes: list[str] = []
     refused: list[str] = []
 
@@ -118,7 +129,7 @@ class SearchState(BaseModel):
 
     format: Literal[1] = 1
     fingerprint: str
-    """Of the campaign and the files of its systems."""
+    """A hash of the campaign and the files of its systems. A search is resumed only if the hash is unchanged."""
     seed: int
     seconds: float = 0.0
     draws: int = 0
@@ -126,18 +137,25 @@ class SearchState(BaseModel):
     findings: list[RealFinding] = []
     moments: list[SavedTrigger] = []
     first_tries: dict[str, str] = {}
-    """By subject and workload, as `0 log`: why it is left out; empty if it isn't."""
+    """The result of each workload's trial run without faults: why the workload is skipped, or "" if it passed.
+
+    The key is the index of the system and the name of the workload, such as `0 log`.
+    """
     shapes_with_findings: list[str] = []
-    """As `0 the leader is paused`."""
+    """The fault patterns that have produced a finding, each with the index of its system: `0 the leader is paused`."""
 
 
 class Search:
+    """Chooses the next run on real replicas, and updates the `SearchState` with the outcome of each run."""
+
     def __init__(self, subjects: Sequence[Subject], state: SearchState) -> None:
         self.state = state
         self.plans = [Plan(subject, state.seed) for subject in subjects]
 
     def next_trial(self) -> Trial | None:
-        """Return the next run; None if every shape has a finding, and nothing else is left to do."""
+        """Return the next run to execute, or None if every fault pattern has a finding and nothing else remains to be
+        tried.
+        """
         findings = list(enumerate(self.state.findings))
         for number, finding in findings:
             if not finding.is_repeated:
@@ -157,14 +175,14 @@ class Search:
         return next((trial for source in sources for trial in source), None)
 
     def record(self, trial: Trial, outcome: RunOutcome) -> RealFinding | None:
-        """Count the run. Returns the finding that it has shown first, or that it has tried to show again."""
+        """Record the outcome of a run. Return the finding that the run discovered or tried to reproduce, or None."""
         state = self.state
         said = {name: getattr(outcome, name) for name in ("verdict", "reason", "folder", "anomalies")}
         state.runs.append(
             Run(subject=trial.subject, purpose=trial.purpose, case=load_entry(trial.entry)[0].case, **said)
         )
         if outcome.verdict == "failed" and trial.purpose in ("first try", "repetition", "reduction"):
-            return None  # it says nothing of the workload or the finding, and is done again
+            return None  # a failed run says nothing about the workload or finding, and is repeated
         if trial.purpose in ("repetition", "reduction"):
             self._count_version(state.findings[trial.number], trial, outcome)
             return state.findings[trial.number]
@@ -181,14 +199,16 @@ class Search:
         return self._add_finding(trial, outcome) if outcome.verdict == "violation" else None
 
     def anomalies(self, subject: int) -> list[str]:
-        """Return the anomalies of all runs of a subject, except for first tries, whose violations are no findings."""
+        """Return the anomalies found in one system. Trial runs of workloads are excluded, since they may just misuse
+        the client.
+        """
         state = self.state
         names = [name for finding in state.findings if finding.subject == subject for name in finding.anomalies]
         runs = [run for run in state.runs if run.subject == subject and run.purpose != "first try"]
         return list(dict.fromkeys([*names, *(name for run in runs for name in run.anomalies)]))
 
     def workloads(self) -> list[tuple[int, str]]:
-        """Return the numbers of the subjects with each of their workloads that isn't left out."""
+        """Return a pair of system index and workload name for each workload that has not been ruled out by its trial run."""
         return [
             (number, workload)
             for number, plan in enumerate(self.plans)
@@ -197,7 +217,7 @@ class Search:
         ]
 
     def shape(self, draw: int) -> Trial:
-        """Return the draw of this number: systems and workloads take turns."""
+        """Return the planned run with this sequence number. The combinations of system and workload take turns."""
         workloads = self.workloads()
         subject, workload = workloads[draw % len(workloads)]
         shape, entry = self.plans[subject].draw(workload, draw // len(workloads))
@@ -216,13 +236,17 @@ class Search:
                 yield trial
 
     def _moments(self) -> Iterator[Trial]:
-        """Files and log lines take turns, since a system has ten times as many kinds of lines."""
+        """Yield runs that inject a fault at a learned trigger event, in order of priority.
+
+        File events and log events take turns, because a system has about ten times as many kinds of log lines as of
+        file changes.
+        """
         moments = self.state.moments
         tried = {sort: sum(moment.tried for moment in moments if sort in moment.trigger) for sort in REACTIONS}
 
         def order(number: int) -> tuple[int, int, bool, int]:
             moment = moments[number]
-            # A file is replaced where a system goes from one state to another, in several steps.
+            # Replaced files come first, because replacing a file usually marks a state transition with several steps.
             return tried[_sort_of(moment)], moment.tried, moment.trigger.get("is") != "replaced", moment.count
 
         for number in sorted(range(len(moments)), key=order):
@@ -253,7 +277,9 @@ class Search:
                 self.state.moments.append(known[key])
 
     def _skip_moments_that_need_others(self, trial: Trial, outcome: RunOutcome) -> None:
-        """If a single replica has waited in vain for a moment, it would do so for all others that didn't come in that run."""
+        """If an awaited event never occurred with a single replica, skip the single-replica run for the other absent
+        events too.
+        """
         awaited = self.state.moments[trial.number]
         if not REACTIONS[_sort_of(awaited)][trial.reaction].is_alone or not outcome.moments:
             return
@@ -263,7 +289,11 @@ class Search:
                 moment.next_reaction = max(moment.next_reaction, trial.reaction + 1)
 
     def _add_finding(self, trial: Trial, outcome: RunOutcome) -> RealFinding | None:
-        """Returns the finding if it is new: no known one has one of its anomalies, and needs no other kinds of faults."""
+        """Record a violation. Return the new finding, or None if the violation duplicates a known finding.
+
+        A violation is a duplicate if it shares an anomaly with a known finding, and its run has all kinds of faults
+        that the known finding needs.
+        """
         faults = _kinds_of_faults(trial.entry)
         for known in self.state.findings:
             is_like = known.subject == trial.subject and not set(outcome.anomalies).isdisjoint(known.anomalies)
@@ -315,7 +345,7 @@ def _sort_of(moment: SavedTrigger) -> str:
 
 
 def _kinds_of_faults(entry: Entry) -> list[str]:
-    """Return words such as `kill` and `power`. A fault at a moment is of a kind of its own."""
+    """Return the kinds of faults in a run: the names of its faults, plus `power` and `trigger` if it uses these features."""
     (case,) = load_entry(entry)
     kinds = {"power"} if case.loses_power else set()
     for stream in case.nemesis.streams:

@@ -1,4 +1,4 @@
-"""What is explored: a described system, with the workloads and faults that its campaign allows."""
+"""The subject of a search on real replicas: an external system, with the workloads and faults that its campaign allows."""
 
 from __future__ import annotations
 
@@ -18,20 +18,24 @@ from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.yaml_document import DocumentError
 
 Entry = dict[str, Any]
-"""A campaign as its YAML file has it."""
+"""A campaign as a plain mapping, with the same structure as its YAML file."""
 
 FaultItem = dict[str, Any]
-"""One item of a list of faults: `{"kill": {"target": "leader", "at_seconds": [2]}}`, or a `mix`."""
+"""One item of a campaign's list of faults, such as `{"kill": {"target": "leader", "at_seconds": [2]}}`, or a `mix`."""
 
 _NOT_KEPT = ("systems", "workloads", "faults", "seeds", "expect", "until_violation", "explore", "scenario", "replicas")
 _USUAL_REPLICAS = 3
 
 
 class Subject:
-    """One system of a campaign. What the campaign states is never drawn."""
+    """One system of a campaign to explore on real replicas. Settings that the campaign makes explicitly are never
+    randomized.
+    """
 
     def __init__(self, entry: Entry, cases: Sequence[RunSpec]) -> None:
-        """`entry` is one of `campaign_entries`, and `cases` are those of its cases that are to be explored."""
+        """Create the subject from `entry`, an item of `campaign_entries`, and from the cases of it that are to be
+        explored.
+        """
         self.entry = entry
         self.cases = cases
         first = cases[0]
@@ -39,25 +43,27 @@ class Subject:
         self.system = make_system(first.system.name)
         self.explore = first.explore or ExploreSpec()
         self.kept = {key: value for key, value in entry.items() if key not in _NOT_KEPT}
-        """The keys that every run has."""
+        """The campaign keys that are copied into every generated run."""
         self.system_options = _stated(first.system)
         self.workloads: dict[str, list[dict[str, Any]]] = {}
-        """Each with the sets of options that the campaign states for it."""
+        """The workloads to run, each with the sets of options that the campaign gives for it."""
         if "workloads" not in entry:
             self.workloads = {name: [{}] for name in distinct_workloads(self.system)}
         for case in cases if "workloads" in entry else ():
             self.workloads.setdefault(case.workload.name, []).append(_stated(case.workload))
         self.own_faults: dict[str, list[FaultItem]] = {}
-        """The faults of the campaign, by their names."""
+        """The lists of faults that the campaign defines, keyed by nemesis name."""
         for case in cases if "faults" in entry else ():
             items, name = [_as_item(stream) for stream in case.nemesis.streams], case.nemesis.name
             if items not in self.own_faults.values():
                 self.own_faults[f"{name} ({len(self.own_faults) + 1})" if name in self.own_faults else name] = items
         self.replicas: list[Any] = self.explore.replicas or [entry.get("replicas") or self._usual_replicas()]
-        """The values of `replicas` to draw from."""
+        """The cluster sizes to choose from, as values of the campaign key `replicas`."""
 
     def _usual_replicas(self) -> int:
-        """Return 3, unless the system has a number of its own, or the campaign names a replica such as n5."""
+        """Return the default cluster size. It is 3, unless the system fixes the size or the campaign names a replica
+        such as n5.
+        """
         try:
             return load_entry({**self.entry, "replicas": _USUAL_REPLICAS})[0].replicas
         except BadInput:
@@ -65,15 +71,19 @@ class Subject:
 
     @property
     def can_be_alone(self) -> bool:
-        """Whether a run may have a single replica that is killed: for it, that is the death of all replicas."""
+        """Whether the campaign allows killing the only replica of a single-replica cluster, which amounts to killing
+        all replicas.
+        """
         if self.explore.replicas or "replicas" in self.entry:
             return 1 in self.replicas
         return self.system.replicas in (None, 1) and self.allowed("kill", {"target": "all"}) is not None
 
     def allowed(self, fault: str, options: Mapping[str, Any]) -> FaultItem | None:
-        """Return the fault with the options that the campaign adds; None if the campaign states faults, and none like it.
+        """Return the fault merged with the campaign's options for it, or None if the campaign's faults include no
+        compatible one.
 
-        `options` have `for_seconds`, if the fault is to be used: it is shortened to what the campaign states.
+        A campaign without `faults` allows every fault. If `options` has a `for_seconds` that is longer than the
+        campaign's, it is shortened.
         """
         if "faults" not in self.entry:
             return {fault: dict(options)}
@@ -87,7 +97,9 @@ class Subject:
         return None
 
     def can_overlap(self, faults: Sequence[str]) -> bool:
-        """Return whether faults of these kinds may be active at once: if the campaign states faults, one case has as many."""
+        """Return whether these faults may be active at the same time. If the campaign lists faults, one case must have
+        them all.
+        """
         kinds = [
             Counter(choice.fault for stream in case.nemesis.streams for choice in stream.choices) for case in self.cases
         ]
@@ -95,17 +107,20 @@ class Subject:
 
 
 def subjects_of(campaign: Path, is_chosen: Callable[[RunSpec], bool] = lambda case: True) -> list[Subject]:
-    """Return the systems of a campaign or a description that have chosen cases without a scenario. Raises `BadInput`."""
+    """Return a `Subject` for each system in a campaign or system description. Raises `BadInput` if the file is invalid.
+
+    Scenarios, and cases that `is_chosen` rejects, are skipped.
+    """
     entries = [entry for entry in campaign_entries(campaign) if not entry.get("scenario")]
     return [Subject(entry, cases) for entry in entries if (cases := [*filter(is_chosen, load_entry(entry))])]
 
 
 def load_entry(entry: Entry) -> list[RunSpec]:
-    """Return the cases of the entry. Raises `BadInput` with a sentence that names no file, since the entry is in none."""
+    """Return the cases of a campaign entry. Raises `BadInput` without a file name, since the entry exists only in memory."""
     return _load(json.dumps(entry))
 
 
-@lru_cache(maxsize=256)  # each run is asked for several times
+@lru_cache(maxsize=256)  # each entry is loaded several times
 def _load(entry: str) -> list[RunSpec]:
     try:
         return parse_campaign(json.loads(entry), Path("entry"))

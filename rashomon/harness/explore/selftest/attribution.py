@@ -1,4 +1,4 @@
-"""Finds out what a finding needs: the seeded bug itself, and which faults. Optionally shrinks its run."""
+"""Determines whether a finding depends on the seeded bug, and which faults it needs. Can also shrink the finding's run."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from rashomon.harness.explore.targeted_faults import without_fault
 from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec import RunSpec, ScenarioSpec, SimulationSpec
 
-MAX_OTHER_RUNS = 30  # of the next seeds, tried if the run itself can't be shrunk
+MAX_OTHER_RUNS = 30  # how many of the following seeds are tried if the run itself cannot be shrunk
 
 _DELIVERY_WORDS = {"lost": "lost messages", "late": "late messages", "duplicated": "repeated messages"}
 _NETWORK_WORDS = {
@@ -30,29 +30,31 @@ _NETWORK_WORDS = {
 
 @dataclass(frozen=True)
 class Attribution:
-    """What a finding needs."""
+    """The conditions that a finding depends on, and the size of its run after shrinking."""
 
     finding_without_bug: str | None
-    """A finding of the same run with the seeded bug switched off, in words: a false alarm. None if there is none."""
+    """The text of a finding that the same run has with the seeded bug disabled, which is a false alarm. Usually None."""
     needed_faults: tuple[str, ...] | None = ()
-    """Faults without which the finding disappears, and needed problems of network and clocks, in words."""
+    """The names of the faults, network problems and clock problems without which the finding disappears."""
     size: RunSize | None = None
     """Size of the shrunk run; None if the run was not shrunk."""
     minimal: bool = False
-    """Whether nothing more can be left out of the shrunk run."""
+    """Whether the shrunk run is minimal, meaning that nothing more can be removed from it."""
     sentence: str | None = None
-    """The finding of the shrunk run."""
+    """The text of the finding in the shrunk run, or None if the run was not shrunk."""
 
 
 def attribute_finding(case: RunSpec, seed: int, kind: FindingKind, shrink_seconds: float) -> Attribution:
-    """Find out what the finding of this run needs. Shrink the run for `shrink_seconds`; 0: don't shrink."""
+    """Determine the conditions that a run's finding depends on. Shrink the run for up to `shrink_seconds`, unless that
+    is 0.
+    """
     spec = draw_run(focus_faults(case, seed), seed)
     without_bug = _finding_without_bug(spec) if spec.system.bugs else None
     if shrink_seconds:
         for candidate, its_kind in _runs_to_shrink(case, spec, kind):
             try:
                 shrunk = shrink(candidate, its_kind, shrink_seconds)
-            except (BadInput, RunFailed):  # as a scenario it doesn't have the finding, or it is too long
+            except (BadInput, RunFailed):  # the scenario does not reproduce the finding, or the run is too long
                 continue
             faults = _faults_of_shrunk(shrunk.spec)
             return Attribution(without_bug, faults, shrunk.after, shrunk.minimal, shrunk.finding.sentence)
@@ -60,7 +62,10 @@ def attribute_finding(case: RunSpec, seed: int, kind: FindingKind, shrink_second
 
 
 def _runs_to_shrink(case: RunSpec, spec: RunSpec, kind: FindingKind) -> Iterator[tuple[RunSpec, FindingKind]]:
-    """The run itself, then runs of the next seeds that have a finding: some runs lose theirs when they become a scenario."""
+    """Yield the run itself, and then runs with later seeds that have a finding.
+
+    The later runs are a fallback, because some runs lose their finding when they are converted to a scenario.
+    """
     yield spec, kind
     for seed in range(spec.seed + 1, spec.seed + 1 + MAX_OTHER_RUNS):
         other = draw_run(focus_faults(case, seed), seed)
@@ -78,9 +83,10 @@ def _finding_without_bug(spec: RunSpec) -> str | None:
 
 
 def find_needed_faults(spec: RunSpec, kind: FindingKind) -> tuple[str, ...]:
-    """Find the faults without which the finding disappears, by leaving out one kind after the other.
+    """Return the faults that a finding needs, by removing one kind of fault at a time and checking whether the finding
+    remains.
 
-    Lost, late and repeated messages are left out in the same way.
+    Lost, late and duplicated messages are tested in the same way.
     """
     scenario_run = as_scenario(spec, simulate(spec, trace=True), kind)
     if not has_finding(scenario_run, kind):
@@ -101,8 +107,10 @@ def _change_if_finding_stays(spec: RunSpec, kind: FindingKind, **changes: Any) -
 
 
 def _find_needed_scheduled_faults(spec: RunSpec, kind: FindingKind) -> tuple[str, ...]:
-    """The same for a run that loses its finding when it becomes a scenario: only faults of the nemesis are left out."""
-    killed: tuple[str, ...] = ("kill",)  # the check for liveness kills replicas, too
+    """Return the faults that a finding needs, for a run that cannot be converted to a scenario. Only nemesis faults are
+    tested.
+    """
+    killed: tuple[str, ...] = ("kill",)  # the liveness check kills replicas too
     without_check = spec.model_copy(update={"simulation": spec.simulation.model_copy(update={"liveness_seconds": 0.0})})
     if kind.is_standstill or has_finding(without_check, kind):
         spec, killed = (spec if kind.is_standstill else without_check), ()
@@ -127,12 +135,12 @@ def _faults_of_scenario(scenario: ScenarioSpec) -> tuple[str, ...]:
 
 
 def _deliveries(scenario: ScenarioSpec) -> dict[str, str]:
-    """What becomes of each message, without the milliseconds: `late` for `late 731.5`."""
+    """Return what happens to each message that the scenario lists, without the delay: `late` for `late 731.5`."""
     return {name: how.partition(" ")[0] for name, how in scenario.messages.items()}
 
 
 def _faults_of_shrunk(spec: RunSpec) -> tuple[str, ...]:
-    """The faults of its scenario, and everything about network and clocks that isn't at its default."""
+    """Return the names of a shrunk run's faults, and of the network and clock problems that are still enabled in it."""
     defaults = SimulationSpec()
     network = [
         words for name, words in _NETWORK_WORDS.items() if getattr(spec.simulation, name) != getattr(defaults, name)

@@ -1,4 +1,4 @@
-"""The cases of the selftest: each seeded bug of each protocol, each correct protocol, and the limits of its promises."""
+"""Builds the cases of the self-test: one per seeded bug, per correct protocol, and per known limit of a protocol."""
 
 from __future__ import annotations
 
@@ -21,37 +21,41 @@ from rashomon.node.protocols import PROTOCOLS, protocol_traits
 from rashomon.node.registry import UnknownName, unknown_name
 
 TOLERANCE = Path(__file__).with_name("tolerance.yaml")
-"""A campaign whose cases say which faults each protocol promises to survive, and which it doesn't."""
+"""The path of the campaign that lists which faults each protocol promises to tolerate, and which faults break it."""
 
-FEW_REPLICAS = [3, 3, 3]  # added to the sizes to draw from: in small clusters triggered faults do harm more often
+# Extra cluster sizes to choose from, because triggered faults do harm more often in small clusters.
+FEW_REPLICAS = [3, 3, 3]
 
-LARGEST_CLUSTER = 7  # of an exploration, if the campaign doesn't say how many replicas there are
+LARGEST_CLUSTER = 7  # the maximum cluster size of an exploration, if the campaign does not set `replicas`
 
 Sort = Literal["bug", "limit", "harmless", "correct"]
-"""What is switched on in a case, and whether a finding is expected:
+"""The category of a self-test case, which determines whether a finding is expected:
 
-    bug        a seeded bug                                               a finding
-    limit      a correct protocol, and faults that it doesn't survive     a finding
-    harmless   a seeded bug that the protocol survives                    no finding
-    correct    a correct protocol, and faults that it survives            no finding
+    bug        a seeded bug                                                a finding is expected
+    limit      a correct protocol, with faults that it does not tolerate   a finding is expected
+    harmless   a seeded bug that does not break this protocol              no finding is expected
+    correct    a correct protocol, with faults that it tolerates           no finding is expected
 """
 SORTS: tuple[Sort, ...] = get_args(Sort)
 
 
 @dataclass(frozen=True)
 class Case:
-    """One case of the selftest."""
+    """One case of the self-test: a protocol, possibly with a seeded bug, and the faults to explore it with."""
 
     protocol: str
     sort: Sort
     name: str
-    """The name of the bug; for a limit, what goes wrong. For a correct protocol it is empty, or the name of the faults, if the
-    protocol promises to survive these as well."""
+    """The name of the seeded bug, or for a known limit, a description of what goes wrong.
+
+    For a correct protocol the name is empty in the first case, and is the name of the set of faults in any further
+    case.
+    """
     spec: RunSpec
 
     @property
     def title(self) -> str:
-        """`raft votes-twice`, `quorum(read_quorum=1): latency`, `raft`, `raft, members change`."""
+        """The display name of the case, such as `raft votes-twice`, `quorum(read_quorum=1): latency` or `raft`."""
         if self.sort == "limit":
             return f"{self.protocol_with_options}: {self.name}"
         if self.sort == "correct" and self.name:
@@ -60,7 +64,7 @@ class Case:
 
     @property
     def protocol_with_options(self) -> str:
-        """`quorum(read_quorum=1)`: without options at their defaults, and without the bug."""
+        """The protocol's name with its non-default options but without the seeded bug, such as `quorum(read_quorum=1)`."""
         defaults = PROTOCOLS[self.protocol].Options().model_dump(mode="json")
         options = {name: value for name, value in self.spec.system.options.items() if defaults.get(name) != value}
         return str(self.spec.system.model_copy(update={"options": options, "bugs": []}))
@@ -71,19 +75,20 @@ class Case:
 
     @property
     def has_hint(self) -> bool:
-        """Whether the search is steered: by a hint of the bug, or by triggers that the case names."""
+        """Whether the search is guided, either by the seeded bug's hints or by triggers that the case lists."""
         return bool(_hinted_bugs(self.spec) or (self.spec.explore and self.spec.explore.triggers))
 
 
 def promised_cases(protocol: str | None = None) -> list[RunSpec]:
-    """The cases under which a protocol promises to be correct; those of all protocols, if none is given."""
+    """Return the cases in which a protocol promises to be correct. If `protocol` is None, return those of all protocols."""
     return [spec for spec in _load_tolerance() if spec.expect == "valid" and protocol in (None, spec.system.name)]
 
 
 def promised_keys(protocol: str) -> dict[str, Any]:
-    """The keys of a campaign that say what a protocol promises to survive, such as `faults`, `explore` and `simulation`.
+    """Return the campaign keys, such as `faults`, `explore` and `simulation`, that describe what a protocol tolerates.
 
-    A protocol of other packages promises what the shipped one promises from which it is derived; else to survive everything.
+    A user's protocol inherits these keys from the built-in protocol that it is derived from. If there is no such
+    protocol, it is expected to tolerate all the default faults of `tolerance.yaml`.
     """
     campaign = yaml.safe_load(TOLERANCE.read_text("utf-8"))
     promised: dict[str, dict[str, Any]] = {}
@@ -94,7 +99,7 @@ def promised_keys(protocol: str) -> dict[str, Any]:
                 promised.setdefault(next(iter(system)) if isinstance(system, dict) else system, case)
     try:
         names = [vars(ancestor).get("name") for ancestor in getattr(PROTOCOLS[protocol], "__mro__", ())]
-    except UnknownName:  # reading the campaign reports it
+    except UnknownName:  # loading the campaign will report this error
         names = []
     return {
         "replicas": LARGEST_CLUSTER,
@@ -104,7 +109,9 @@ def promised_keys(protocol: str) -> dict[str, Any]:
 
 
 def tolerated_faults(protocol: str) -> tuple[str, ...]:
-    """The faults that a protocol promises to survive; empty for a protocol of other packages."""
+    """Return the names of the faults that a built-in protocol promises to tolerate. The result is empty for other
+    protocols.
+    """
     promised = promised_cases(protocol)
     membership = built_in_faults("membership")
     changes = [fault.fault for spec in promised for fault in _faults(spec) if fault.fault in membership]
@@ -112,9 +119,9 @@ def tolerated_faults(protocol: str) -> tuple[str, ...]:
 
 
 def cases(protocols: Sequence[str] = (), bugs: Sequence[str] = (), sorts: Sequence[str] = ()) -> list[Case]:
-    """All cases, or those of some protocols, bugs and sorts. Seeded bugs come first, correct protocols last.
+    """Return the self-test cases, optionally filtered by protocol, bug and category. Seeded bugs come first.
 
-    Raises `BadInput` for an unknown name, and if no case is left.
+    Raises `BadInput` if a name is unknown or if no case matches.
     """
     check_names(protocols, bugs)
     chosen = [case for case in _all_cases() if not protocols or case.protocol in protocols]
@@ -156,7 +163,7 @@ def _all_cases() -> Iterator[Case]:
 
 
 def _add_bug(spec: RunSpec, name: str, bug: type[Bug]) -> Case:
-    """The case of a correct protocol, with the bug switched on."""
+    """Return a self-test case that enables a seeded bug in the case of a correct protocol."""
     options = {**spec.system.options, **bug.needs_options, **bug.shows_with}
     protocol = spec.system.model_copy(update={"bugs": [name], "options": options})
     is_harmless = bug.harmless or name in protocol_traits(spec.system.name).harmless_bugs
@@ -173,9 +180,10 @@ def _add_bug(spec: RunSpec, name: str, bug: type[Bug]) -> Case:
 
 
 def focus_faults(spec: RunSpec, seed: int) -> RunSpec:
-    """Return the case for this seed. It is unchanged, unless its bug has a hint (`Bug.has_hint`).
+    """Narrow a case to the faults and triggers that expose its seeded bug, if the bug has such hints (`Bug.has_hint`).
 
-    Then every second seed gets only the faults that bring out the bug; three of four do, if the hint names triggers.
+    Only every second seed is narrowed, or three out of four if the hints include triggers. Other seeds get the
+    unchanged case.
     """
     focused = _only_relevant_triggers(_only_relevant_faults(spec))
     has_triggers = focused.explore is not None and bool(focused.explore.triggers)
@@ -188,7 +196,7 @@ def _hinted_bugs(spec: RunSpec) -> list[type[Bug]]:
 
 
 def _only_relevant_faults(spec: RunSpec) -> RunSpec:
-    """Leave out all faults but those that bring out the bug, if any are known."""
+    """Return the case with only the faults that are known to expose its seeded bug. If none is known, keep all faults."""
     names = {fault for bug in _hinted_bugs(spec) for fault in bug.shows_under}
     faults = [fault for fault in _faults(spec) if fault.fault in names]
     if not faults:
@@ -198,7 +206,7 @@ def _only_relevant_faults(spec: RunSpec) -> RunSpec:
 
 
 def _only_relevant_triggers(spec: RunSpec) -> RunSpec:
-    """Trigger faults by the events that bring out the bug, if any are known."""
+    """Return the case with the trigger events that are known to expose its seeded bug. If none is known, change nothing."""
     triggers: dict[str, list[str]] = {}
     for bug in _hinted_bugs(spec):
         for fault, events in bug.shows_at.items():

@@ -1,4 +1,4 @@
-"""Runs the selftest: explores all its cases, then finds out which faults each finding needs."""
+"""Runs the self-test: explores all of its cases, and then determines which faults each finding needs."""
 
 from __future__ import annotations
 
@@ -21,19 +21,20 @@ from rashomon.harness.explore.selftest.cases import Case, focus_faults
 from rashomon.harness.explore.simulate_and_check import ExploredRun, explore_run
 from rashomon.harness.spec import RunSpec
 
-HARMLESS_SHARE = 0.1  # of the budget's runs, for a protocol with a bug that it survives: it counts as correct
-ATTRIBUTION_TIMEOUT_SECONDS = 600.0  # real time, shrinking not included; a finding may stay without attribution
+HARMLESS_SHARE = 0.1  # the fraction of the budget's runs that is spent on each harmless seeded bug
+# Real time, excluding shrinking. After a timeout the finding is reported without its needed faults.
+ATTRIBUTION_TIMEOUT_SECONDS = 600.0
 
 
 def selftest_run(case: RunSpec, seed: int) -> ExploredRun:
-    """Like `explore_run`, but it follows the hint of a bug that has one. `seconds` is processor time."""
+    """Generate, simulate and check one run like `explore_run`, but apply the seeded bug's hints, and report CPU time."""
     began = time.process_time()
     result = explore_run(focus_faults(case, seed), seed)
     return dataclasses.replace(result, seconds=time.process_time() - began)
 
 
 class Selftest:
-    """Explores each case until it has a finding, or until the budget is used up."""
+    """Explores each self-test case until it has a finding or the budget is used up."""
 
     def __init__(
         self,
@@ -58,9 +59,9 @@ class Selftest:
             executor=executor,
         )
         self.attributions: dict[int, Attribution] = {}
-        """By index of the case."""
+        """The conditions that each case's first finding depends on, keyed by the index of the case."""
         self.attributed: int | None = None
-        """How many findings `attribute_findings` has examined; None before it begins."""
+        """The number of findings that `attribute_findings` has examined, or None before it starts."""
         self._executor = executor
 
     @property
@@ -73,14 +74,17 @@ class Selftest:
         on_found: Callable[[int, int, list[DistinctFinding]], None],
         on_progress: Callable[[], None],
     ) -> None:
-        """Explore, as `Exploration.run` does. `on_found` gets the index of the case, the seed and the findings."""
+        """Explore all cases with `Exploration.run`. `on_found` receives the index of the case, the seed and the findings."""
         indexes = {id(result): index for index, result in enumerate(self.case_results)}
         self.exploration.run(interrupt, lambda result, seed, new: on_found(indexes[id(result)], seed, new), on_progress)
 
     def attribute_findings(
         self, interrupt: threading.Event, shrink_seconds: float, on_progress: Callable[[], None]
     ) -> None:
-        """Find out which faults the first finding of each case needs. After an interrupt, some stay without attribution."""
+        """Determine which faults each case's first finding needs, and store the results in `attributions`.
+
+        After an interrupt, some findings have no result.
+        """
         self.attributed = 0
         timeout_seconds = ATTRIBUTION_TIMEOUT_SECONDS + shrink_seconds
         with executor_or_local(self._executor, self.jobs, timeout_seconds, attribute_finding) as executor:

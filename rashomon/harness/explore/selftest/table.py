@@ -1,10 +1,10 @@
-"""The result of the selftest: one row for each case, as JSON and Markdown, and the exit code.
+"""The results of the self-test, with one row per case: JSON and Markdown output, and the exit code.
 
 `selftest.json` is one JSON object::
 
-    {"format": 1, "started": ISO 8601 in UTC, "jobs": processes, "interrupted": true or false,
-     "seconds": real time, "processor_seconds": of all runs, "runs": of all cases, "shrunk": true or false,
-     "rows": [see `SelftestRow`; fields at their defaults are left out]}
+    {"format": 1, "started": ISO 8601 in UTC, "jobs": number of processes, "interrupted": true or false,
+     "seconds": real time, "processor_seconds": total of all runs, "runs": total of all cases, "shrunk": true or false,
+     "rows": [see `SelftestRow`; fields with default values are omitted]}
 """
 
 from __future__ import annotations
@@ -43,43 +43,44 @@ FAILED = "failed"
 
 @checked_dataclass(frozen=True)
 class SelftestRow:
-    """The result of one case."""
+    """The result of one self-test case, as stored in `selftest.json`."""
 
     protocol: str
     form: str
-    """The protocol with its options, without those at their defaults."""
+    """The protocol's name with its non-default options, such as `quorum(read_quorum=1)`."""
     sort: Sort
     name: str
-    """As in `Case`: the bug; for a limit, what goes wrong; for a correct protocol mostly empty."""
+    """The name of the seeded bug, or a description of the known limit. It is usually empty for a correct protocol."""
     verdict: Verdict
-    """Of all runs together."""
+    """The combined verdict of all runs of the case."""
     runs: int
-    """Until the first finding, or in all."""
+    """The number of runs up to the first finding, or the total number of runs if there was no finding."""
     seconds: float
-    """Duration of these runs; processor time, if they are simulated."""
+    """The total duration of the counted runs, in seconds. For simulated runs this is CPU time."""
     seed: int | None = None
-    """Of the run with the first finding."""
+    """The seed of the run with the first finding."""
     by: tuple[str, ...] = ()
-    """The kinds of findings of that run: `linearizable: stale read`."""
+    """The kinds of findings in the first run that had any, such as `linearizable: stale read`."""
     sentence: str | None = None
-    """The finding in words, of the shrunk run if there is one; without a finding, the reason for the verdict."""
+    """The text of the finding, taken from the shrunk run if there is one. Without a finding, the reason for the verdict."""
     mattered: tuple[str, ...] | None = None
-    """The faults that the finding needs; None if that wasn't looked for."""
+    """The faults that the finding needs, or None if they were not determined."""
     operations: int | None = None
-    """Of the shrunk run; None, like the next two, if no run was shrunk."""
+    """The number of operations in the shrunk run, or None if the run was not shrunk."""
     faults: int | None = None
+    """The number of faults in the shrunk run, or None if the run was not shrunk."""
     messages: int | None = None
-    """Messages that are lost, late or repeated."""
+    """The number of lost, late or duplicated messages in the shrunk run, or None if the run was not shrunk."""
     minimal: bool = False
-    """Whether nothing more can be left out of the shrunk run."""
+    """Whether the shrunk run is minimal, meaning that nothing more can be removed from it."""
     folder: str | None = None
-    """Where the run with the first finding is saved."""
+    """The directory in which the run with the first finding is saved."""
     problem: str | None = None
-    """Why the row can't be trusted; None if it can."""
+    """Why this result is unreliable, for example because runs failed. None if there was no problem."""
     false: bool = False
-    """Whether the same run also has a finding when the bug is switched off."""
+    """Whether the same run also has a finding with the seeded bug disabled, which makes it a false alarm."""
     hinted: bool = False
-    """Whether the search was steered by a hint."""
+    """Whether the search was guided by hints about the faults or triggers that expose the bug."""
 
     @property
     def expects_finding(self) -> bool:
@@ -87,7 +88,7 @@ class SelftestRow:
 
     @property
     def outcome(self) -> str:
-        """`FOUND`, `NOT_FOUND`, `NO_FALSE_ALARM`, `FALSE_ALARM`, `UNKNOWN` or `FAILED`."""
+        """The outcome of the case: `FOUND`, `NOT_FOUND`, `NO_FALSE_ALARM`, `FALSE_ALARM`, `UNKNOWN` or `FAILED`."""
         if self.problem is not None and not self.by:
             return FAILED
         if self.by:
@@ -103,13 +104,15 @@ class SelftestRow:
 
     @property
     def shown_protocol(self) -> str:
-        """The protocol; with its options, unless they only bring out a bug sooner."""
+        """The protocol's display name. Options are omitted for a seeded bug, where they only serve to expose the bug
+        sooner.
+        """
         return self.form if self.sort in ("limit", "correct") else self.protocol
 
 
 @dataclass(frozen=True)
 class SelftestSummary:
-    """The result of a selftest."""
+    """The results of all cases of a self-test, with its start time and duration."""
 
     started: str
     jobs: int
@@ -135,7 +138,9 @@ def make_row(case: Case, **fields: Any) -> SelftestRow:
 
 
 def exit_code(summary: SelftestSummary) -> int:
-    """The exit code, by severity: a run failed, a false alarm, interrupted, a bug not found, unknown."""
+    """Return the exit code for the most severe outcome: a failed run, a false alarm, an interrupt, a missed bug, then
+    unknown.
+    """
     if any(row.problem for row in summary.rows):
         return EXIT_RUN_FAILED
     if summary.has_outcome(FALSE_ALARM):
@@ -151,7 +156,7 @@ def exit_code(summary: SelftestSummary) -> int:
 
 
 def summarize(rows: Sequence[SelftestRow]) -> str:
-    """`81 of 82 found, no false alarm in 9,000 runs of correct protocols; 11,204 runs`."""
+    """Return a one-line summary, such as `81 of 82 found, no false alarm in 9,000 runs of correct protocols; 11,204 runs`."""
     with_finding = [row for row in rows if row.expects_finding]
     correct = [row for row in rows if not row.expects_finding]
     parts = []
@@ -174,7 +179,7 @@ def _count(number: int, noun: str) -> str:
 
 
 def describe_findings(row: SelftestRow) -> str:
-    """`linearizable: stale read (+ 2)`: the first finding of the run, and how many more it has."""
+    """Return the row's first kind of finding and the number of further kinds, such as `linearizable: stale read (+ 2)`."""
     more = len(row.by) - 1
     return (row.by[0] + (f" (+ {more})" if more else "")) if row.by else ""
 
@@ -186,7 +191,7 @@ def describe_needed_faults(row: SelftestRow) -> str:
 
 
 def describe_size(row: SelftestRow) -> str:
-    """`5 operations, 2 faults`: the size of the shrunk run."""
+    """Describe the size of the shrunk run, such as `5 operations, 2 faults`. Return "" if the run was not shrunk."""
     if row.operations is None:
         return ""
     words = [_count(row.operations, "operation"), _count(row.faults or 0, "fault")]
@@ -194,12 +199,12 @@ def describe_size(row: SelftestRow) -> str:
 
 
 class ResultTable(NamedTuple):
-    """All cases of one sort."""
+    """A table with the results of all self-test cases in one category, such as the seeded bugs."""
 
     title: str
     columns: Sequence[str]
     rows: list[tuple[SelftestRow, Sequence[str]]]
-    """Each row with its cells."""
+    """The result of each case, paired with the text of its table cells."""
 
 
 _TITLES: dict[Sort, str] = {
@@ -211,7 +216,7 @@ _TITLES: dict[Sort, str] = {
 
 
 def tables(rows: Iterable[SelftestRow]) -> Iterator[ResultTable]:
-    """One table for each sort of cases."""
+    """Yield one table for each category of cases that has results."""
     rows = list(rows)
     for sort, title in _TITLES.items():
         chosen = [row for row in rows if row.sort == sort]
@@ -236,7 +241,7 @@ def _cells_of_correct(row: SelftestRow) -> Sequence[str]:
 
 
 def as_markdown(summary: SelftestSummary) -> str:
-    """The whole result as a page."""
+    """Render the results of the self-test as a Markdown page."""
     interrupted = " It was interrupted: the table has the results until then." if summary.interrupted else ""
     begin = f"Run on {summary.started[:10]} on the simulated cluster"
     lines = ["# Selftest", "", f"{begin}: {summarize(summary.rows)} in {summary.seconds:.0f} s.{interrupted}", ""]
@@ -267,7 +272,7 @@ def write(folder: Path, summary: SelftestSummary) -> tuple[Path, Path]:
 
 
 def as_json_text(summary: SelftestSummary) -> str:
-    """The text of `selftest.json`, with one line for each row."""
+    """Return the content of `selftest.json`, formatted with one line per row."""
     data = {"format": FORMAT, **asdict(summary)}
     data |= {"runs": summary.runs, "processor_seconds": round(summary.processor_seconds, 1)}
     defaults = {field.name: field.default for field in fields(SelftestRow)}
@@ -277,7 +282,7 @@ def as_json_text(summary: SelftestSummary) -> str:
 
 
 def read(path: Path) -> SelftestSummary:
-    """Read `selftest.json`. Raises `BadInput` for any other file."""
+    """Read a `selftest.json` file. Raises `BadInput` if the file is unreadable or has other content."""
     try:
         data = json.loads(path.read_text("utf-8"))
         known = {name: data[name] for name in ("started", "jobs", "interrupted", "seconds", "shrunk")}

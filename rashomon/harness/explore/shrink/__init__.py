@@ -1,10 +1,10 @@
-"""Shrinking: makes the run of a finding as small as possible. `report/narration/details.py` describes the result.
+"""Shrinking: reduces a run that has a finding to a minimal example. `report/narration/details.py` explains the result.
 
-The parts:
+The modules:
 
-    shrink            the search: the run itself, then similar small runs
-    to_scenario       lists all operations, faults and messages of the run, so that each can be left out
-    passes            leaves out one thing after the other, as long as the run has the finding
-    scenario_edits    the changes that the passes try. `ddmin` finds the needed items of a list
-    variations        draws similar runs, and changes times at random
+    shrink            the overall search, which shrinks the run itself and then similar small runs
+    to_scenario       lists all operations, faults and messages of a run, so that each can be removed individually
+    passes            removes one thing after another, as long as the run still has the finding
+    scenario_edits    the edits that the passes try; `ddmin` finds the items of a list that are needed
+    variations        generates similar runs, and shifts times at random
 """

@@ -1,6 +1,6 @@
-"""Delta debugging: leaves out of a sequence what isn't needed.
+"""Delta debugging: removes the items of a sequence that are not needed to reproduce a failure.
 
-After Zeller and Hildebrandt, "Simplifying and isolating failure-inducing input", 2002.
+See Zeller and Hildebrandt, "Simplifying and isolating failure-inducing input", 2002.
 """
 
 from __future__ import annotations
@@ -12,13 +12,14 @@ Item = TypeVar("Item")
 
 
 def minimize(items: Sequence[Item], is_enough: Callable[[list[Item]], bool]) -> list[Item]:
-    """Return some of the items that are enough, and of which no single one can be left out.
+    """Return a subsequence of `items` that satisfies `is_enough`, and from which no single item can be removed.
 
-    All items together are enough; that isn't checked. An exception of `is_enough` ends the search.
+    The whole sequence is assumed to satisfy `is_enough`. An exception from `is_enough` aborts the search. In this
+    example, 2 and 7 are needed:
 
-        0 1 2 3 4 5 6 7      2 and 7 are needed. Parts of 4 items: none can be left out
-        . . 2 3 . . 6 7      parts of 2 items, the last part first
-        . . 2 . . . . 7      single items, until none can be left out
+        0 1 2 3 4 5 6 7      chunks of 4 items: neither can be removed
+        . . 2 3 . . 6 7      chunks of 2 items, starting with the last chunk
+        . . 2 . . . . 7      single items, until no more can be removed
     """
     kept = list(items)
     if kept and is_enough([]):

@@ -1,7 +1,7 @@
-"""Makes the scenario of one run smaller, while the run still has a finding of the same kind.
+"""Shrinks the scenario of one run, as long as the run still has a finding of the same kind.
 
-Each pass leaves out or simplifies one kind of thing: operations, faults, lost and late messages, replicas, problems of network
-and clocks, time in which nothing happens. The passes are repeated until none of them helps. Every attempt is a complete
+Each pass removes or simplifies one kind of thing: operations, faults, lost and late messages, replicas, network and
+clock problems, or idle time. The passes are repeated until none of them makes progress. Every attempt is a complete
 simulated run, which is checked like any other.
 """
 
@@ -46,30 +46,30 @@ from rashomon.harness.spec import ClientsSpec, RunSpec, ScenarioFault, ScenarioS
 from rashomon.node.protocols import PROTOCOLS, protocol_traits
 
 EXTRA_SECONDS = 5.0
-"""How long something that a result needs may take when the time is up. A run that can be read takes a fraction of a second."""
+"""The grace period after the time limit for steps that a result requires. A small run takes a fraction of a second."""
 
 # A run of at most this size can be read step by step.
 MAX_SMALL_OPERATIONS = 12
 MAX_SMALL_FAULTS = 5
 
-_SKIPPED_SHARES = (0.8, 0.5, 0.25)  # of the run's duration: its beginning, left out at once
-_MAX_PAUSES_SECONDS = (0.2, 0.5, 1.0, 2.0)  # tried for times in which nothing happens
+_SKIPPED_SHARES = (0.8, 0.5, 0.25)  # fractions of the run's duration to remove from its beginning
+_MAX_PAUSES_SECONDS = (0.2, 0.5, 1.0, 2.0)  # the limits that are tried for idle periods
 _SECONDS_AFTER_LAST_OPERATION = (0.1, 0.5, 2.0)
 _SECONDS_BEFORE_FIRST_EVENT = 0.2
-_MAX_BEGINNINGS = 24  # with more events, they aren't tried one by one as the beginning of the run
-_FAULT_SHARES = (0.1, 0.25, 0.5)  # of a fault's duration
-_MIN_FAULT_SECONDS = 0.2  # except for crashes: shorter faults have no effect on real replicas
+_MAX_BEGINNINGS = 24  # a run with more events than this is not restarted at each of them
+_FAULT_SHARES = (0.1, 0.25, 0.5)  # fractions of its duration to which a fault is shortened
+_MIN_FAULT_SECONDS = 0.2  # shorter faults, except crashes, have no effect on real replicas
 _PARTITION_MARGIN_SECONDS = 0.02  # around the lost messages that a partition replaces
 
 
 @dataclass(frozen=True)
 class RunSize:
-    """Size of a run that has a scenario."""
+    """The size of a run that has a scenario, as counts of its parts and its duration."""
 
     operations: int
     faults: int
     messages: int
-    """Messages that are lost, late or repeated."""
+    """The number of messages that are lost, late or duplicated."""
     replicas: int
     seconds: float
 
@@ -86,14 +86,14 @@ class RunSize:
 
 
 Progress = Callable[[RunSize, int], None]
-"""Called with the size of the smallest run so far, and the number of attempts."""
+"""A progress callback, which receives the size of the smallest run so far and the number of attempts."""
 
 
 class ShrinkBudget:
-    """How long to shrink: a time, a number of attempts, or until cancelled."""
+    """Limits shrinking by time, by number of attempts, and by cancellation."""
 
     def __init__(self, seconds: float, max_attempts: int | None, cancelled: Callable[[], bool]) -> None:
-        """`cancelled` is called often, also in the middle of an attempt."""
+        """Start the clock. `cancelled` is polled frequently, even in the middle of an attempt."""
         self.attempts = 0
         self._began = time.monotonic()
         self._seconds = seconds
@@ -102,18 +102,17 @@ class ShrinkBudget:
         self._cancelled_at: float | None = None
 
     def is_used_up(self, share: float = 1.0) -> bool:
-        """Whether this share of the budget is used up."""
+        """Return whether the fraction `share` of the time or attempts has been spent, or shrinking was cancelled."""
         no_attempts_left = self._max_attempts is not None and self.attempts >= self._max_attempts * share
         return no_attempts_left or self._is_over(share, 0.0)
 
     def begin_again(self) -> None:
-        """Don't count the time until now, up to `EXTRA_SECONDS` of it."""
+        """Give the time spent so far back to the budget, up to `EXTRA_SECONDS`."""
         self._began = min(time.monotonic(), self._began + EXTRA_SECONDS)
 
     def interrupt(self, share: float = 1.0, extra_seconds: float = 0.0) -> threading.Event:
-        """An event that ends a simulation or a check when this share of the time is over, or when cancelled.
-
-        What can't be done without may take `extra_seconds` more.
+        """Return an event that is set `extra_seconds` after cancellation, or after the fraction `share` of the time has
+        passed.
         """
         return _Interrupt(lambda: self._is_over(share, extra_seconds))
 
@@ -128,11 +127,11 @@ class ShrinkBudget:
 
 
 class _BudgetUsedUp(Exception):
-    """Ends the pass that is under way."""
+    """Raised to abort the current shrinking pass when the budget is used up."""
 
 
 class _Interrupt(threading.Event):
-    """An event that is set as soon as a function returns True."""
+    """An event that counts as set whenever the given function returns True."""
 
     def __init__(self, is_over: Callable[[], bool]) -> None:
         super().__init__()
@@ -143,7 +142,7 @@ class _Interrupt(threading.Event):
 
 
 class Shrinker:
-    """Makes one run smaller. `smallest` is the smallest run so far that still has the finding."""
+    """Shrinks one run. `smallest` is the smallest run so far that still has the finding."""
 
     def __init__(
         self,
@@ -153,12 +152,12 @@ class Shrinker:
         progress: Progress = lambda size, attempts: None,
         min_replicas: int = 1,
     ) -> None:
-        """`spec` has a scenario, and its run has the finding."""
+        """Prepare to shrink `spec`, which must have a scenario and must produce `finding`."""
         self.smallest = spec
         self.kind = finding.kind
         self.finding = finding
         self.minimal = False
-        """Whether nothing more can be left out."""
+        """Whether `smallest` is minimal, meaning that no pass can shrink it further."""
         self._budget = budget
         self._share = 1.0
         self._progress = progress
@@ -169,7 +168,7 @@ class Shrinker:
         """Whether attempts may stop at the first violation of an invariant, which saves time."""
 
     def shrink(self, share: float = 1.0) -> None:
-        """Repeat the passes until none helps, or until this share of the budget is used up. May be called again."""
+        """Repeat the passes until none makes progress or the fraction `share` of the budget is spent. Can be called again."""
         if self.minimal:
             return
         self._share = share
@@ -187,7 +186,7 @@ class Shrinker:
             self.minimal = not self._is_used_up()
 
     def perturb(self) -> bool:
-        """Leave out random operations or faults, and move the others a little. Return whether the finding stays."""
+        """Remove random operations or faults and shift the others slightly. Return whether the run still has the finding."""
         size = RunSize.of(self.smallest)
         fewer_faults = size.faults * MAX_SMALL_OPERATIONS > size.operations * MAX_SMALL_FAULTS
         changed = perturb(self.smallest, self._rng, fewer_faults)
@@ -228,9 +227,9 @@ class Shrinker:
         return self._budget.is_used_up(self._share)
 
     def _try(self, **changes: Any) -> bool:
-        """Simulate `smallest` with these changes, and keep them if the run still has the finding. Return whether it has.
+        """Simulate `smallest` with these changes. If the run still has the finding, keep the changes and return True.
 
-        Raises `_BudgetUsedUp`.
+        Raises `_BudgetUsedUp` if no budget is left.
         """
         if self._is_used_up():
             raise _BudgetUsedUp
@@ -264,15 +263,15 @@ class Shrinker:
         assert self.smallest.scenario is not None
         return self.smallest.scenario
 
-    # Passes that run once, while every attempt still takes long
+    # Coarse passes that run only once, while the run is still large and every attempt is slow
 
     def _skip_liveness_check(self) -> None:
-        """Don't wait at the end until a majority answers, unless the finding is that none does."""
+        """Try to disable the liveness check at the end of the run, unless the finding is a lack of progress."""
         if not self.kind.is_standstill and self.smallest.simulation.liveness_seconds:
             self._try_simulation(liveness_seconds=0.0)
 
     def _cut_after_finding(self) -> None:
-        """Leave out everything after the last event that proves the finding."""
+        """Try to remove everything after the last event that proves the finding."""
         if self.finding.time_ns is None or self.kind.is_standstill:
             return
         end = self.finding.time_ns / 1e9
@@ -281,7 +280,7 @@ class Shrinker:
         self._try(scenario=scenario, duration_seconds=round(end + _SECONDS_AFTER_LAST_OPERATION[0], 3))
 
     def _leave_out_groups(self) -> None:
-        """Leave out whole keys, kinds of faults, types of messages, replicas and processes."""
+        """Try to remove whole keys, kinds of faults, message types, replicas and client processes."""
         self._try_scenario(messages={})
         self._skip_beginning()
         self._shorter_pauses()
@@ -306,7 +305,7 @@ class Shrinker:
         )
 
     def _skip_beginning(self) -> None:
-        """Leave out the first 80, 50 or 25 % of the run."""
+        """Try to remove the first 80%, 50% or 25% of the run."""
         if self.kind.is_standstill:
             return
         for share in _SKIPPED_SHARES:
@@ -316,7 +315,7 @@ class Shrinker:
                 return
 
     def _more_snapshots(self) -> None:
-        """Let the protocol make a snapshot after a few operations, instead of hundreds."""
+        """Try to make the protocol take a snapshot after a few operations instead of hundreds."""
         for name in snapshot_options_of(self.smallest):
             for value in SMALL_SIZES:
                 if self._try(system=with_option(self.smallest, name, value).system):
@@ -325,9 +324,10 @@ class Shrinker:
     # Passes that are repeated
 
     def _begin_at_event(self) -> None:
-        """Begin shortly before an operation or a fault, the last one first.
+        """Try to start the run just before one of its operations or faults, beginning with the last.
 
-        If the run is still large, also with two replicas swapped: the events before may only have made one of them leader.
+        For a large run, also try swapping two replicas, since the removed events may only have determined which one
+        leads.
         """
         scenario = self._scenario
         times = {operation.at_seconds for operation in scenario.operations}
@@ -354,7 +354,7 @@ class Shrinker:
         minimize(list(self._scenario.messages.items()), lambda kept: self._try_scenario(messages=dict(kept)))
 
     def _join_faults(self) -> None:
-        """Replace two equal faults by one that lasts from the first to the second."""
+        """Try to merge two faults with equal options into a single fault that spans both."""
         index = 0
         while index < len(self._scenario.faults):
             fault = self._scenario.faults[index]
@@ -367,7 +367,7 @@ class Shrinker:
                 index += 1
 
     def _partition_for_messages(self) -> None:
-        """Replace all lost messages by one partition, which takes one line to tell and works on real replicas."""
+        """Try to replace all lost messages by one partition, which is easier to read and also works on real replicas."""
         times = [time for name in self._scenario.messages if (time := sent_seconds(name)) is not None]
         if not times:
             return
@@ -379,7 +379,7 @@ class Shrinker:
                     return
 
     def _end_earlier(self) -> None:
-        """End soon after the last operation."""
+        """Try to end the run shortly after its last operation."""
         if self.kind.is_standstill and self._scenario.operations:
             return
         last = max((operation.at_seconds for operation in self._scenario.operations), default=0.0)
@@ -388,7 +388,7 @@ class Shrinker:
                 return
 
     def _fewer_replicas(self) -> None:
-        """Leave out the last replicas; or another one, which is swapped with the last."""
+        """Try to remove the highest-numbered replicas, or to remove another replica by first swapping it with the last."""
         count, min_count = self.smallest.replicas, max(1, self._min_replicas)
         for replicas in range(min_count, count):
             if self._try(replicas=replicas, scenario=keep_replicas(self._scenario, replicas)):
@@ -399,7 +399,7 @@ class Shrinker:
                 return
 
     def _single_targets(self) -> None:
-        """Name one replica as the target, instead of several or of a role."""
+        """Try to aim each fault at one named replica, instead of at several replicas or a role."""
         for index, fault in enumerate(self._scenario.faults):
             if fault.options.get("target", "n1") in self.smallest.replica_names:
                 continue
@@ -421,7 +421,7 @@ class Shrinker:
                     break
 
     def _simpler_faults(self) -> None:
-        """Replace a fault by a kill, a pause or an isolated replica: every cluster supports those, if the campaign has them."""
+        """Try to replace each fault by a kill, pause or isolation that the campaign allows. Every cluster supports these."""
         for index, fault in enumerate(self._scenario.faults):
             target = fault.options.get("target")
             targets = (target,) if target in self.smallest.replica_names else self.smallest.replica_names
@@ -430,7 +430,7 @@ class Shrinker:
                     break
 
     def _calmer_network(self) -> None:
-        """Set the options of network, disks and clocks to their defaults, one after the other, and the jitter to 0."""
+        """Try to reset each network, disk and clock setting to its default, and then to set the jitter to 0."""
         defaults = SimulationSpec()
         kept = ("late_ms", "liveness_seconds", *(("jitter_ms",) if self.smallest.simulation.jitter_ms == 0 else ()))
         for name in SimulationSpec.model_fields:
@@ -441,7 +441,7 @@ class Shrinker:
             self._try_simulation(jitter_ms=0.0)
 
     def _delays_as_messages(self) -> None:
-        """Fix the delay of every message: else leaving out one message changes the delays of all later ones."""
+        """Try to pin the delay of every message, so that removing one message does not change the delays of later ones."""
         if self.smallest.simulation.jitter_ms and not RunSize.of(self.smallest).is_small and not self._is_used_up():
             simulated = simulate(self.smallest, trace=True, interrupt=self._budget.interrupt(self._share))
             fixed = delays_as_messages(self.smallest, simulated)
@@ -449,7 +449,7 @@ class Shrinker:
                 self._leave_out_message_types()
 
     def _default_timeouts(self) -> None:
-        """Set the protocol's times to their defaults; also with the whole scenario stretched by the same factor."""
+        """Try to reset the protocol's timeouts to their defaults, with and without scaling the scenario's times to match."""
         drawn = self.smallest.system.options
         defaults = PROTOCOLS[self.smallest.system.name].Options().model_dump(mode="json")
         times = {
@@ -468,7 +468,7 @@ class Shrinker:
                 return
 
     def _default_sizes(self) -> None:
-        """Set sizes of the protocol, such as how often it makes a snapshot, to their defaults."""
+        """Try to reset the protocol's size options, such as the snapshot interval, to their defaults."""
         defaults = PROTOCOLS[self.smallest.system.name].Options().model_dump(mode="json")
         sizes = protocol_traits(self.smallest.system.name).explored_values.keys() - self.smallest.system.stated
         for name, value in self.smallest.system.options.items():
@@ -476,12 +476,12 @@ class Shrinker:
                 self._try(system=with_option(self.smallest, name, defaults[name]).system)
 
     def _default_clients(self) -> None:
-        """Clients send each operation once, and wait for the default timeout."""
+        """Try to disable client retries, and to reset the client timeout to its default."""
         for changes in ({"attempts": 1}, {"timeout_seconds": ClientsSpec().timeout_seconds}):
             self._try(clients=self.smallest.clients.model_copy(update=changes))
 
     def _shorter_pauses(self) -> None:
-        """Shorten the times in which nothing happens."""
+        """Try to shorten the idle periods between events."""
         for seconds in _MAX_PAUSES_SECONDS:
             new_time = shorten_pauses(self._scenario, seconds)
             scenario = change_times(self._scenario, new_time)
@@ -490,7 +490,7 @@ class Shrinker:
                 return
 
     def _fewer_processes(self) -> None:
-        """Number the processes from 0 on."""
+        """Try to renumber the client processes consecutively from 0, and to drop unused clients."""
         numbers = {old: new for new, old in enumerate(processes_in_order(self._scenario))}
         operations = [
             operation.model_copy(update={"process": numbers[operation.process]})

@@ -1,10 +1,11 @@
-"""Changes to scenarios: replicas are left out or swapped, times are moved, faults are joined or replaced. No I/O.
+"""Pure functions that edit a scenario: they remove or swap replicas, shift times, and merge or replace faults.
 
-A scenario lists the messages that are lost, late or repeated. Their names have the link, the type, and the number or the time:
+A scenario lists the messages that are lost, late or duplicated. A message's name consists of its link, its type, and
+either its position or the time at which it is sent:
 
     n1->n2 accept 3              the third `accept` from n1 to n2
-    n1->n2 accept @1.250000      the one that is sent at 1.25 s
-    n1->n2 accept @1.250000+1    the second one of that time
+    n1->n2 accept @1.250000      the `accept` that is sent at 1.25 s
+    n1->n2 accept @1.250000+1    the second `accept` that is sent at that time
 """
 
 from __future__ import annotations
@@ -23,7 +24,9 @@ from rashomon.harness.spec import RunSpec, ScenarioFault, ScenarioOperation, Sce
 
 
 def single_replica_partitions(allowed: Iterable[str], replicas: Sequence[str]) -> list[tuple[str, dict[str, Any]]]:
-    """The allowed faults that cut off one replica, with their options: in both directions first, then in one."""
+    """Return the name and options of each allowed fault that isolates one replica. Two-way partitions precede one-way
+    ones.
+    """
     partitions = []
     for name in sorted(allowed):
         if (isolation := recorded_fault_traits(name).isolation) is not None:
@@ -33,14 +36,14 @@ def single_replica_partitions(allowed: Iterable[str], replicas: Sequence[str]) -
 
 
 def join_faults(faults: Sequence[ScenarioFault], first: ScenarioFault, second: ScenarioFault) -> list[ScenarioFault]:
-    """Return `faults` with one fault in place of two: from the earlier begin to the later end."""
+    """Return `faults` with `first` and `second` merged into one fault that lasts from the earlier start to the later end."""
     begin, end = min(first.at_seconds, second.at_seconds), max(first.until_seconds, second.until_seconds)
     joined = first.model_copy(update={"at_seconds": begin, "until_seconds": end})
     return [joined if fault is first else fault for fault in faults if fault is not second]
 
 
 def simpler_faults(fault: ScenarioFault, allowed: Iterable[str], targets: Sequence[str]) -> Iterator[dict[str, Any]]:
-    """Changes that turn the fault into a simpler one among the allowed faults, the simplest first."""
+    """Yield field updates that turn `fault` into a simpler allowed fault, starting with the simplest."""
     ranks = {name: rank for name in allowed if (rank := recorded_fault_traits(name).shrink_rank) is not None}
     own_rank = ranks.get(fault.fault, math.inf) if _has_simplest_options(fault) else math.inf
     for rank, name in sorted((rank, name) for name, rank in ranks.items()):
@@ -50,13 +53,13 @@ def simpler_faults(fault: ScenarioFault, allowed: Iterable[str], targets: Sequen
 
 
 def _has_simplest_options(fault: ScenarioFault) -> bool:
-    """Whether the fault has the options with which it would replace another fault, apart from the target."""
+    """Return whether a fault already has the simple options that shrinking would give it, ignoring the target."""
     simplest = recorded_fault_traits(fault.fault).options_for_replica("one")
     return all(fault.options.get(option) == value for option, value in simplest.items() if option != "target")
 
 
 def clip_faults(spec: RunSpec) -> RunSpec:
-    """Leave out the faults that begin after the end of the run, and end the others with the run."""
+    """Remove the faults that start after the end of the run, and shorten those that last beyond its end."""
     assert spec.scenario is not None
     end = spec.duration_seconds
     faults = [
@@ -71,13 +74,13 @@ def clip_faults(spec: RunSpec) -> RunSpec:
 
 
 def processes_in_order(scenario: ScenarioSpec) -> list[int]:
-    """All processes, by the time of their first operation."""
+    """Return the numbers of all client processes, ordered by the time of their first operation."""
     operations = sorted(scenario.operations, key=lambda operation: operation.at_seconds)
     return list(dict.fromkeys(operation.process for operation in operations))
 
 
 def keep_replicas(scenario: ScenarioSpec, count: int) -> ScenarioSpec:
-    """Leave out all but the first `count` replicas. Operations sent to the others are sent to n1."""
+    """Remove all but the first `count` replicas from a scenario. Operations for a removed replica are sent to n1 instead."""
     kept = {f"n{number}" for number in range(1, count + 1)}
     operations = [
         operation if operation.replica in kept else operation.model_copy(update={"replica": "n1"})
@@ -89,7 +92,7 @@ def keep_replicas(scenario: ScenarioSpec, count: int) -> ScenarioSpec:
 
 
 def swap_replicas(scenario: ScenarioSpec, first: str, second: str) -> ScenarioSpec:
-    """Exchange the names of two replicas."""
+    """Swap the names of two replicas in all operations, faults and messages of a scenario."""
     names = {first: second, second: first}
     operations = [
         operation.model_copy(update={"replica": names.get(operation.replica, operation.replica)})
@@ -112,7 +115,7 @@ def swap_replicas(scenario: ScenarioSpec, first: str, second: str) -> ScenarioSp
 
 
 def start_at(scenario: ScenarioSpec, begin: float) -> ScenarioSpec:
-    """Leave out everything before `begin`, which becomes time 0."""
+    """Remove everything before the time `begin` from a scenario, and shift the rest so that `begin` becomes time 0."""
     later = scenario.model_copy(
         update={
             "operations": [operation for operation in scenario.operations if operation.at_seconds >= begin],
@@ -128,7 +131,7 @@ def start_at(scenario: ScenarioSpec, begin: float) -> ScenarioSpec:
 
 
 def shorten_pauses(scenario: ScenarioSpec, max_seconds: float) -> Callable[[float], float]:
-    """Return a mapping from old to new times, in which nothing happens for at most `max_seconds`.
+    """Return a function that maps old times to new times, such that no idle period is longer than `max_seconds`.
 
     old times    0  1  6  7
     new times    0  1  2  3      for max_seconds=1
@@ -146,7 +149,7 @@ def shorten_pauses(scenario: ScenarioSpec, max_seconds: float) -> Callable[[floa
 
 
 def change_times(scenario: ScenarioSpec, new_time: Callable[[float], float]) -> ScenarioSpec:
-    """Move everything to its new time."""
+    """Apply the function `new_time` to the times of all operations, faults and messages of a scenario."""
     operations: list[ScenarioOperation] = [
         operation.model_copy(update={"at_seconds": round(new_time(operation.at_seconds), 6)})
         for operation in scenario.operations
@@ -168,18 +171,18 @@ def change_times(scenario: ScenarioSpec, new_time: Callable[[float], float]) -> 
 
 
 def message_type(name: str) -> str:
-    """`accept` for `n1->n2 accept 3`."""
+    """Return the type in a message's name, such as `accept` for `n1->n2 accept 3`."""
     return name.split(" ")[1]
 
 
 def sent_seconds(name: str) -> float | None:
-    """The time in the name of a message; None if it has a number instead."""
+    """Return the send time in a message's name, or None if the name identifies the message by position."""
     time = name.rpartition(" ")[2]
     return float(time[1:].partition("+")[0]) if time.startswith("@") else None
 
 
 def _ends(name: str) -> set[str]:
-    """`{n1, n2}` for `n1->n2 accept 3`."""
+    """Return the sender and receiver in a message's name, such as `{n1, n2}` for `n1->n2 accept 3`."""
     return set(name.split(" ", 1)[0].replace("<-", "->").split("->"))
 
 
@@ -189,14 +192,16 @@ def _change_sent_time(name: str, new_time: Callable[[float], float]) -> str:
         return name
     kind, _, time = name.rpartition(" ")
     _, plus, earlier = time.partition("+")
-    # Rounded down, since a message counts as the named one if it is sent at this time or later.
+    # Round down, because the name matches the first message that is sent at or after this time.
     return f"{kind} @{new_time(sent) - 5e-7:.6f}{plus}{earlier}"
 
 
 def minimize_by_group(
     items: Sequence[Item], group: Callable[[Item], Any], is_enough: Callable[[list[Item]], bool]
 ) -> None:
-    """Leave out whole groups of items, as `minimize` does with single ones. `is_enough` has to keep its last accepted items."""
+    """Apply delta debugging to whole groups of items. Nothing is returned: `is_enough` must store the items that it
+    accepts.
+    """
     groups = list(dict.fromkeys(group(item) for item in items))
 
     def are_enough(kept: list[Any]) -> bool:

@@ -1,17 +1,18 @@
-"""Shrinks a simulated run: returns the smallest run that still has a finding of the same kind, for the same reason.
+"""Shrinks a simulated run: finds the smallest run that still has a finding of the same kind, for the same reason.
 
     result = shrink(spec, kind, limit_seconds=60)
     result.spec          # the smallest run, with a scenario
     result.finding       # its finding
 
-What a protocol promises may end with a fault, an option or a wrong failure detector. So the smaller run has no kind of fault
-that the campaign doesn't have, and the options that the campaign states. In no smaller run is a live replica taken for dead,
-unless this has happened in the given run.
+A protocol's guarantees may not hold under certain faults or options, or when its failure detector is wrong. Shrinking
+must not replace the original bug with such a known limit. The smaller run therefore uses only the campaign's kinds of
+faults, and keeps the options that the campaign sets. A live replica may be suspected dead only if that also happened in
+the original run.
 
-`rashomon.harness.explore.shrink.passes` makes one run smaller. If the run stays too large to be read, similar runs with
-the same finding are made smaller instead.
+`rashomon.harness.explore.shrink.passes` shrinks a single run. If the result is still too large to read, similar runs
+with the same finding are shrunk instead.
 
-Every simulation and every check ends when the time is up, or when the user interrupts.
+Every simulation and check stops when the time is up or the user interrupts.
 """
 
 from __future__ import annotations
@@ -36,33 +37,33 @@ from rashomon.harness.explore.simulate_and_check import (
 from rashomon.harness.simulator.run import SimulationResult, simulate
 from rashomon.harness.spec import RunSpec
 
-# Shares of the budget after which the search changes, see `_ShrinkSearch.run`.
+# The fractions of the budget at which the search changes strategy; see `_ShrinkSearch.run`.
 _END_OF_OWN_RUN = 0.4
 _END_OF_SIMILAR_RUNS = 0.8
-_AFTER_FINDING_NS = 100_000_000  # simulated time: the operations that are open have an end, too
-_MOST_SECONDS_AFTER_LIMIT = 600.0  # for the simulations that a search is in, or still needs, when its time is up
-_SIMILAR_RUNS_OF_A_SEARCH = 1_000_000  # more than it can try: so searches with different numbers try different ones
+_AFTER_FINDING_NS = 100_000_000  # simulated time after the finding, so that pending operations can complete
+_MOST_SECONDS_AFTER_LIMIT = 600.0  # lets a search finish its remaining simulations after its time is up
+_SIMILAR_RUNS_OF_A_SEARCH = 1_000_000  # more than a search can try, so that parallel searches never try the same run
 
 
 @dataclass(frozen=True)
 class ShrinkResult:
-    """The smallest run that was found."""
+    """The result of shrinking: the smallest run that was found, its finding, and the sizes before and after."""
 
     spec: RunSpec
     finding: RunFinding
     simulated: SimulationResult
-    """With the trace."""
+    """The result of simulating the smallest run, including its trace."""
     before: RunSize
     after: RunSize
     attempts: int
     minimal: bool
-    """Whether nothing more can be left out; False if the time was up before."""
+    """Whether nothing more can be removed from the run. False if shrinking ran out of time first."""
     from_similar_run: bool = False
-    """Whether another run was shrunk instead of the given one, see `draw_similar_run`."""
+    """Whether the result comes from a similar run (see `generate_similar_run`) rather than from the original run."""
 
 
 class NotReproduced(BadInput):
-    """The run has no finding of this kind; or it is lost when the run becomes a scenario, and no similar run has it."""
+    """Raised if a run has no finding of the requested kind, or if neither its scenario nor any similar run reproduces it."""
 
 
 def shrink(
@@ -76,15 +77,19 @@ def shrink(
     search_number: int = 0,
     found_at_ns: int | None = None,
 ) -> ShrinkResult:
-    """Return the smallest run with a finding of this kind (by default the kind of the run's first finding).
+    """Return the smallest run that has a finding of the given kind, which defaults to the kind of the run's first
+    finding.
 
-    Stops after `limit_seconds`, after `max_attempts` simulated runs, or when `cancelled` returns True; the result is then the
-    smallest run so far. Searches with other numbers than 0 leave out the given run, and each tries other similar runs: see
-    `shrink_in_parallel`. `found_at_ns` is when a long run is known to have such a finding: the rest of it is left out at once.
+    Shrinking stops after `limit_seconds`, after `max_attempts` simulated runs, or when `cancelled` returns True. The
+    result is then the smallest run so far.
 
-    Raises `NotReproduced` if the run has no such finding, or if neither its scenario nor a similar run has it; `RunFailed` if
-    the time was up before that was known, or the smallest run is still too large to be shown; and `KeyboardInterrupt` in its
-    place if `cancelled`.
+    A `search_number` other than 0 skips the original run and tries a separate sequence of similar runs; see
+    `shrink_in_parallel`. `found_at_ns` is the time at which the finding is known to occur, so that the rest of a long
+    run need not be simulated.
+
+    Raises `NotReproduced` if the run has no such finding, or if neither its scenario nor a similar run has it. Raises
+    `RunFailed` if time runs out before that is known, or while the run is still too large to show. After cancellation,
+    `KeyboardInterrupt` is raised instead of `RunFailed`.
     """
     budget = ShrinkBudget(limit_seconds, max_attempts, cancelled)
     in_time = budget.interrupt(_END_OF_OWN_RUN, EXTRA_SECONDS)
@@ -124,10 +129,11 @@ def shrink_in_parallel(
     min_replicas: int = 1,
     found_at_ns: int | None = None,
 ) -> ShrinkResult:
-    """Like `shrink`, with several searches at once; the smallest run of all is returned. A scenario has only one search.
+    """Run several `shrink` searches in parallel, and return the smallest result.
 
-    `on_progress` is called several times a second. Raises the error of a search if none has a result, and
-    `KeyboardInterrupt` if it was cancelled before.
+    Only one search is used if the run already has a scenario or the finding is a lack of progress. `on_progress` is
+    called several times per second. If no search has a result, the first search error is raised, or `KeyboardInterrupt`
+    after cancellation.
     """
     numbers = range(searches if spec.scenario is None and not kind.is_standstill else 1)
     search = partial(shrink, spec, kind, limit_seconds, min_replicas=min_replicas, found_at_ns=found_at_ns)
@@ -148,9 +154,10 @@ def shrink_in_parallel(
 def _simulate_until_found(
     spec: RunSpec, kind: FindingKind | None, found_at_ns: int | None, in_time: threading.Event
 ) -> tuple[SimulationResult, RunFinding]:
-    """Simulate the run, with its trace, and return its finding of this kind.
+    """Simulate the run with tracing, and return the result together with the finding of the given kind.
 
-    If `in_time` is set before there is one, the run may have it all the same: then the finding has no sentence.
+    If `deadline` is set before such a finding appears, the run may still have it. A placeholder finding with an empty
+    sentence is then returned.
     """
     ends = (None,) if found_at_ns is None else (found_at_ns + _AFTER_FINDING_NS, None)
     for end in ends:
@@ -168,17 +175,17 @@ def _simulate_until_found(
 
 
 def time_is_up(cancelled: bool, what: str) -> BaseException:
-    """The error if there is no result to show."""
+    """Return the exception to raise when shrinking ends without a result, because of cancellation or the time limit."""
     return KeyboardInterrupt(what) if cancelled else RunFailed(f"the time was up {what}: raise --time-limit")
 
 
 def _same_finding(spec: RunSpec, finding: RunFinding, interrupt: threading.Event) -> RunFinding | None:
-    """The finding of a run that has the same kind, for the same reason; None if it has none."""
+    """Simulate a run and return its finding that matches `finding` in kind and cause, or None if there is no such finding."""
     return next((one for one in findings_of(spec, interrupt=interrupt) if one.is_like(finding)), None)
 
 
 class _ShrinkSearch:
-    """Looks for the smallest run with a finding of one kind."""
+    """Searches for the smallest run with a given kind of finding, among the original run and similar runs."""
 
     def __init__(
         self,
@@ -202,13 +209,13 @@ class _ShrinkSearch:
         return Shrinker(spec, finding, self._budget, self._progress, self._min_replicas)
 
     def run(self, own: Shrinker | None, size: RunSize) -> Shrinker | None:
-        """Return the shrinker with the smallest run; None if no run has the finding.
+        """Return the shrinker that holds the smallest run, or None if no run has the finding.
 
-        `own` shrinks the given run, which has this `size`. If that stays too large to be read, the rest of the budget is used
-        like this:
+        `original` shrinks the original run, whose size is `size`. If its result is still too large to read, the budget
+        is divided like this:
 
-            0 %                  40 %                                        80 %                                  100 %
-            shrink the own run   draw similar runs, shrink one by one        change times in the smallest, shrink it
+            0 %                       40 %                                   80 %                                     100 %
+            shrink the original run   generate similar runs and shrink each  perturb the smallest run and shrink it again
         """
         is_standstill = self._finding.kind.is_standstill
         use_similar_runs = self._spec.scenario is None and not is_standstill
@@ -235,7 +242,7 @@ class _ShrinkSearch:
         return best
 
     def _shrink_if_smaller(self, best: Shrinker | None, other: Shrinker | None) -> Shrinker | None:
-        """Shrink the other run, if there is one; return the shrinker with the smaller result."""
+        """Shrink `other` unless it is None, and return whichever of the two shrinkers has the smaller run."""
         if other is None:
             return best
         other.shrink()
@@ -245,7 +252,9 @@ class _ShrinkSearch:
         return other
 
     def _next_similar_run(self) -> Shrinker | None:
-        """Draw a similar run. None if it doesn't have the finding, or loses it when it becomes a scenario."""
+        """Generate the next similar run and return a shrinker for it, or None if the run or its scenario lacks the
+        finding.
+        """
         self._similar_runs += 1
         self._budget.attempts += 1
         spec = draw_similar_run(self._spec, self._similar_runs, self._min_replicas)

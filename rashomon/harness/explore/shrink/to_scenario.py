@@ -1,8 +1,9 @@
-"""Turns a simulated run into a scenario, which lists one by one what was drawn before:
+"""Converts a simulated run into a scenario, which explicitly lists everything that the run chose at random:
 
-operations  with time, client and replica
-faults      with their targets by name; one fault for each target, where that has the same effect
-messages    those that were lost, late or repeated; the network of the scenario delivers all others
+- The operations, each with its time, client and replica.
+- The faults, with their targets named. A fault with several targets is split into one fault per target if that has the
+  same effect.
+- The messages that were lost, late or duplicated. The scenario's network delivers all other messages reliably.
 """
 
 from __future__ import annotations
@@ -31,16 +32,17 @@ from rashomon.harness.spec import (
 from rashomon.node.registry import declared_traits
 
 _RELIABLE_NETWORK = {"lost": 0.0, "duplicated": 0.0, "late": 0.0, "old_copies": 0.0, "old_answers": False}
-_EXTRA_SECONDS = 0.25  # a client that pauses after a failure may do its final reads later than in the run
+_EXTRA_SECONDS = 0.25  # a client that backs off after a failure may do its final reads later than in the original run
 
 
 def as_scenario(spec: RunSpec, simulated: SimulationResult, kind: FindingKind | None = None) -> RunSpec:
-    """Return the same run with a scenario. `simulated` is its result, with the trace.
+    """Return an equivalent run that has a scenario. `simulated` is the result of simulating `spec` with tracing.
 
-    Kills by the check for liveness become faults of the scenario, unless that check found the cluster stalled. The final
-    reads become operations of the scenario, unless the `kind` of finding that is to be kept needs them to be repeated.
+    Kills by the liveness check become faults of the scenario, unless that check found the cluster stalled. The final
+    reads become operations of the scenario, unless a finding of the given `kind` depends on the final reads being
+    retried.
     """
-    # After a standstill, and if it cuts links instead of killing replicas, the check of liveness itself stays.
+    # Keep the liveness check if it found a stall, or if it cuts links instead of killing replicas.
     keeps_check = simulated.stalled is not None or spec.simulation.minority != "killed"
     begin = final_reads_begin(simulated.events)
     was_repeated = begin is not None and LAST_ROUND in harness_events(simulated.events, begin)
@@ -64,7 +66,7 @@ def as_scenario(spec: RunSpec, simulated: SimulationResult, kind: FindingKind | 
         "duration_seconds": _duration_seconds(simulated),
         "simulation": spec.simulation.model_copy(update=simulation),
     }
-    if spec.clients.replica is not None:  # each operation of the scenario has the name
+    if spec.clients.replica is not None:  # each operation of the scenario already names that replica
         changes["clients"] = spec.clients.model_copy(update={"mode": "pinned"})
     return spec.model_copy(update=changes)
 
@@ -74,9 +76,10 @@ def _needs_final_reads(kind: FindingKind) -> bool:
 
 
 def _operations(spec: RunSpec, events: Sequence[Event]) -> list[ScenarioOperation]:
-    """The operations, each with the replica that it was sent to first. Of a very long run, the first ones.
+    """Return the history's operations as scenario operations, up to `MAX_SCENARIO_OPERATIONS` of them.
 
-    Final reads of pinned clients have the replica that answered: they alone follow the leader.
+    Each operation gets the replica to which it was first sent. The final reads of pinned clients instead get the
+    replica that responded, because they are the only operations of such clients that follow the leader.
     """
     operations: list[ScenarioOperation] = []
     final_reads = False
@@ -102,13 +105,15 @@ def _operations(spec: RunSpec, events: Sequence[Event]) -> list[ScenarioOperatio
 
 
 def _answering_replica(later: Iterable[Event], invocation: Event) -> str:
-    """The replica that completed the operation; the one it was sent to, if it never completed."""
+    """Return the replica that completed an operation, or the replica that it was sent to if it never completed."""
     completions = (event["replica"] for event in later if event["process"] == invocation["process"])
     return str(next(completions, invocation["replica"]))
 
 
 def _faults(simulated: SimulationResult) -> list[ScenarioFault]:
-    """The faults that took effect. Each ends when its healing really began."""
+    """Return the faults that took effect in a run as scenario faults. Each ends at the time when its healing actually
+    began.
+    """
     recorded = {injection.number: injection for injection in find_injections(simulated.events)}
     faults = []
     for planned in simulated.injections:
@@ -132,9 +137,10 @@ def _faults(simulated: SimulationResult) -> list[ScenarioFault]:
 
 
 def _options_by_target(fault: str, options: dict[str, Any], injection: RecordedInjection) -> list[dict[str, Any]]:
-    """The options of the faults, one for each target, that replace this fault.
+    """Split a fault into one fault per target, and return the options of each.
 
-    Unchanged if the fault has no target, or affects links of several replicas: it would affect links between them twice.
+    A fault is not split if it has no target. Nor is a link fault with several targets, since the links between those
+    targets would be affected twice.
     """
     traits = fault_traits(fault)
     if "target" not in FAULTS[fault].Options.model_fields or not injection.targets:
@@ -147,7 +153,7 @@ def _options_by_target(fault: str, options: dict[str, Any], injection: RecordedI
 
 
 def _kills_of_liveness_check(spec: RunSpec, simulated: SimulationResult) -> list[ScenarioFault]:
-    """The kills after the nemesis had ended. Each ends with the restart of the replica."""
+    """Return the kills by the liveness check as scenario faults. Each lasts until the replica restarts or the run ends."""
     kills: list[ScenarioFault] = []
     killed_at: dict[str, float] = {}
     for step in simulated.trace or []:
@@ -164,9 +170,10 @@ def _kill(replica: str, begin: float, end: float) -> ScenarioFault:
 
 
 def delays_as_messages(spec: RunSpec, simulated: SimulationResult, kind: FindingKind | None = None) -> RunSpec:
-    """Write the delay of every message into the scenario of a run. `simulated` is its result, with the trace.
+    """Write the delay of every message into a run's scenario. `simulated` is the result of simulating it with tracing.
 
-    A drawn delay depends on the message's number, which changes when an earlier message is left out.
+    A random delay depends on the message's position among the messages on its link, which changes when an earlier
+    message is removed.
     """
     assert spec.scenario is not None
     steps = simulated.trace or []
@@ -174,7 +181,7 @@ def delays_as_messages(spec: RunSpec, simulated: SimulationResult, kind: Finding
     for step in steps:
         if step["what"] in ("deliver", "lost"):
             arrivals.setdefault(step["key"], step["time"])
-    end = steps[-1]["time"] if steps else 0  # messages under way at the end arrive then at the earliest
+    end = steps[-1]["time"] if steps else 0  # messages that are still in flight at the end arrive no earlier than that
     messages = dict(spec.scenario.messages)
     for name, step in _named_messages(simulated):
         delay_ns = round((spec.simulation.delay_ms + spec.simulation.distance_ms(step["replica"], step["peer"])) * 1e6)
@@ -187,10 +194,10 @@ def delays_as_messages(spec: RunSpec, simulated: SimulationResult, kind: Finding
 
 
 def _named_messages(simulated: SimulationResult) -> Iterator[tuple[str, Step]]:
-    """All sent messages with their names in a scenario.
+    """Yield each sent message's name in a scenario, together with its trace step.
 
-    The names have the time, `n1->n2 accept @1.250000000`: numbers would change when other messages are left out. Only messages
-    from before time 0 have their number.
+    Messages are named by their send time, as in `n1->n2 accept @1.250000000`, because positions change when other
+    messages are removed. Only messages sent before time 0 are named by position.
     """
     sent: Counter[tuple[int, str]] = Counter()
     for step in simulated.trace or []:
@@ -204,7 +211,7 @@ def _named_messages(simulated: SimulationResult) -> Iterator[tuple[str, Step]]:
 
 
 def _delivery(step: Step) -> str:
-    """`lost`, or `late 731.5` in milliseconds."""
+    """Return what happened to a message in scenario syntax, such as `lost` or `late 731.5` (milliseconds)."""
     late_ns = step.get("late_ns")
     return str(step["fate"]) if late_ns is None else f"{step['fate']} {late_ns / 1e6:.6f}"
 

@@ -1,10 +1,10 @@
-"""Random variations of a run, for findings that need a coincidence.
+"""Generates random variations of a run, for findings that depend on a coincidence of timing.
 
-Such a finding may need a message that is under way just when its sender is cut off. Leaving out anything else from the run
-changes all later times, and the coincidence is gone. Two kinds of variations may bring it back:
+For example, a finding may need a message that is in flight just when its sender is partitioned. Removing anything else
+from the run shifts all later times and destroys the coincidence. Two kinds of variation can bring it back:
 
-    draw_similar_run(spec, 7)     another run of a few seconds, with the same protocol and workload, and some of the faults
-    perturb(spec, rng, True)      the same scenario without one or two faults, the rest at slightly other times
+    generate_similar_run(spec, 7)   a new run of a few seconds, with the same protocol and workload and some of the faults
+    perturb(spec, rng, True)        the same scenario without one or two faults, and with slightly shifted times
 """
 
 from __future__ import annotations
@@ -28,9 +28,9 @@ from rashomon.harness.workloads import WORKLOADS
 from rashomon.node.protocols import PROTOCOLS
 
 SNAPSHOT_OPTIONS = ("snapshot_every", "compact_every")
-"""Options of protocols that say after how many operations they make a snapshot, or compact their journal."""
+"""The protocol options that set after how many operations a replica takes a snapshot or compacts its journal."""
 SMALL_SIZES = (1, 2, 4, 8)
-"""Values for these options, so that this happens in a run of a few operations, too."""
+"""Small values for the `SNAPSHOT_OPTIONS`, so that even a run with only a few operations takes a snapshot."""
 
 _DURATIONS_SECONDS = (1.6, 2.5, 4.0)
 _OPERATION_COUNTS = (3, 5, 8, 12, 20)
@@ -42,7 +42,9 @@ Item = TypeVar("Item")
 
 
 def draw_similar_run(spec: RunSpec, number: int, min_replicas: int = 1) -> RunSpec:
-    """Draw the `number`-th small run like this one. It has no scenario, and no fault that this run doesn't have."""
+    """Generate a small random run that resembles `spec`, with no scenario and no new kinds of faults. `number` selects
+    the run.
+    """
     rng = random.Random(f"{spec.seed}/alike/{number}")
     seed = subseed(spec.seed, "alike", number)
     duration = rng.choice(_DURATIONS_SECONDS)
@@ -50,7 +52,7 @@ def draw_similar_run(spec: RunSpec, number: int, min_replicas: int = 1) -> RunSp
     concurrency = min(rng.choice((2, 2, 3, 4)), spec.clients.concurrency)
     fewest = max(MIN_REPLICAS, min_replicas, spec.clients.least_replicas)
     replicas = rng.choice((spec.replicas, min(spec.replicas, fewest)))
-    if spec.clients.mode == "pinned":  # every replica needs a client: else the surviving replicas may have none
+    if spec.clients.mode == "pinned":  # every replica needs a client, or the surviving replicas may have none
         concurrency = max(concurrency, min(replicas, spec.clients.concurrency))
     clients = {"concurrency": concurrency, "rate_per_second": round(operations / duration, 2)}
     return spec.model_copy(
@@ -70,13 +72,13 @@ def draw_similar_run(spec: RunSpec, number: int, min_replicas: int = 1) -> RunSp
 
 
 def snapshot_options_of(spec: RunSpec) -> list[str]:
-    """The `SNAPSHOT_OPTIONS` that the protocol has and the campaign doesn't state."""
+    """Return the `SNAPSHOT_OPTIONS` that the run's protocol has and that the campaign does not set."""
     known = PROTOCOLS[spec.system.name].Options.model_fields
     return [name for name in SNAPSHOT_OPTIONS if name in known and name not in spec.system.stated]
 
 
 def with_option(spec: RunSpec, name: str, value: object) -> RunSpec:
-    """The run with another option of its protocol."""
+    """Return a copy of the run in which the protocol's option `name` is set to `value`."""
     options = {**spec.system.options, name: value}
     return spec.model_copy(update={"system": spec.system.model_copy(update={"options": options})})
 
@@ -89,7 +91,7 @@ def _draw_snapshot_options(spec: RunSpec, rng: random.Random) -> Named:
 
 
 def _share_keys(workload: Named, concurrency: int) -> Named:
-    """All clients share their keys, if the workload has this option: a client alone with a key notices little."""
+    """Make all clients share their keys if the workload supports it, since a client alone on a key observes few anomalies."""
     if "processes_per_key" not in WORKLOADS[workload.name].Options.model_fields:
         return workload
     sharing = max(concurrency, workload.options.get("processes_per_key", 0))
@@ -97,7 +99,7 @@ def _share_keys(workload: Named, concurrency: int) -> Named:
 
 
 def _draw_faults(spec: RunSpec, duration: float, rng: random.Random) -> NemesisSpec:
-    """Up to four faults of the run, each injected once, or whenever its trigger occurs."""
+    """Choose up to four of the run's faults at random. Each is injected once, or whenever its trigger event occurs."""
     pool = [
         stream.model_copy(update={"choices": [choice]}) for stream in spec.nemesis.streams for choice in stream.choices
     ]
@@ -122,13 +124,13 @@ def _draw_duration(choice: FaultChoice, rng: random.Random) -> FaultChoice:
 
 
 def _draw_network(spec: RunSpec, rng: random.Random) -> SimulationSpec:
-    """The network of the run, or the default one; without the check for liveness."""
+    """Choose at random between the run's network settings and the defaults. The liveness check is disabled in both."""
     default = SimulationSpec(liveness_seconds=0.0)
     return default if rng.random() < 0.5 else spec.simulation.model_copy(update={"liveness_seconds": 0.0})
 
 
 def perturb(spec: RunSpec, rng: random.Random, fewer_faults: bool) -> RunSpec:
-    """Leave out one or two faults, or operations, of the scenario. Move the rest a little, or change the seed, or both."""
+    """Remove one or two random faults (if `fewer_faults`) or operations, and then shift times slightly or change the seed."""
     assert spec.scenario is not None
     operations, faults = spec.scenario.operations, spec.scenario.faults
     if fewer_faults:
