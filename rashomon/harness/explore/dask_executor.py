@@ -83,9 +83,9 @@ class DaskExecutor(RemoteExecutor):
         except TimeoutError as error:
             self._client.close()
             raise BadInput(f"{address} has no workers: start some with `dask worker {address}`") from error
-        if other := [worker for worker, digest in digests.items() if digest != code_digest()]:
+        if mismatched := [worker for worker, digest in digests.items() if digest != code_digest()]:
             self._client.close()
-            raise BadInput(_other_version(other[0]))
+            raise BadInput(_version_mismatch_message(mismatched[0]))
         self._batches = self._client.get_executor(pure=False)
         self._token = uuid.uuid4().hex
         self._calls: queue.SimpleQueue[tuple[Call, Future[Any]] | None] = queue.SimpleQueue()
@@ -120,14 +120,14 @@ class DaskExecutor(RemoteExecutor):
     def __exit__(self, *error: object) -> None:
         self.shutdown(cancel_futures=True)
 
-    def _ask(self, question: Callable[[], T], otherwise: T) -> T:
+    def _ask(self, query: Callable[[], T], default: T) -> T:
         """Return the result of `query`, or `default` if the cluster is unreachable. The futures report the lost
         connection.
         """
         try:
-            return question() if self._client.status == "running" else otherwise
+            return query() if self._client.status == "running" else default
         except (OSError, RuntimeError):  # the connection was lost during the query
-            return otherwise
+            return default
 
     @property
     def _batch_size(self) -> int:
@@ -157,7 +157,7 @@ class DaskExecutor(RemoteExecutor):
             if done.cancelled():
                 results: Results = [(None, WorkersLost("the Dask cluster was lost"))] * len(futures)
             elif (error := done.exception()) is not None:
-                results = [(None, _as_seen_here(error))] * len(futures)
+                results = [(None, _batch_error(error))] * len(futures)
             else:
                 self._seconds_a_call, results = done.result()
             for future, (value, failure) in zip(futures, results, strict=True):
@@ -171,14 +171,14 @@ class DaskExecutor(RemoteExecutor):
         self._batches.submit(pickle.loads, pickle.dumps(_Batch(session, calls))).add_done_callback(on_done)
 
 
-def _as_seen_here(error: BaseException) -> Exception:
+def _batch_error(error: BaseException) -> Exception:
     """Convert the Dask error of a failed batch into the exception that each of its futures raises."""
     if type(error).__name__ == "KilledWorker":
         return CallFailed("the workers that tried it died")
     return WorkersLost(f"a Dask worker can't carry out runs: {error}")
 
 
-def _other_version(worker: str) -> str:
+def _version_mismatch_message(worker: str) -> str:
     return f"the Dask worker {worker} has another version of Rashomon, or none: install the same one on all machines"
 
 
@@ -186,9 +186,9 @@ def _other_version(worker: str) -> str:
 def code_digest() -> str:
     """Return the SHA-256 of Rashomon's source code. Workers must have identical code to produce identical findings."""
     digest = hashlib.sha256()
-    folder = Path(rashomon.__file__).parent
+    package_directory = Path(rashomon.__file__).parent
     for part in ("node", "faults", "harness"):
-        for path in sorted((folder / part).rglob("*.py")):
+        for path in sorted((package_directory / part).rglob("*.py")):
             digest.update(path.read_bytes())
     return digest.hexdigest()
 
@@ -290,8 +290,8 @@ def carry_out(session: ExecutorSession, calls: Sequence[Call]) -> tuple[float, R
 
 
 def _call(call: Call) -> Any:
-    function, args, more = pickle.loads(call)
-    return function(*args, **more)
+    function, args, kwargs = pickle.loads(call)
+    return function(*args, **kwargs)
 
 
 def _result(future: Future[Any]) -> tuple[Any, BaseException | None]:
@@ -299,16 +299,16 @@ def _result(future: Future[Any]) -> tuple[Any, BaseException | None]:
     if error is None:
         return future.result(), None
     # A traceback does not survive pickling, so other exceptions are sent as formatted text.
-    travels = isinstance(error, ProcessExpired | RashomonError) or (
+    can_send_as_is = isinstance(error, ProcessExpired | RashomonError) or (
         isinstance(error, TimeoutError) and error.__cause__ is None
     )
-    return None, error if travels else CallFailed(describe_error(error))
+    return None, error if can_send_as_is else CallFailed(describe_error(error))
 
 
 def end_processes(token: str, only_idle: bool = False) -> None:
     """Stop this worker's processes for a session, aborting their calls. With `only_idle`, busy pools are left running."""
     with _lock:
-        keys = [key for key, one in _processes.items() if key[0] == token and not (only_idle and one.batches)]
+        keys = [key for key, pool in _processes.items() if key[0] == token and not (only_idle and pool.batches)]
         ended = [_processes.pop(key) for key in keys]
     for processes in ended:
         processes.end()

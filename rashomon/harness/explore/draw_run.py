@@ -74,7 +74,9 @@ _QUIET_FACTOR = 1.5  # The interval between injections of a fault is at least th
 _INTERVAL_SECONDS = (0.4, 5.0)  # between injections of one fault
 _FAULT_SECONDS = (0.02, 3.0)
 _TIMEOUT_FACTORS = (0.3, 0.5, 1.0, 1.0, 2.0)
-_USUAL_TIMEOUT_MS = 400  # The shortest election timeout of any built-in protocol, before the random factor is applied.
+_MIN_ELECTION_TIMEOUT_MS = (
+    400  # The shortest election timeout of any built-in protocol, before the random factor is applied.
+)
 _ATTEMPTS = {"leader": (1, 2, 3, 5, 15, 15), "pinned": (1, 1, 2, 3)}  # keyed by client mode
 _BURSTS_SHARE = 0.4  # the fraction of runs with an isolated leader that also have request bursts
 _BURST_CLIENTS = (4, 4, 16)  # multiples of the campaign's number of clients
@@ -96,25 +98,27 @@ _OLD_OPTION_NAMES = {"replication_interval_seconds": "ship_seconds", "failure_ti
 def draw_run(case: RunSpec, seed: int) -> RunSpec:
     """Generate the randomized run for a seed. The result depends only on the case and the seed."""
     allowed = case.explore or ExploreSpec()
-    replicas = _draw_replicas(case, allowed, run_rng(seed, "replicas"))
-    system, _ = _draw_protocol(case, allowed, seed)
+    replicas = _choose_replicas(case, allowed, run_rng(seed, "replicas"))
+    system, _ = _randomize_protocol(case, allowed, seed)
     duration = log_uniform(run_rng(seed, "duration"), min(MIN_SECONDS, case.duration_seconds), case.duration_seconds)
     duration = round(duration, 1) or case.duration_seconds
     has_bursts = allowed.bursts and case.clients.concurrency > 1 and run_rng(seed, "bursts").random() < _BURSTS_SHARE
-    nemesis = _draw_nemesis(case, allowed, replicas, duration, has_bursts, seed)
+    nemesis = _generate_nemesis(case, allowed, replicas, duration, has_bursts, seed)
     has_two_leaders = any(is_long_isolation(stream) for stream in nemesis.streams)
-    clients = _draw_clients(case.clients, replicas, has_two_leaders, run_rng(seed, "clients"))
+    clients = _randomize_clients(case.clients, replicas, has_two_leaders, run_rng(seed, "clients"))
     if has_two_leaders and has_bursts:
         cuts = [stream for stream in nemesis.streams if is_long_isolation(stream)]
         cut_at = [injection.at_seconds for injection in plan_injections(cuts, duration, seed)]
-        clients = _draw_bursts(case.clients, clients, cut_at, run_rng(seed, "burst clients"))
-    simulation = _draw_network(case, system, has_two_leaders, seed)
+        clients = _add_bursts(case.clients, clients, cut_at, run_rng(seed, "burst clients"))
+    simulation = _randomize_network(case, system, has_two_leaders, seed)
     round_trip_ms = 2 * (_delay_ms(simulation) + simulation.uneven_ms) + simulation.sync_ms
-    if round_trip_ms > _draw_timeout_factor(allowed, seed) * _USUAL_TIMEOUT_MS:  # no election would ever end in time
-        system, _ = _draw_protocol(case, allowed, seed, least_factor=1.0)
-    least_timeout = min(_seconds_of_an_operation(simulation), case.clients.timeout_seconds)
-    if clients.timeout_seconds < least_timeout:
-        clients = clients.model_copy(update={"timeout_seconds": least_timeout})
+    if (
+        round_trip_ms > _choose_timeout_factor(allowed, seed) * _MIN_ELECTION_TIMEOUT_MS
+    ):  # no election would ever end in time
+        system, _ = _randomize_protocol(case, allowed, seed, least_factor=1.0)
+    min_timeout = min(_estimate_operation_seconds(simulation), case.clients.timeout_seconds)
+    if clients.timeout_seconds < min_timeout:
+        clients = clients.model_copy(update={"timeout_seconds": min_timeout})
     return case.model_copy(
         update={
             "case": f"{without_seed(case.case)}, seed {seed}",
@@ -122,7 +126,7 @@ def draw_run(case: RunSpec, seed: int) -> RunSpec:
             "cluster": "simulated",
             "replicas": replicas,
             "system": system,
-            "workload": _draw_workload(case, bool(clients.bursts_at), seed),
+            "workload": _randomize_workload(case, bool(clients.bursts_at), seed),
             "nemesis": nemesis,
             "clients": clients,
             "duration_seconds": duration,
@@ -137,7 +141,7 @@ def without_seed(name: str) -> str:
     return re.sub(r", seed \d+", "", name)
 
 
-def _draw_replicas(case: RunSpec, allowed: ExploreSpec, rng: random.Random) -> int:
+def _choose_replicas(case: RunSpec, allowed: ExploreSpec, rng: random.Random) -> int:
     sizes = allowed.replicas or [size for size in _SIZES if size <= case.replicas]
     # Keep all initial members, so that no group is missing, and at least one spare, so that a replica can join.
     if case.parts:
@@ -145,7 +149,7 @@ def _draw_replicas(case: RunSpec, allowed: ExploreSpec, rng: random.Random) -> i
     return rng.choice([size for size in sizes if size >= case.clients.least_replicas] or [case.replicas])
 
 
-def _draw_nemesis(
+def _generate_nemesis(
     case: RunSpec, allowed: ExploreSpec, replicas: int, duration: float, has_bursts: bool, seed: int
 ) -> NemesisSpec:
     pool = [choice for stream in case.nemesis.streams for choice in stream.choices]
@@ -154,18 +158,18 @@ def _draw_nemesis(
     chosen = [number for number in range(len(pool)) if run_rng(seed, "fault", number).random() < share]
     if not chosen and pool and rng.random() < 0.9:
         chosen = [rng.randrange(len(pool))]
-    drawn, protocol = case.model_copy(update={"replicas": replicas}), PROTOCOLS[case.system.name]
+    resized, protocol = case.model_copy(update={"replicas": replicas}), PROTOCOLS[case.system.name]
     context = RunContext(
         "simulated",
-        drawn.replica_names,
+        resized.replica_names,
         case.system.name,
         protocol.leader_role,
-        parts=drawn.part_of if case.parts else {},
+        parts=resized.part_of if case.parts else {},
         changes_members=protocol.changes_members,
         roles=protocol.roles,
     )
-    choices = [_draw_fault(pool[number], context, run_rng(seed, "options", number)) for number in chosen]
-    streams = _draw_schedule([choice for choice in choices if choice is not None], rng)
+    choices = [_randomize_fault(pool[number], context, run_rng(seed, "options", number)) for number in chosen]
+    streams = _generate_schedule([choice for choice in choices if choice is not None], rng)
     streams = add_targeted_faults(streams, pool, allowed.triggers, context, seed)
     if has_bursts:
         streams = [_begin_later(stream) if is_long_isolation(stream) else stream for stream in streams]
@@ -181,7 +185,7 @@ def _begin_later(isolation: FaultStream) -> FaultStream:
     return isolation.model_copy(update={"first_seconds": isolation.first_seconds + _SECONDS_TO_FIND_LEADER})
 
 
-def _draw_fault(fault: FaultChoice, context: RunContext, rng: random.Random) -> FaultChoice | None:
+def _randomize_fault(fault: FaultChoice, context: RunContext, rng: random.Random) -> FaultChoice | None:
     """Choose a random duration, weight and options for a fault. Return None if ten attempts give no supported options."""
     named = Named(name=fault.fault, options=fault.options, stated=fault.stated)
     for_seconds = round(log_uniform(rng, *_FAULT_SECONDS), 2)
@@ -194,7 +198,7 @@ def _draw_fault(fault: FaultChoice, context: RunContext, rng: random.Random) -> 
     return None
 
 
-def _draw_schedule(faults: Sequence[FaultChoice], rng: random.Random) -> list[FaultStream]:
+def _generate_schedule(faults: Sequence[FaultChoice], rng: random.Random) -> list[FaultStream]:
     """Generate a random schedule. Either each fault gets a separate interval, or all faults take turns in a single stream."""
     if not faults:
         return []
@@ -216,7 +220,7 @@ def describe_contradictions(case: RunSpec, seeds: Sequence[int]) -> str | None:
     """Return a warning if some of these seeds generate contradictory protocol options, which are then dropped. Else
     return None.
     """
-    problems = {seed: _draw_protocol(case, case.explore or ExploreSpec(), seed)[1] for seed in seeds}
+    problems = {seed: _randomize_protocol(case, case.explore or ExploreSpec(), seed)[1] for seed in seeds}
     contradictory = [seed for seed, problem in problems.items() if problem is not None]
     if not contradictory:
         return None
@@ -227,11 +231,11 @@ def describe_contradictions(case: RunSpec, seeds: Sequence[int]) -> str | None:
     )
 
 
-def _draw_timeout_factor(allowed: ExploreSpec, seed: int) -> float:
+def _choose_timeout_factor(allowed: ExploreSpec, seed: int) -> float:
     return run_rng(seed, "tempo").choice(_TIMEOUT_FACTORS) if allowed.timeouts else 1.0
 
 
-def _draw_protocol(
+def _randomize_protocol(
     case: RunSpec, allowed: ExploreSpec, seed: int, least_factor: float = 0.0
 ) -> tuple[Named, str | None]:
     """Randomize the protocol's timeouts and sizes that the campaign does not set, and the options in `allowed.options`.
@@ -242,24 +246,24 @@ def _draw_protocol(
     model = PROTOCOLS[case.system.name].Options
     defaults = model().model_dump(mode="json")
     options = dict(case.system.options)
-    drawn: dict[str, Any] = {}
-    factor = max(_draw_timeout_factor(allowed, seed), least_factor)
+    chosen: dict[str, Any] = {}
+    factor = max(_choose_timeout_factor(allowed, seed), least_factor)
     listed, possible = protocol_traits(case.system.name).explored_values, free_options(model)
     for name, default in defaults.items():
         if not is_free(case.system, name, model):
             continue
         if name in listed:
-            drawn[name] = run_rng(seed, "size", name).choice((default, *listed[name]))
+            chosen[name] = run_rng(seed, "size", name).choice((default, *listed[name]))
         elif name.endswith("_seconds") and isinstance(default, int | float) and factor != 1.0:
-            drawn[name] = round(default * factor, 4)
+            chosen[name] = round(default * factor, 4)
         elif name in possible:
-            drawn[name] = run_rng(seed, "size", name).choice((default, *possible[name]))
+            chosen[name] = run_rng(seed, "size", name).choice((default, *possible[name]))
     for name, values in sorted(allowed.options.items()):
-        drawn[name] = run_rng(seed, "option", _OLD_OPTION_NAMES.get(name, name)).choice(values)
+        chosen[name] = run_rng(seed, "option", _OLD_OPTION_NAMES.get(name, name)).choice(values)
     problem = None
-    well_known = {name: value for name, value in drawn.items() if name not in possible or name in listed}
-    of_campaign = {name: value for name, value in drawn.items() if name in allowed.options}
-    for kept in (drawn, well_known, of_campaign, {}):
+    well_known = {name: value for name, value in chosen.items() if name not in possible or name in listed}
+    from_campaign = {name: value for name, value in chosen.items() if name in allowed.options}
+    for kept in (chosen, well_known, from_campaign, {}):
         try:
             model.model_validate({**options, **kept})
         except ValidationError as error:
@@ -269,22 +273,22 @@ def _draw_protocol(
     return case.system.model_copy(update={"options": {**options, **kept}}), problem
 
 
-def _draw_workload(case: RunSpec, has_bursts: bool, seed: int) -> Named:
+def _randomize_workload(case: RunSpec, has_bursts: bool, seed: int) -> Named:
     workload = case.workload
     model: type[BaseModel] = WORKLOADS[workload.name].Options
     traits = declared_traits(WORKLOADS[workload.name], WorkloadTraits)
-    drawn = draw_options(workload, model, traits.option_values, run_rng(seed, "workload"))
-    drawn = draw_options(drawn, model, traits.more_option_values, run_rng(seed, "near values"))
+    randomized = draw_options(workload, model, traits.option_values, run_rng(seed, "workload"))
+    randomized = draw_options(randomized, model, traits.more_option_values, run_rng(seed, "near values"))
     # Bursts leave many unknown outcomes, and checking them can take too long if written values repeat. Some checkers
     # also skip keys with repeated values.
     checkers = [declared_traits(CHECKERS.trusted(name), CheckerTraits) for name in checker_names(case)]
     needs_distinct_values = has_bursts or any(checker.needs_distinct_values for checker in checkers)
     if needs_distinct_values and "near_values" not in workload.options:
-        drawn.options.pop("near_values", None)
-    return drawn
+        randomized.options.pop("near_values", None)
+    return randomized
 
 
-def _draw_clients(clients: ClientsSpec, replicas: int, has_two_leaders: bool, rng: random.Random) -> ClientsSpec:
+def _randomize_clients(clients: ClientsSpec, replicas: int, has_two_leaders: bool, rng: random.Random) -> ClientsSpec:
     """Choose the number of clients and their rate, routing mode, timeout and attempts at random.
 
     If the run isolates a leader while another is elected, clients are usually pinned to replicas. Both leaders then
@@ -313,7 +317,7 @@ def _draw_clients(clients: ClientsSpec, replicas: int, has_two_leaders: bool, rn
     )
 
 
-def _draw_bursts(limits: ClientsSpec, clients: ClientsSpec, cut_at: Sequence[float], rng: random.Random) -> ClientsSpec:
+def _add_bursts(limits: ClientsSpec, clients: ClientsSpec, cut_at: Sequence[float], rng: random.Random) -> ClientsSpec:
     """Change the client settings so that many clients send a burst of operations to a leader that has just been
     partitioned.
 
@@ -333,7 +337,7 @@ def _draw_bursts(limits: ClientsSpec, clients: ClientsSpec, cut_at: Sequence[flo
     return clients.model_copy(update=changes)
 
 
-def _seconds_of_an_operation(simulation: SimulationSpec) -> float:
+def _estimate_operation_seconds(simulation: SimulationSpec) -> float:
     """Estimate an operation's duration as six sequential messages and two syncs. With a shorter timeout, none may succeed."""
     others_ms = simulation.jitter_ms + simulation.uneven_ms + simulation.sync_ms
     return round((6 * _delay_ms(simulation) + 2 * others_ms) / 1000, 2)
@@ -342,11 +346,11 @@ def _seconds_of_an_operation(simulation: SimulationSpec) -> float:
 def _delay_ms(simulation: SimulationSpec) -> float:
     """Return the minimum message delay between the two replicas that are farthest apart, in milliseconds."""
     placed = [name for names in simulation.places.values() for name in names]
-    farthest_ms = max((simulation.distance_ms(one, other) for one in placed for other in placed), default=0.0)
+    farthest_ms = max((simulation.distance_ms(source, target) for source in placed for target in placed), default=0.0)
     return simulation.delay_ms + farthest_ms
 
 
-def _draw_network(case: RunSpec, system: Named, has_two_leaders: bool, seed: int) -> SimulationSpec:
+def _randomize_network(case: RunSpec, system: Named, has_two_leaders: bool, seed: int) -> SimulationSpec:
     """Return simulation settings with random network, disk and clock problems, unless the campaign fixes these
     settings.
 
@@ -374,22 +378,22 @@ def _draw_network(case: RunSpec, system: Named, has_two_leaders: bool, seed: int
     }
     reliable = run_rng(seed, "weather").random() < _RELIABLE_NETWORK_SHARE
     share = run_rng(seed, "weather", "share").choice(_NETWORK_SHARES)
-    drawn = {}
-    for name, draw in fields.items():
+    chosen = {}
+    for name, choose in fields.items():
         rng = run_rng(seed, "weather", name)
         is_likely = has_two_leaders and name == "clock_drift"
         if rng.random() < (_DRIFT_SHARE_WITH_TWO_LEADERS if is_likely else share) and not (
             reliable and name in _MESSAGE_PROBLEMS
         ):
-            drawn[name] = draw(rng)
+            chosen[name] = choose(rng)
     if (minority := run_rng(seed, "minority").choice(_possible_minorities(case))) != "killed":
-        drawn["minority"] = minority
+        chosen["minority"] = minority
     is_repeated = case.clients.attempts > 1 or "attempts" not in case.clients.model_fields_set
     if is_repeated and PROTOCOLS[system.name].recognizes_repetitions:
-        drawn["last_requests"] = True  # this test resends a request that gets no response
-    if "old_copies" in drawn and run_rng(seed, "same number").random() < _OLD_ANSWERS_SHARE:
-        drawn["old_answers"] = True
-    return simulation.model_copy(update=drawn)
+        chosen["last_requests"] = True  # this test resends a request that gets no response
+    if "old_copies" in chosen and run_rng(seed, "same number").random() < _OLD_ANSWERS_SHARE:
+        chosen["old_answers"] = True
+    return simulation.model_copy(update=chosen)
 
 
 def _possible_minorities(case: RunSpec) -> Sequence[str]:

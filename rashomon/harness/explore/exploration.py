@@ -115,7 +115,9 @@ class CaseResult:
         """The reason for the verdict, in one sentence."""
         if self.findings:
             expected = (
-                found for kind, found in self.findings.items() if anomaly_name(*kind) in self.spec.expected_anomalies
+                finding
+                for kind, finding in self.findings.items()
+                if anomaly_name(*kind) in self.spec.expected_anomalies
             )
             first = next(expected, next(iter(self.findings.values())))
             mismatch = f"{self.mismatch}; " if self.mismatch else ""
@@ -158,9 +160,11 @@ class CaseResult:
         """Describe why a run failed. For a timeout, also list the randomized options, since they may be the cause."""
         if not is_time_over(error):
             return describe_error(error)
-        system, usual = draw_run(self.spec, seed).system, self.spec.system.options
-        drawn = [f"{option} {value}" for option, value in system.options.items() if usual.get(option) != value]
-        return f"{describe_error(error)}; drawn for {system.name}: {', '.join(drawn) or 'no option'}"
+        system, case_options = draw_run(self.spec, seed).system, self.spec.system.options
+        randomized = [
+            f"{option} {value}" for option, value in system.options.items() if case_options.get(option) != value
+        ]
+        return f"{describe_error(error)}; drawn for {system.name}: {', '.join(randomized) or 'no option'}"
 
     def _add_findings(self, seed: int, findings: Sequence[RunFinding]) -> list[DistinctFinding]:
         new = []

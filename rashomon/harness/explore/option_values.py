@@ -34,9 +34,9 @@ def free_options(model: type[ProtocolOptions]) -> Mapping[str, Sequence[Any]]:
     An option is safe if the protocol's guarantees do not depend on it. An options class declares this with
     `promise_depends_on`, which covers its own options and the inherited ones.
     """
-    for says in model.__mro__:
-        if issubclass(says, ProtocolOptions) and (excluded := vars(says).get("promise_depends_on")) is not None:
-            free = {name: model.model_fields[name] for name in says.model_fields if name not in excluded}
+    for base in model.__mro__:
+        if issubclass(base, ProtocolOptions) and (excluded := vars(base).get("promise_depends_on")) is not None:
+            free = {name: model.model_fields[name] for name in base.model_fields if name not in excluded}
             return {name: values for name, field in free.items() if (values := _possible_values(field))}
     return {}
 
@@ -44,18 +44,18 @@ def free_options(model: type[ProtocolOptions]) -> Mapping[str, Sequence[Any]]:
 def describe_undrawn(protocol: str) -> str | None:
     """Return a hint that names the options that are not randomized because no `promise_depends_on` covers them, or None."""
     model = PROTOCOLS[protocol].Options
-    said = {
+    covered = {
         name for base in model.__mro__ if vars(base).get("promise_depends_on") is not None for name in base.model_fields
     }
-    undrawn = [
+    unrandomized = [
         name
         for name, field in model.model_fields.items()
-        if name not in said and name not in protocol_traits(protocol).explored_values and _possible_values(field)
+        if name not in covered and name not in protocol_traits(protocol).explored_values and _possible_values(field)
     ]
-    if not undrawn:
+    if not unrandomized:
         return None
     return (
-        f"{protocol}: {', '.join(undrawn)} had the same value in every run; set `promise_depends_on` in "
+        f"{protocol}: {', '.join(unrandomized)} had the same value in every run; set `promise_depends_on` in "
         f"{model.__name__} to the options that the promise depends on, and the others are drawn"
     )
 

@@ -31,15 +31,15 @@ def save_run(
     """Repeat the run with this seed and save it. Update each finding with the run's directory, or with what went wrong."""
     spec = draw_run(case.spec, seed)
     try:
-        folder = make_run_folder(results, spec)
-        outcome = run(spec, folder, NoProgress(), interrupt)
+        directory = make_run_folder(results, spec)
+        outcome = run(spec, directory, NoProgress(), interrupt)
     except RashomonError as error:
         for finding in findings:
             finding.problem = f"it could not be saved: {error}"
         return
     repeated = {FindingKind(finding.checker, finding.anomaly) for finding in outcome.findings}
     for finding in findings:
-        finding.folder = str(folder)
+        finding.folder = str(directory)
         if finding.kind not in repeated:
             finding.problem = "it was interrupted while it was saved" if outcome.interrupted else NOT_REPRODUCED
 
@@ -52,14 +52,14 @@ def at_most_every(seconds: float, save: Callable[[], object]) -> Callable[[], No
     """
     latest = -math.inf
 
-    def save_now_and_then() -> None:
+    def save_if_due() -> None:
         nonlocal latest
         if time.monotonic() - latest >= seconds:
             with suppress(RunFailed):
                 save()
             latest = time.monotonic()
 
-    return save_now_and_then
+    return save_if_due
 
 
 def replay_command(folder: str) -> str:

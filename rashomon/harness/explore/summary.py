@@ -104,17 +104,17 @@ def _case_as_json(case: CaseResult) -> dict[str, Any]:
 
 
 def _finding_as_json(finding: DistinctFinding) -> dict[str, Any]:
-    folder = finding.folder
+    directory = finding.folder
     return {
         "checker": finding.kind.checker,
         "anomaly": finding.kind.anomaly,
         "sentence": finding.sentence,
         "seed": finding.seed,
         "runs": finding.runs,
-        "folder": folder,
+        "folder": directory,
         "problem": finding.problem,
-        "repeat": None if folder is None else replay_command(folder),
-        "shrink": None if folder is None else shrink_command(folder),
+        "repeat": None if directory is None else replay_command(directory),
+        "shrink": None if directory is None else shrink_command(directory),
     }
 
 

@@ -74,14 +74,14 @@ def add_targeted_faults(
     # The names of the random streams must not change, or seeds would generate different runs.
     rng = run_rng(seed, "aim")
     without_random_faults = rng.random() < SHARE_WITHOUT_RANDOM_FAULTS
-    isolation_draw, triggers_draw = rng.random(), rng.random()
+    isolation_sample, triggers_sample = rng.random(), rng.random()
     isolation, triggered = [], []
     is_isolation_requested = any(ISOLATE_LEADER in events for events in (triggers or {}).values())
-    if isolation_draw < (SHARE_IF_REQUESTED if is_isolation_requested else SHARE_WITH_ISOLATED_LEADER):
-        isolation = _draw_leader_isolation(faults, context, is_isolation_requested, run_rng(seed, "siege"))
-    if triggers_draw < (SHARE_IF_REQUESTED if triggers else SHARE_WITH_TRIGGERED_FAULTS):
-        triggered = list(_draw_triggered_faults(faults, triggers, context, run_rng(seed, "strikes")))
-    crashes = _draw_staggered_crash(faults, context, run_rng(seed, "staggered crash"))
+    if isolation_sample < (SHARE_IF_REQUESTED if is_isolation_requested else SHARE_WITH_ISOLATED_LEADER):
+        isolation = _generate_leader_isolation(faults, context, is_isolation_requested, run_rng(seed, "siege"))
+    if triggers_sample < (SHARE_IF_REQUESTED if triggers else SHARE_WITH_TRIGGERED_FAULTS):
+        triggered = list(_generate_triggered_faults(faults, triggers, context, run_rng(seed, "strikes")))
+    crashes = _generate_staggered_crash(faults, context, run_rng(seed, "staggered crash"))
     kept = [] if without_random_faults and (triggered or crashes or len(isolation) > 1) else list(random_faults)
     if isolation:  # another partition at the same time would hide the isolated leader
         isolating = [fault.fault for fault in faults if _can_isolate(fault)]
@@ -89,7 +89,7 @@ def add_targeted_faults(
     return [*kept, *isolation, *crashes, *triggered]
 
 
-def _draw_leader_isolation(
+def _generate_leader_isolation(
     faults: Sequence[FaultChoice], context: RunContext, is_requested: bool, rng: random.Random
 ) -> list[FaultStream]:
     """Generate a stream that repeatedly isolates the leader. In half of the runs, add a stream that crashes other
@@ -113,7 +113,7 @@ def _draw_leader_isolation(
         every_seconds=round(for_seconds * 1.25 + rng.uniform(0.3, 2.0), 2),
         first_seconds=round(rng.uniform(0.1, 1.0), 2),
     )
-    crashes = _draw_crashes_of_others(faults, context, rng)
+    crashes = _generate_follower_crashes(faults, context, rng)
     return [isolation, *crashes] if rng.random() < SHARE_WITH_CRASHES else [isolation]
 
 
@@ -122,7 +122,7 @@ def is_long_isolation(stream: FaultStream) -> bool:
     return any(_can_isolate(choice) and choice.for_seconds >= _ISOLATION_SECONDS[0] for choice in stream.choices)
 
 
-def _draw_crashes_of_others(
+def _generate_follower_crashes(
     faults: Sequence[FaultChoice], context: RunContext, rng: random.Random
 ) -> list[FaultStream]:
     """Generate a stream that periodically kills and restarts a follower, or any replica if the protocol has no leader."""
@@ -136,7 +136,9 @@ def _draw_crashes_of_others(
     return [FaultStream(choices=[choice], every_seconds=interval, first_seconds=1.0)]
 
 
-def _draw_staggered_crash(faults: Sequence[FaultChoice], context: RunContext, rng: random.Random) -> list[FaultStream]:
+def _generate_staggered_crash(
+    faults: Sequence[FaultChoice], context: RunContext, rng: random.Random
+) -> list[FaultStream]:
     """In some runs, generate two streams that crash the leader first and all replicas later, and restart them together.
 
     The former leader then restarts with outdated data. Random kills never cause this, because each is healed before the
@@ -166,7 +168,7 @@ def _draw_staggered_crash(faults: Sequence[FaultChoice], context: RunContext, rn
     ]
 
 
-def _draw_triggered_faults(
+def _generate_triggered_faults(
     faults: Sequence[FaultChoice], triggers: Triggers | None, context: RunContext, rng: random.Random
 ) -> Iterator[FaultStream]:
     """Yield a stream for each trigger that the campaign lists. If it lists none, yield up to three with random triggers."""
@@ -177,12 +179,12 @@ def _draw_triggered_faults(
         for name, events in triggers.items():
             for event in events if name in usable else ():
                 if event != ISOLATE_LEADER:
-                    yield _draw_triggered_fault(usable[name], event, "replica", _REQUESTED_EVENT_SHARES, rng)
+                    yield _generate_triggered_fault(usable[name], event, "replica", _REQUESTED_EVENT_SHARES, rng)
         return
     names = sorted(name for name in usable if not fault_traits(name).needs_explicit_trigger)
     for _ in range(rng.choice(_TRIGGER_COUNTS) if names else 0):
         fault, event = usable[rng.choice(names)], rng.choice(possible_triggers(context.system))
-        yield _draw_triggered_fault(fault, event, rng.choice(("replica", "replica", "peer")), _EVENT_SHARES, rng)
+        yield _generate_triggered_fault(fault, event, rng.choice(("replica", "replica", "peer")), _EVENT_SHARES, rng)
 
 
 def possible_triggers(protocol: str) -> list[str]:
@@ -197,7 +199,7 @@ def possible_triggers(protocol: str) -> list[str]:
     return [f"{event} {kind}".rstrip() for event, kind in pairs]
 
 
-def _draw_triggered_fault(
+def _generate_triggered_fault(
     fault: FaultChoice, event: str, hits: Any, shares: tuple[float, float], rng: random.Random
 ) -> FaultStream:
     named = Named(name=fault.fault, options=fault.options, stated=fault.stated)

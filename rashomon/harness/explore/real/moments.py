@@ -27,10 +27,10 @@ _log = logging.getLogger(__name__)
 
 MOST_MOMENTS = 300
 _POLL_SECONDS = 0.2
-_MOST_LINES = 200  # per replica and poll, so that a flood of log lines does not take CPU time from the clients
-_MOST_WORDS = 8
-_FEWEST_LETTERS = 8  # a shorter pattern would match many different kinds of lines
-_MOST_CHARACTERS = 200
+_MAX_LINES = 200  # per replica and poll, so that a flood of log lines does not take CPU time from the clients
+_MAX_WORDS = 8
+_MIN_LETTERS = 8  # a shorter pattern would match many different kinds of lines
+_MAX_CHARACTERS = 200
 # Matches a word that contains a digit, or a whole UUID, since a part of a UUID may have no digit.
 _WITH_DIGIT = re.compile(r"[\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12}|[^\W_]*\d[^\W_]*")
 
@@ -52,20 +52,20 @@ class MomentCounter:
             with ExitStack() as stack:
                 paths = [cluster.host.paths(replica) for replica in cluster.replicas]
                 logs = [stack.enter_context(closing(LogWatch(log))) for log, _ in paths]
-                folders = [stack.enter_context(closing(FolderWatch(folder))) for _, folder in paths]
+                directories = [stack.enter_context(closing(FolderWatch(directory))) for _, directory in paths]
                 while not (yield Wait(_POLL_SECONDS)):
-                    for log, folder in zip(logs, folders, strict=True):
-                        for pattern in filter(None, map(line_pattern, log.poll()[:_MOST_LINES])):
+                    for log, directory in zip(logs, directories, strict=True):
+                        for pattern in filter(None, map(line_pattern, log.poll()[:_MAX_LINES])):
                             self._count((("log", pattern),))
-                        for change, path in folder.poll():
+                        for change, path in directory.poll():
                             if name := file_pattern(path):
                                 self._count((("file", name), ("is", change)))
         except (ClusterError, OSError) as error:
             _log.info("no moments are learned: %s", error)
 
-    def _count(self, moment: MomentKey) -> None:
-        if moment in self.counts or len(self.counts) < MOST_MOMENTS:
-            self.counts[moment] += 1
+    def _count(self, key: MomentKey) -> None:
+        if key in self.counts or len(self.counts) < MOST_MOMENTS:
+            self.counts[key] += 1
 
 
 def line_pattern(line: str) -> str | None:
@@ -76,15 +76,15 @@ def line_pattern(line: str) -> str | None:
     line = COLOUR.sub("", line)
     if line.startswith(("  ", "\t")):
         return None
-    words = _WITH_DIGIT.sub("*", readable(redact(line))[:_MOST_CHARACTERS]).split()[:_MOST_WORDS]
+    words = _WITH_DIGIT.sub("*", readable(redact(line))[:_MAX_CHARACTERS]).split()[:_MAX_WORDS]
     while words and not contains(line, " ".join(words)):  # In a JSON log line, only the message field appears verbatim.
         words.pop()
     pattern = re.sub(r"\*[\W_]*\*", "*", " ".join(words)).strip("* ")
-    return pattern if sum(map(str.isalpha, pattern)) >= _FEWEST_LETTERS and pattern.isprintable() else None
+    return pattern if sum(map(str.isalpha, pattern)) >= _MIN_LETTERS and pattern.isprintable() else None
 
 
 @lru_cache(maxsize=1024)
 def file_pattern(path: str) -> str | None:
     """Return a pattern that matches this file path and similar ones, or None if the path is unprintable or too long."""
     pattern = re.sub(r"[*?[]+", "*", _WITH_DIGIT.sub("*", redact(path)))
-    return pattern if pattern.isprintable() and len(pattern) <= _MOST_CHARACTERS else None
+    return pattern if pattern.isprintable() and len(pattern) <= _MAX_CHARACTERS else None

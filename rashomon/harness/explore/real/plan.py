@@ -56,7 +56,7 @@ class Reaction(NamedTuple):
     """Whether the run has a single replica, so that no peer can mask lost data."""
 
 
-REACTIONS = {sort: [Reaction(**fields) for fields in listed] for sort, listed in _PLAYBOOK["reactions"].items()}
+REACTIONS = {kind: [Reaction(**fields) for fields in listed] for kind, listed in _PLAYBOOK["reactions"].items()}
 """The faults to try for each kind of trigger event (`file` or `log`), in order."""
 
 
@@ -89,10 +89,10 @@ class Plan:
         rng = rng_for(self._seed, self.subject.name, workload, number)
         shape, is_heavy = self.shapes[0], True
         if number % _FIRST_SHAPE_EVERY:
-            every = [(shape, is_heavy) for shape in self.shapes for is_heavy in (False, True)]
-            round, place = divmod(number - number // _FIRST_SHAPE_EVERY - 1, len(every))
-            rng_for(self._seed, self.subject.name, workload, "round", round).shuffle(every)
-            shape, is_heavy = every[place]
+            combinations = [(shape, is_heavy) for shape in self.shapes for is_heavy in (False, True)]
+            round, index = divmod(number - number // _FIRST_SHAPE_EVERY - 1, len(combinations))
+            rng_for(self._seed, self.subject.name, workload, "round", round).shuffle(combinations)
+            shape, is_heavy = combinations[index]
         entry = self._with_shape(workload, shape, is_heavy, rng)
         if entry is None or shape in self.subject.own_faults:
             faults = self.subject.own_faults.get(shape, [])
@@ -115,7 +115,7 @@ class Plan:
             return None
         item[reaction.fault]["trigger"] = {**trigger, "cooldown_seconds": _QUIET_SECONDS}
         faults = [*faults_of(seen_in), item]
-        if not (reaction.keeps_faults and keep and self.subject.can_overlap([next(iter(one)) for one in faults])):
+        if not (reaction.keeps_faults and keep and self.subject.can_overlap([next(iter(fault)) for fault in faults])):
             faults = [item]
         entry = with_faults(seen_in, f"{reaction.words} when {describe_moment(trigger)}", faults)
         if reaction.is_alone:
@@ -127,7 +127,7 @@ class Plan:
         if shape not in SHAPES or not self.subject.can_overlap(list(SHAPES[shape])):
             return None
         tried = self._items(SHAPES[shape], [], 1, random.Random(0))
-        loses_power = any(one.get("power") for item in tried for one in item.values())
+        loses_power = any(options.get("power") for item in tried for options in item.values())
         is_heavy = is_heavy and not loses_power  # strace is slow
         seconds = float(rng.randint(*_LONG_SECONDS if is_heavy else _SHORT_SECONDS))
         # A power loss is injected only once, because discarding the unsynced writes takes an unpredictable time.
@@ -161,9 +161,9 @@ class Plan:
         self, workload: str, is_heavy: bool, rng: random.Random, seconds: float, name: str, faults: list[FaultItem]
     ) -> Entry:
         subject = self.subject
-        drawn = {option: rng.choice(values) for option, values in subject.explore.options.items()}
+        randomized = {option: rng.choice(values) for option, values in subject.explore.options.items()}
         entry = {
-            "systems": _named(subject.cases[0].system.name, {**drawn, **subject.system_options}),
+            "systems": _named(subject.cases[0].system.name, {**randomized, **subject.system_options}),
             "workloads": _named(
                 workload, {**_workload_options(workload, rng), **rng.choice(subject.workloads[workload])}
             ),

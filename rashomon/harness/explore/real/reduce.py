@@ -11,8 +11,8 @@ from typing import Any
 from rashomon.harness.explore.real.plan import faults_of, with_faults
 from rashomon.harness.explore.real.subject import Entry, FaultItem
 
-_FEWEST_CLIENTS = 2
-_SHORTEST_SECONDS = 4
+_MIN_CLIENTS = 2
+_MIN_SECONDS = 4
 _SECONDS_AFTER_FAULT = 4
 _SCALED = ("duration_seconds", "at_seconds", "for_seconds", "every_seconds", "first_seconds")
 
@@ -30,10 +30,10 @@ def smaller_versions(entry: Entry) -> Iterator[tuple[str, Entry]]:
         end = max(schedule["at_seconds"][0] + schedule.get("for_seconds", 0) for schedule in schedules)
         seconds = min(entry["duration_seconds"], end + _SECONDS_AFTER_FAULT)
         yield "each fault once", {**with_faults(entry, name, first), "duration_seconds": seconds}
-    if entry["duration_seconds"] >= 2 * _SHORTEST_SECONDS:
+    if entry["duration_seconds"] >= 2 * _MIN_SECONDS:
         yield "half as long", {**entry, **_halved({key: entry[key] for key in ("duration_seconds", "faults")})}
-    if (clients := entry["clients"]["concurrency"]) > _FEWEST_CLIENTS:
-        fewer = max(_FEWEST_CLIENTS, clients // 3)
+    if (clients := entry["clients"]["concurrency"]) > _MIN_CLIENTS:
+        fewer = max(_MIN_CLIENTS, clients // 3)
         yield f"{fewer} clients", {**entry, "clients": {**entry["clients"], "concurrency": fewer}}
 
 

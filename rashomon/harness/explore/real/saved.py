@@ -47,19 +47,19 @@ def find_state(results: Path, campaign: str, fingerprint: str) -> tuple[Path, Se
     return None
 
 
-def campaign_path(folder: Path, number: int) -> Path:
+def campaign_path(directory: Path, number: int) -> Path:
     """Return the path of the campaign file for the finding with index `number`, counted from 0."""
-    return folder / f"finding-{number + 1}.yaml"
+    return directory / f"finding-{number + 1}.yaml"
 
 
-def save_state(folder: Path, state: SearchState) -> None:
+def save_state(directory: Path, state: SearchState) -> None:
     """Write the search state and a campaign file for each finding. Raises `RunFailed` if a file cannot be written."""
     try:
         for number, finding in enumerate(state.findings):
-            write_atomically(campaign_path(folder, number), _campaign_text(finding))
-        write_atomically(folder / STATE, state.model_dump_json(indent=1) + "\n")
+            write_atomically(campaign_path(directory, number), _campaign_text(finding))
+        write_atomically(directory / STATE, state.model_dump_json(indent=1) + "\n")
     except OSError as error:
-        raise RunFailed(f"cannot write in {folder} ({error.strerror}): free some space") from error
+        raise RunFailed(f"cannot write in {directory} ({error.strerror}): free some space") from error
 
 
 def _campaign_text(finding: RealFinding) -> str:

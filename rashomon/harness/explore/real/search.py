@@ -27,8 +27,8 @@ from rashomon.harness.explore.real.reduce import smaller_versions
 from rashomon.harness.explore.real.subject import Entry, Subject, load_entry, why_impossible
 
 REPETITIONS = 4
-_FEWEST_SIGHTINGS = 2  # an event that was seen only once may contain a random name, and never occur again
-_MOST_SKIPPED = 100  # consecutive planned runs that may be skipped because their shape already has a finding
+_MIN_SIGHTINGS = 2  # an event that was seen only once may contain a random name, and never occur again
+_MAX_SKIPPED = 100  # consecutive planned runs that may be skipped because their shape already has a finding
 
 Purpose = Literal["shape", "moment", "first try", "repetition", "reduction"]
 
@@ -177,9 +177,9 @@ class Search:
     def record(self, trial: Trial, outcome: RunOutcome) -> RealFinding | None:
         """Record the outcome of a run. Return the finding that the run discovered or tried to reproduce, or None."""
         state = self.state
-        said = {name: getattr(outcome, name) for name in ("verdict", "reason", "folder", "anomalies")}
+        outcome_fields = {name: getattr(outcome, name) for name in ("verdict", "reason", "folder", "anomalies")}
         state.runs.append(
-            Run(subject=trial.subject, purpose=trial.purpose, case=load_entry(trial.entry)[0].case, **said)
+            Run(subject=trial.subject, purpose=trial.purpose, case=load_entry(trial.entry)[0].case, **outcome_fields)
         )
         if outcome.verdict == "failed" and trial.purpose in ("first try", "repetition", "reduction"):
             return None  # a failed run says nothing about the workload or finding, and is repeated
@@ -230,7 +230,7 @@ class Search:
                     yield Trial("first try", number, plan.without_faults(workload), workload)
 
     def _shapes(self) -> Iterator[Trial]:
-        for trial in map(self.shape, range(self.state.draws, self.state.draws + _MOST_SKIPPED)):
+        for trial in map(self.shape, range(self.state.draws, self.state.draws + _MAX_SKIPPED)):
             is_known = f"{trial.subject} {trial.words}" in self.state.shapes_with_findings
             if not is_known and not why_impossible(trial.entry):
                 yield trial
@@ -241,29 +241,27 @@ class Search:
         File events and log events take turns, because a system has about ten times as many kinds of log lines as of
         file changes.
         """
-        moments = self.state.moments
-        tried = {sort: sum(moment.tried for moment in moments if sort in moment.trigger) for sort in REACTIONS}
+        events = self.state.moments
+        tried = {kind: sum(event.tried for event in events if kind in event.trigger) for kind in REACTIONS}
 
         def order(number: int) -> tuple[int, int, bool, int]:
-            moment = moments[number]
+            event = events[number]
             # Replaced files come first, because replacing a file usually marks a state transition with several steps.
-            return tried[_sort_of(moment)], moment.tried, moment.trigger.get("is") != "replaced", moment.count
+            return tried[_event_kind(event)], event.tried, event.trigger.get("is") != "replaced", event.count
 
-        for number in sorted(range(len(moments)), key=order):
-            moment = moments[number]
-            may_come = moment.keeps_faults or _sort_of(moment) == "file"  # without faults few lines are logged
-            reactions = REACTIONS[_sort_of(moment)] if may_come and moment.count >= _FEWEST_SIGHTINGS else ()
-            for place in range(moment.next_reaction, len(reactions)):
-                plan = self.plans[moment.subject]
-                if entry := plan.at_moment(moment.trigger, reactions[place], moment.seen_in, moment.keeps_faults):
-                    yield Trial("moment", moment.subject, entry, number=number, reaction=place)
+        for number in sorted(range(len(events)), key=order):
+            event = events[number]
+            may_occur = event.keeps_faults or _event_kind(event) == "file"  # without faults few lines are logged
+            reactions = REACTIONS[_event_kind(event)] if may_occur and event.count >= _MIN_SIGHTINGS else ()
+            for index in range(event.next_reaction, len(reactions)):
+                plan = self.plans[event.subject]
+                if entry := plan.at_moment(event.trigger, reactions[index], event.seen_in, event.keeps_faults):
+                    yield Trial("moment", event.subject, entry, number=number, reaction=index)
 
     def _learn(self, trial: Trial, outcome: RunOutcome) -> None:
         if self.plans[trial.subject].subject.explore.triggers == {}:
             return
-        known = {
-            tuple(moment.trigger.items()): moment for moment in self.state.moments if moment.subject == trial.subject
-        }
+        known = {tuple(event.trigger.items()): event for event in self.state.moments if event.subject == trial.subject}
         keeps = outcome.verdict != "violation"
         for key, count in outcome.moments.items():
             if key in known:
@@ -281,12 +279,12 @@ class Search:
         events too.
         """
         awaited = self.state.moments[trial.number]
-        if not REACTIONS[_sort_of(awaited)][trial.reaction].is_alone or not outcome.moments:
+        if not REACTIONS[_event_kind(awaited)][trial.reaction].is_alone or not outcome.moments:
             return
-        absent = [moment for moment in self.state.moments if tuple(moment.trigger.items()) not in outcome.moments]
-        for moment in absent if awaited in absent else ():
-            if moment.seen_in == awaited.seen_in and _sort_of(moment) == _sort_of(awaited):
-                moment.next_reaction = max(moment.next_reaction, trial.reaction + 1)
+        absent = [event for event in self.state.moments if tuple(event.trigger.items()) not in outcome.moments]
+        for event in absent if awaited in absent else ():
+            if event.seen_in == awaited.seen_in and _event_kind(event) == _event_kind(awaited):
+                event.next_reaction = max(event.next_reaction, trial.reaction + 1)
 
     def _add_finding(self, trial: Trial, outcome: RunOutcome) -> RealFinding | None:
         """Record a violation. Return the new finding, or None if the violation duplicates a known finding.
@@ -296,9 +294,9 @@ class Search:
         """
         faults = _kinds_of_faults(trial.entry)
         for known in self.state.findings:
-            is_like = known.subject == trial.subject and not set(outcome.anomalies).isdisjoint(known.anomalies)
+            is_similar = known.subject == trial.subject and not set(outcome.anomalies).isdisjoint(known.anomalies)
             needed = _kinds_of_faults(known.best.entry)
-            if is_like and set(needed) <= set(faults):
+            if is_similar and set(needed) <= set(faults):
                 known.runs += 1
                 return None
         if trial.purpose == "shape":
@@ -340,8 +338,8 @@ def _next_version(finding: RealFinding) -> Version | None:
     return None
 
 
-def _sort_of(moment: SavedTrigger) -> str:
-    return "file" if "file" in moment.trigger else "log"
+def _event_kind(event: SavedTrigger) -> str:
+    return "file" if "file" in event.trigger else "log"
 
 
 def _kinds_of_faults(entry: Entry) -> list[str]:

@@ -24,7 +24,7 @@ FaultItem = dict[str, Any]
 """One item of a campaign's list of faults, such as `{"kill": {"target": "leader", "at_seconds": [2]}}`, or a `mix`."""
 
 _NOT_KEPT = ("systems", "workloads", "faults", "seeds", "expect", "until_violation", "explore", "scenario", "replicas")
-_USUAL_REPLICAS = 3
+_DEFAULT_REPLICAS = 3
 
 
 class Subject:
@@ -65,7 +65,7 @@ class Subject:
         such as n5.
         """
         try:
-            return load_entry({**self.entry, "replicas": _USUAL_REPLICAS})[0].replicas
+            return load_entry({**self.entry, "replicas": _DEFAULT_REPLICAS})[0].replicas
         except BadInput:
             return self.cases[0].replicas
 
@@ -87,7 +87,7 @@ class Subject:
         """
         if "faults" not in self.entry:
             return {fault: dict(options)}
-        for choice in [one for case in self.cases for stream in case.nemesis.streams for one in stream.choices]:
+        for choice in [choice for case in self.cases for stream in case.nemesis.streams for choice in stream.choices]:
             stated = _stated(choice)
             fixed = {"power": False, **stated}
             if choice.fault == fault and all(fixed.get(name, value) == value for name, value in options.items()):

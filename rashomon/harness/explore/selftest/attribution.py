@@ -51,9 +51,9 @@ def attribute_finding(case: RunSpec, seed: int, kind: FindingKind, shrink_second
     spec = draw_run(focus_faults(case, seed), seed)
     without_bug = _finding_without_bug(spec) if spec.system.bugs else None
     if shrink_seconds:
-        for candidate, its_kind in _runs_to_shrink(case, spec, kind):
+        for candidate, candidate_kind in _runs_to_shrink(case, spec, kind):
             try:
-                shrunk = shrink(candidate, its_kind, shrink_seconds)
+                shrunk = shrink(candidate, candidate_kind, shrink_seconds)
             except (BadInput, RunFailed):  # the scenario does not reproduce the finding, or the run is too long
                 continue
             faults = _faults_of_shrunk(shrunk.spec)

@@ -450,17 +450,19 @@ class Shrinker:
 
     def _default_timeouts(self) -> None:
         """Try to reset the protocol's timeouts to their defaults, with and without scaling the scenario's times to match."""
-        drawn = self.smallest.system.options
+        options = self.smallest.system.options
         defaults = PROTOCOLS[self.smallest.system.name].Options().model_dump(mode="json")
         times = {
             name: defaults[name]
-            for name in drawn
+            for name in options
             if name.endswith("_seconds") and name in defaults and name not in self.smallest.system.stated
         }
-        factors = {default / drawn[name] for name, default in times.items() if drawn[name] != default and drawn[name]}
+        factors = {
+            default / options[name] for name, default in times.items() if options[name] != default and options[name]
+        }
         if not factors:
             return
-        protocol = self.smallest.system.model_copy(update={"options": {**drawn, **times}})
+        protocol = self.smallest.system.model_copy(update={"options": {**options, **times}})
         for factor in (1.0, max(factors)):
             scenario = change_times(self._scenario, lambda time, factor=factor: time * factor)  # type: ignore[misc]
             duration = round(self.smallest.duration_seconds * factor, 3)

@@ -87,7 +87,7 @@ def keep_replicas(scenario: ScenarioSpec, count: int) -> ScenarioSpec:
         for operation in scenario.operations
     ]
     faults = [fault for fault in scenario.faults if fault.options.get("target", "n1") in kept]
-    messages = {name: delivery for name, delivery in scenario.messages.items() if _ends(name) <= kept | {"client"}}
+    messages = {name: delivery for name, delivery in scenario.messages.items() if _endpoints(name) <= kept | {"client"}}
     return scenario.model_copy(update={"operations": operations, "faults": faults, "messages": messages})
 
 
@@ -181,7 +181,7 @@ def sent_seconds(name: str) -> float | None:
     return float(time[1:].partition("+")[0]) if time.startswith("@") else None
 
 
-def _ends(name: str) -> set[str]:
+def _endpoints(name: str) -> set[str]:
     """Return the sender and receiver in a message's name, such as `{n1, n2}` for `n1->n2 accept 3`."""
     return set(name.split(" ", 1)[0].replace("<-", "->").split("->"))
 

@@ -38,11 +38,11 @@ from rashomon.harness.simulator.run import SimulationResult, simulate
 from rashomon.harness.spec import RunSpec
 
 # The fractions of the budget at which the search changes strategy; see `_ShrinkSearch.run`.
-_END_OF_OWN_RUN = 0.4
+_END_OF_ORIGINAL_RUN = 0.4
 _END_OF_SIMILAR_RUNS = 0.8
 _AFTER_FINDING_NS = 100_000_000  # simulated time after the finding, so that pending operations can complete
-_MOST_SECONDS_AFTER_LIMIT = 600.0  # lets a search finish its remaining simulations after its time is up
-_SIMILAR_RUNS_OF_A_SEARCH = 1_000_000  # more than a search can try, so that parallel searches never try the same run
+_MAX_SECONDS_AFTER_LIMIT = 600.0  # lets a search finish its remaining simulations after its time is up
+_SIMILAR_RUNS_PER_SEARCH = 1_000_000  # more than a search can try, so that parallel searches never try the same run
 
 
 @dataclass(frozen=True)
@@ -92,12 +92,12 @@ def shrink(
     `KeyboardInterrupt` is raised instead of `RunFailed`.
     """
     budget = ShrinkBudget(limit_seconds, max_attempts, cancelled)
-    in_time = budget.interrupt(_END_OF_OWN_RUN, EXTRA_SECONDS)
-    simulated, finding = _simulate_until_found(spec, kind, found_at_ns, in_time)
+    deadline = budget.interrupt(_END_OF_ORIGINAL_RUN, EXTRA_SECONDS)
+    simulated, finding = _simulate_until_found(spec, kind, found_at_ns, deadline)
     search = _ShrinkSearch(spec, finding, budget, progress, min_replicas, search_number)
     scenario_run = spec if spec.scenario is not None else as_scenario(spec, simulated, finding.kind)
-    kept = finding if scenario_run is spec and finding.sentence else _same_finding(scenario_run, finding, in_time)
-    was_in_time = not in_time.is_set()
+    kept = finding if scenario_run is spec and finding.sentence else _same_finding(scenario_run, finding, deadline)
+    was_in_time = not deadline.is_set()
     budget.begin_again()
     before = RunSize.of(scenario_run)
     best = search.run(None if kept is None or search_number else search.shrinker(scenario_run, kept), before)
@@ -108,12 +108,12 @@ def shrink(
             f"written down operation by operation the run does not show {str(finding.kind)!r} any more: "
             "shrink another run with this finding"
         )
-    at_last = ShrinkBudget(EXTRA_SECONDS, None, lambda: False).interrupt()
-    simulated, found = simulate_and_check(best.smallest, at_last)
-    if at_last.is_set():
+    final_deadline = ShrinkBudget(EXTRA_SECONDS, None, lambda: False).interrupt()
+    simulated, findings = simulate_and_check(best.smallest, final_deadline)
+    if final_deadline.is_set():
         operations = RunSize.of(best.smallest).operations
         raise time_is_up(cancelled(), f"when the run still had {operations:,} operations, too many to be shown")
-    finding = next((one for one in found if one.kind == best.kind), best.finding)
+    finding = next((candidate for candidate in findings if candidate.kind == best.kind), best.finding)
     after, similar = RunSize.of(best.smallest), search.has_used_similar_run
     return ShrinkResult(best.smallest, finding, simulated, before, after, budget.attempts, best.minimal, similar)
 
@@ -137,22 +137,22 @@ def shrink_in_parallel(
     """
     numbers = range(searches if spec.scenario is None and not kind.is_standstill else 1)
     search = partial(shrink, spec, kind, limit_seconds, min_replicas=min_replicas, found_at_ns=found_at_ns)
-    executor.timeout_seconds = limit_seconds + _MOST_SECONDS_AFTER_LIMIT
+    executor.timeout_seconds = limit_seconds + _MAX_SECONDS_AFTER_LIMIT
     running = {executor.submit(search, search_number=number) for number in numbers}
-    found, errors = [], []
+    results, errors = [], []
     while running and not cancelled():
         done, running = wait(running, POLL_SECONDS, FIRST_COMPLETED)
         errors += [error for future in done if (error := future.exception()) is not None]
-        found += [future.result() for future in done if future.exception() is None]
+        results += [future.result() for future in done if future.exception() is None]
         on_progress()
-    if not found:
+    if not results:
         raise KeyboardInterrupt("before anything was shrunk") if running else as_rashomon_error(errors[0])
-    smallest = min(found, key=lambda result: _weight(result.after))
-    return replace(smallest, attempts=sum(result.attempts for result in found))
+    smallest = min(results, key=lambda result: _weight(result.after))
+    return replace(smallest, attempts=sum(result.attempts for result in results))
 
 
 def _simulate_until_found(
-    spec: RunSpec, kind: FindingKind | None, found_at_ns: int | None, in_time: threading.Event
+    spec: RunSpec, kind: FindingKind | None, found_at_ns: int | None, deadline: threading.Event
 ) -> tuple[SimulationResult, RunFinding]:
     """Simulate the run with tracing, and return the result together with the finding of the given kind.
 
@@ -161,27 +161,27 @@ def _simulate_until_found(
     """
     ends = (None,) if found_at_ns is None else (found_at_ns + _AFTER_FINDING_NS, None)
     for end in ends:
-        simulated, found = simulate_and_check(spec, in_time, end)
-        if (finding := next((one for one in found if kind in (None, one.kind)), None)) is not None:
+        simulated, findings = simulate_and_check(spec, deadline, end)
+        if (finding := next((candidate for candidate in findings if kind in (None, candidate.kind)), None)) is not None:
             return simulated, finding
-    if in_time.is_set():
+    if deadline.is_set():
         if kind is None:
             raise time_is_up(False, "before the run had a finding")
         return simulated, RunFinding(kind, "")
-    if not found:
+    if not findings:
         raise NotReproduced("the run has no finding, so there is nothing to shrink: name a run with a violation")
-    kinds = "; ".join(str(one.kind) for one in found)
+    kinds = "; ".join(str(candidate.kind) for candidate in findings)
     raise NotReproduced(f"the run has no finding of the kind {str(kind)!r}: it has {kinds}")
 
 
-def time_is_up(cancelled: bool, what: str) -> BaseException:
+def time_is_up(cancelled: bool, when: str) -> BaseException:
     """Return the exception to raise when shrinking ends without a result, because of cancellation or the time limit."""
-    return KeyboardInterrupt(what) if cancelled else RunFailed(f"the time was up {what}: raise --time-limit")
+    return KeyboardInterrupt(when) if cancelled else RunFailed(f"the time was up {when}: raise --time-limit")
 
 
 def _same_finding(spec: RunSpec, finding: RunFinding, interrupt: threading.Event) -> RunFinding | None:
     """Simulate a run and return its finding that matches `finding` in kind and cause, or None if there is no such finding."""
-    return next((one for one in findings_of(spec, interrupt=interrupt) if one.is_like(finding)), None)
+    return next((candidate for candidate in findings_of(spec, interrupt=interrupt) if candidate.is_like(finding)), None)
 
 
 class _ShrinkSearch:
@@ -203,7 +203,7 @@ class _ShrinkSearch:
         self._budget = budget
         self._progress = progress
         self._min_replicas = min_replicas
-        self._similar_runs = search_number * _SIMILAR_RUNS_OF_A_SEARCH
+        self._similar_runs = search_number * _SIMILAR_RUNS_PER_SEARCH
 
     def shrinker(self, spec: RunSpec, finding: RunFinding) -> Shrinker:
         return Shrinker(spec, finding, self._budget, self._progress, self._min_replicas)
@@ -221,14 +221,14 @@ class _ShrinkSearch:
         use_similar_runs = self._spec.scenario is None and not is_standstill
         best = own
         if best is not None:
-            best.shrink(_END_OF_OWN_RUN if use_similar_runs else 1.0)
+            best.shrink(_END_OF_ORIGINAL_RUN if use_similar_runs else 1.0)
         while not self._budget.is_used_up() and not (best is not None and RunSize.of(best.smallest).is_small):
-            draw_similar = use_similar_runs and (best is None or not self._budget.is_used_up(_END_OF_SIMILAR_RUNS))
-            if draw_similar:
+            try_similar = use_similar_runs and (best is None or not self._budget.is_used_up(_END_OF_SIMILAR_RUNS))
+            if try_similar:
                 self._progress(size if best is None else RunSize.of(best.smallest), self._budget.attempts)
                 best = self._shrink_if_smaller(best, self._next_similar_run())
             if best is None or not best.minimal:
-                if draw_similar:
+                if try_similar:
                     continue
                 if best is None:
                     break

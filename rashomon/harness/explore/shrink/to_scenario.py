@@ -87,8 +87,8 @@ def _operations(spec: RunSpec, events: Sequence[Event]) -> list[ScenarioOperatio
         final_reads = final_reads or event.get("value") == FINAL_READS
         if event["type"] != "invoke" or not isinstance(event["process"], int):
             continue
-        use_answering = final_reads and spec.clients.mode == "pinned"
-        replica = _answering_replica(events[index + 1 :], event) if use_answering else event["replica"]
+        use_responder = final_reads and spec.clients.mode == "pinned"
+        replica = _responding_replica(events[index + 1 :], event) if use_responder else event["replica"]
         operations.append(
             ScenarioOperation(
                 at_seconds=event["time"] / 1e9,
@@ -104,7 +104,7 @@ def _operations(spec: RunSpec, events: Sequence[Event]) -> list[ScenarioOperatio
     return operations
 
 
-def _answering_replica(later: Iterable[Event], invocation: Event) -> str:
+def _responding_replica(later: Iterable[Event], invocation: Event) -> str:
     """Return the replica that completed an operation, or the replica that it was sent to if it never completed."""
     completions = (event["replica"] for event in later if event["process"] == invocation["process"])
     return str(next(completions, invocation["replica"]))

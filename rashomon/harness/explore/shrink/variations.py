@@ -50,8 +50,8 @@ def draw_similar_run(spec: RunSpec, number: int, min_replicas: int = 1) -> RunSp
     duration = rng.choice(_DURATIONS_SECONDS)
     operations = rng.choice(_OPERATION_COUNTS)
     concurrency = min(rng.choice((2, 2, 3, 4)), spec.clients.concurrency)
-    fewest = max(MIN_REPLICAS, min_replicas, spec.clients.least_replicas)
-    replicas = rng.choice((spec.replicas, min(spec.replicas, fewest)))
+    min_size = max(MIN_REPLICAS, min_replicas, spec.clients.least_replicas)
+    replicas = rng.choice((spec.replicas, min(spec.replicas, min_size)))
     if spec.clients.mode == "pinned":  # every replica needs a client, or the surviving replicas may have none
         concurrency = max(concurrency, min(replicas, spec.clients.concurrency))
     clients = {"concurrency": concurrency, "rate_per_second": round(operations / duration, 2)}
@@ -61,11 +61,11 @@ def draw_similar_run(spec: RunSpec, number: int, min_replicas: int = 1) -> RunSp
             "seed": seed,
             "replicas": replicas,
             "duration_seconds": duration,
-            "system": _draw_snapshot_options(spec, rng),
+            "system": _randomize_snapshot_options(spec, rng),
             "workload": _share_keys(spec.workload, concurrency),
             "clients": spec.clients.model_copy(update=clients),
-            "nemesis": _draw_faults(spec, duration, rng),
-            "simulation": _draw_network(spec, rng),
+            "nemesis": _choose_faults(spec, duration, rng),
+            "simulation": _choose_network(spec, rng),
             "minimum_operations": 0,
         }
     )
@@ -83,7 +83,7 @@ def with_option(spec: RunSpec, name: str, value: object) -> RunSpec:
     return spec.model_copy(update={"system": spec.system.model_copy(update={"options": options})})
 
 
-def _draw_snapshot_options(spec: RunSpec, rng: random.Random) -> Named:
+def _randomize_snapshot_options(spec: RunSpec, rng: random.Random) -> Named:
     for name in snapshot_options_of(spec):
         if rng.random() < 0.5:
             spec = with_option(spec, name, rng.choice(SMALL_SIZES))
@@ -98,7 +98,7 @@ def _share_keys(workload: Named, concurrency: int) -> Named:
     return workload.model_copy(update={"options": {**workload.options, "processes_per_key": sharing}})
 
 
-def _draw_faults(spec: RunSpec, duration: float, rng: random.Random) -> NemesisSpec:
+def _choose_faults(spec: RunSpec, duration: float, rng: random.Random) -> NemesisSpec:
     """Choose up to four of the run's faults at random. Each is injected once, or whenever its trigger event occurs."""
     pool = [
         stream.model_copy(update={"choices": [choice]}) for stream in spec.nemesis.streams for choice in stream.choices
@@ -114,16 +114,16 @@ def _inject_once(stream: FaultStream, duration: float, rng: random.Random) -> Fa
     if stream.at_seconds is None and stream.every_seconds is None:  # it has a trigger
         return stream
     latest = max(0.0, duration - MIN_INJECTION_SECONDS)
-    choices = [_draw_duration(choice, rng) for choice in stream.choices]
+    choices = [_choose_duration(choice, rng) for choice in stream.choices]
     return FaultStream(choices=choices, at_seconds=[round(rng.uniform(0.0, latest), 3)])
 
 
-def _draw_duration(choice: FaultChoice, rng: random.Random) -> FaultChoice:
+def _choose_duration(choice: FaultChoice, rng: random.Random) -> FaultChoice:
     shorter = (seconds for seconds in _FAULT_SECONDS if seconds < choice.for_seconds)
     return choice.model_copy(update={"for_seconds": rng.choice((choice.for_seconds, *shorter))})
 
 
-def _draw_network(spec: RunSpec, rng: random.Random) -> SimulationSpec:
+def _choose_network(spec: RunSpec, rng: random.Random) -> SimulationSpec:
     """Choose at random between the run's network settings and the defaults. The liveness check is disabled in both."""
     default = SimulationSpec(liveness_seconds=0.0)
     return default if rng.random() < 0.5 else spec.simulation.model_copy(update={"liveness_seconds": 0.0})
@@ -134,9 +134,9 @@ def perturb(spec: RunSpec, rng: random.Random, fewer_faults: bool) -> RunSpec:
     assert spec.scenario is not None
     operations, faults = spec.scenario.operations, spec.scenario.faults
     if fewer_faults:
-        faults = _leave_out_some(faults, rng)
+        faults = _remove_some(faults, rng)
     else:
-        operations = _leave_out_some(operations, rng)
+        operations = _remove_some(operations, rng)
     spread = rng.choice(_MOVES_SECONDS)
     share = rng.choice((0.0, 0.3, 1.0))
     scenario = spec.scenario.model_copy(
@@ -152,9 +152,9 @@ def perturb(spec: RunSpec, rng: random.Random, fewer_faults: bool) -> RunSpec:
     return spec.model_copy(update={"scenario": scenario, "seed": seed})
 
 
-def _leave_out_some(items: list[Item], rng: random.Random) -> list[Item]:
-    left_out = set(rng.sample(range(len(items)), min(len(items), rng.choice((1, 1, 2)))))
-    return [item for index, item in enumerate(items) if index not in left_out]
+def _remove_some(items: list[Item], rng: random.Random) -> list[Item]:
+    removed = set(rng.sample(range(len(items)), min(len(items), rng.choice((1, 1, 2)))))
+    return [item for index, item in enumerate(items) if index not in removed]
 
 
 def _move_operation(operation: ScenarioOperation, spread: float, rng: random.Random) -> ScenarioOperation:
