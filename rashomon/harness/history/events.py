@@ -51,24 +51,24 @@ Event = dict[str, Any]
 NEMESIS = "nemesis"
 HARNESS = "harness"
 WORK_OVER = "the clients' work is over"
-"""The text of a note. Stored runs are searched for this note and the next, so neither may be reworded."""
+"""The text of the note that marks the end of the workload. Stored runs are searched for it, so it must not be reworded."""
 FINAL_READS = "the final reads begin"
-"""The text of a note. The operations after it are not planned by the workload."""
+"""The text of the note that marks the start of the final reads. Stored runs are searched for it, so it must not change."""
 
-_MAX_KEPT = 100_000  # events; they take some 60 MB
+_MAX_KEPT = 100_000  # the number of events that are cached in memory, which take about 60 MB
 _encode = json.JSONEncoder(separators=(",", ":")).encode
 
 
 class HistoryWriter:
-    """Writes the history of one run. Thread-safe; the order of the events is the order of their times.
+    """Writes the history of one run to a new file. It is thread-safe, and events are written in order of their times.
 
-    An event is in the file, not only in a buffer, when `append` returns. The file must not exist yet.
+    When `append` returns, the event has been written to the file rather than to a buffer. The file must not exist yet.
     """
 
     def __init__(self, path: Path) -> None:
         self.path = path
         self.error: str | None = None
-        """Why no more events can be written (the disk is full), as one sentence; else None."""
+        """A sentence that says why writing has stopped, for example because the disk is full. None while writing works."""
         self._lock = threading.Lock()
         self._file: int | None = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_APPEND, 0o644)
         self._size = 0
@@ -76,7 +76,7 @@ class HistoryWriter:
         self._began = time.monotonic_ns()
 
     def start_clock(self) -> None:
-        """Set the time to 0: the run begins."""
+        """Reset the history's clock to 0, to mark the start of the run."""
         self._began = time.monotonic_ns()
 
     def now(self) -> int:
@@ -84,10 +84,11 @@ class HistoryWriter:
         return time.monotonic_ns() - self._began
 
     def append(self, event: Event) -> Event:
-        """Write an event, and return it with its index and time.
+        """Write an event, and return it with `index` and `time` added.
 
-        After `close`, or if the event can't be written (see `error`), it is returned without them. Then an operation must
-        not be sent: a history that lacks an operation is worse than one that ends early.
+        If the writer is closed or the write fails (see `error`), the event is returned without these fields. The caller
+        must then not send the operation, because a history with a missing operation is worse than a history that ends
+        early.
         """
         body = _encode(event)[1:]  # outside the lock, so that other threads don't wait
         with self._lock:
@@ -103,7 +104,7 @@ class HistoryWriter:
         return {"index": index, "time": now, **event}
 
     def note(self, text: str, replica: str | None = None) -> Event:
-        """Append a note of the harness, perhaps about one replica."""
+        """Append a note by the harness to the history. `replica` names the replica that the note concerns, if any."""
         event: Event = {"type": "info", "process": HARNESS, "f": "note", "value": text}
         if replica is not None:
             event["replica"] = replica
@@ -117,7 +118,7 @@ class HistoryWriter:
         return self._count
 
     def close(self) -> None:
-        """Write no more events. May be called twice."""
+        """Close the file, after which events are no longer written. Calling this again has no effect."""
         with self._lock:
             if self._file is not None:
                 os.close(self._file)
@@ -125,12 +126,12 @@ class HistoryWriter:
 
     def _write(self, file: int, line: bytes) -> None:
         written = 0
-        while written < len(line):  # a disk that is nearly full takes only a part
+        while written < len(line):  # on a nearly full disk, a write may be partial
             written += os.write(file, line[written:])
         self._size += len(line)
 
     def _stop(self, file: int, error: OSError) -> None:
-        """Close the file after its last whole line."""
+        """Record a write error, truncate the file after its last complete line, and close it."""
         self.error = f"cannot write {self.path} ({error.strerror}): free some space, then run again"
         with suppress(OSError):
             os.ftruncate(file, self._size)
@@ -139,26 +140,29 @@ class HistoryWriter:
 
 
 class BadHistory(ValueError):
-    """Events that are not a history, or a file that can't be read. The message is one sentence that says where."""
+    """Raised if events do not form a valid history, or a history file cannot be parsed. The message says where."""
 
 
 class SavedHistory(Sequence[Event]):
-    """The events of a `history.jsonl`. A long history stays in the file, and is read anew each time that it is used.
+    """The events of a `history.jsonl` file, as a sequence. A long history is not cached, and is read again on each
+    access.
 
-    A torn last line is left out: the harness was killed. At any other line that is not a JSON object the history ends, and
-    `error` is one sentence that names the line.
+    An incomplete last line is ignored, since it only means that the harness was killed. Any other line that is not a
+    JSON object ends the history, and sets `error` to a message that names the line.
     """
 
     def __init__(self, path: Path) -> None:
-        """Read the file once, to find the lines. Raises `OSError` if it can't be read."""
+        """Scan the file once to index its lines. Raises `OSError` if the file cannot be read."""
         self.path = path
         self.error: str | None = None
         self._offsets = array("Q")
-        """The place of each event in the file, in bytes."""
+        """The byte offset of each event in the file."""
         self._kept: list[Event] | None = []
-        """All events, if there are few."""
+        """All events if the history is short enough to keep in memory, or else None."""
         self._parse: Callable[[bytes], Any] = msgspec.json.decode
-        """Reads a line. `msgspec` is three times faster than `json`, but can't read every line."""
+        """The function that parses a line. `msgspec` is three times faster than `json`, but rejects some lines that
+        `json` accepts.
+        """
         offset = 0
         with path.open("rb") as lines:
             for number, line in enumerate(lines, 1):
@@ -177,10 +181,13 @@ class SavedHistory(Sequence[Event]):
                 offset += len(line)
 
     def _parse_first(self, line: bytes) -> Event:
-        """Read a line for the first time, and choose the parser for the next times. Raises `BadHistory` if it is no event."""
+        """Parse a line during the initial scan, and switch to the slower parser if the line needs it.
+
+        Raises `BadHistory` if the line is not an event.
+        """
         try:
             event = msgspec.json.decode(line)
-        except (msgspec.MsgspecError, UnicodeError, RecursionError):  # it refuses some JSON: NaN, half a character
+        except (msgspec.MsgspecError, UnicodeError, RecursionError):  # msgspec rejects NaN and broken characters
             try:
                 event = _parse_by_json(line)
             except ValueError as error:

@@ -1,4 +1,4 @@
-"""The faults of a run, read from the events of the nemesis: one `RecordedInjection` for each."""
+"""Reconstructs the faults of a run from the nemesis events in its history, as one `RecordedInjection` per fault."""
 
 from __future__ import annotations
 
@@ -11,49 +11,51 @@ from rashomon.faults.cluster import CLIENT
 from rashomon.harness.history.events import NEMESIS, Event
 
 _UNSYNCED = "not synced"
-"""Part of the file format: a history records the losses of a power failure only in the text of the evidence."""
-_MOST_LINKS = 3  # in a sentence
+"""The phrase in a fault's evidence that marks data lost in a power failure. Stored histories depend on its wording."""
+_MOST_LINKS = 3
 
 Proof = Literal["verified", "ineffective", "unverified", "failed", "unfinished"]
-"""What is known of the effect of an injection, or of a healing:
+"""What is known about the effect of injecting or healing a fault:
 
-    verified       measured to have taken effect
-    ineffective    measured to have had no effect
-    unverified     could not be measured
-    failed         raised an error
-    unfinished     the run ended before it was complete
+    verified       a measurement confirmed the effect
+    ineffective    a measurement showed that there was no effect
+    unverified     the effect could not be measured
+    failed         the attempt raised an error
+    unfinished     the run ended before the attempt was complete
 """
 
 
 @dataclass
 class RecordedInjection:
-    """One injected fault and its healing. Times are nanoseconds since the run began, None for what didn't happen."""
+    """One injected fault and its healing. Times are nanoseconds since the start of the run, or None if the step did not
+    occur.
+    """
 
     number: int
     fault: str
     begun_at: int
     applied_at: int | None = None
-    """When the fault was in effect."""
+    """The time at which the fault took effect."""
     healing_at: int | None = None
-    """When healing began."""
+    """The time at which the nemesis began to heal the fault."""
     healed_at: int | None = None
-    """When the fault was healed, before that was measured."""
+    """The time at which the fault was healed, before the healing was verified."""
     targets: list[str] = field(default_factory=list)
     links: list[str] = field(default_factory=list)
-    """The links that were changed: `n1->n2`."""
+    """The links that the fault changed, such as `n1->n2`."""
     roles: dict[str, str] = field(default_factory=dict)
-    """The role of each target at that time."""
+    """The role, such as `leader`, that each target replica had when the fault was injected."""
     description: str = ""
     proof: Proof = "unfinished"
     detail: str = ""
-    """The evidence, or the error."""
+    """A description of the fault's measured effect, or the error message if the injection failed."""
     measurements: list[dict[str, Any]] = field(default_factory=list)
     packets: dict[str, dict[str, int]] | None = None
-    """The packets of replicas and clients that were hit while it lasted: `{"n1->n2": {"lost": 38}}`. None if not counted."""
+    """The number of packets that the fault affected on each link, such as `{"n1->n2": {"lost": 38}}`. None if not counted."""
     trigger_delay_ms: float | None = None
-    """How long after its trigger event the fault took effect, at most. None if it had no trigger."""
+    """An upper bound on the time from the trigger event until the fault took effect. None if the fault had no trigger."""
     lost_unsynced_data: bool = False
-    """Whether the evidence says what a power failure did to the data that was not synced."""
+    """Whether the fault's evidence reports that a power failure affected data that had not been synced."""
     healing: Proof = "unfinished"
     healing_detail: str = ""
     healing_measurements: list[dict[str, Any]] = field(default_factory=list)
@@ -68,12 +70,14 @@ class RecordedInjection:
 
     @property
     def targets_with_roles(self) -> str:
-        """`n1 (leader), n4`"""
+        """The fault's targets with their roles, formatted as in `n1 (leader), n4`."""
         return ", ".join(f"{name} ({self.roles[name]})" if name in self.roles else name for name in self.targets)
 
     @property
     def packets_sentence(self) -> str:
-        """`133 packets lost (n1->n2 70, n2->n1 63)`; empty if they were not counted."""
+        """A summary of the affected packets, such as `133 packets lost (n1->n2 70, n2->n1 63)`. Empty if none were
+        counted.
+        """
         if self.packets is None:
             return ""
         parts = []
@@ -89,13 +93,13 @@ class RecordedInjection:
 
     @property
     def replicas(self) -> set[str]:
-        """The replicas that were hit, or are at an end of a link that was."""
+        """The replicas that the fault targeted, and the replicas at either end of a link that it changed."""
         ends = {end for link in self.links for end in link.split("->")}
         return {*self.targets, *ends} - {CLIENT}
 
 
 def find_injections(history: Iterable[Event]) -> list[RecordedInjection]:
-    """Return the injections of a history, in the order in which they began. Malformed events are left out."""
+    """Return the fault injections in a history, in the order in which they began. Malformed events are skipped."""
     by_number: dict[int, RecordedInjection] = {}
     for event in history:
         number, time = event.get("number"), event.get("time")
@@ -115,12 +119,12 @@ def find_injections(history: Iterable[Event]) -> list[RecordedInjection]:
     injections = list(by_number.values())
     for injection in injections:
         if injection.proof == "unverified" and injection.packets and not _shares_links(injection, injections):
-            injection.proof = "verified"  # nothing else can have hit its packets
+            injection.proof = "verified"  # no other fault could have affected these packets
     return injections
 
 
 def _shares_links(injection: RecordedInjection, injections: Iterable[RecordedInjection]) -> bool:
-    """Whether another fault was on a link whose packets this one has hit, at the same time."""
+    """Return whether another fault was active at the same time on a link where this injection affected packets."""
     return any(
         not set(injection.packets or ()).isdisjoint(other.links)
         and other.begun_at < (injection.healed_at or math.inf)
@@ -145,7 +149,9 @@ def _complete_injection(injection: RecordedInjection, event: Event, time: int) -
 
 
 def _add_packets(injection: RecordedInjection, packets: Any) -> None:
-    """Add the packets that were hit to the evidence. A fault that hit none had no effect, whatever pings have shown."""
+    """Add packet counts to a fault's evidence. A fault that affected no packets is ineffective, even if pings saw an
+    effect.
+    """
     if not isinstance(packets, dict):
         return
     injection.packets = {

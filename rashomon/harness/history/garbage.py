@@ -1,4 +1,4 @@
-"""Pausing Python's garbage collector: with millions of live objects it takes longer than the work itself."""
+"""Pauses Python's garbage collector. With millions of live objects, collection would take longer than the actual work."""
 
 from __future__ import annotations
 
@@ -11,14 +11,17 @@ _lock = threading.Lock()
 _pauses = 0
 _was_enabled = False
 _MANY_OBJECTS = 100_000
-"""Fewer new objects are not made old: cycles among old objects are rarely collected, and would pile up."""
+"""The number of new objects above which they are moved to the oldest generation when a pause ends.
+
+Smaller numbers are left alone, because cycles in the oldest generation are rarely collected and would accumulate.
+"""
 
 
 @contextmanager
 def garbage_collection_paused() -> Iterator[None]:
-    """Pause the garbage collector until the block ends, in all threads. May be nested.
+    """Pause the garbage collector for all threads until the block ends. Such blocks can be nested.
 
-    Reference cycles that the block creates are only collected later: it should create none.
+    The block should not create reference cycles, because they are not collected until later.
     """
     global _pauses, _was_enabled
     with _lock:
@@ -32,8 +35,10 @@ def garbage_collection_paused() -> Iterator[None]:
         with _lock:
             _pauses -= 1
             if _pauses == 0 and _was_enabled:
-                if gc.get_count()[0] > _MANY_OBJECTS and not gc.get_freeze_count():  # else the program uses it itself
-                    # Make all objects old. New ones would be looked through at once.
+                # If any are frozen, the program uses gc.freeze itself.
+                if gc.get_count()[0] > _MANY_OBJECTS and not gc.get_freeze_count():
+                    # Move all objects to the oldest generation. Otherwise the collector would scan all the new objects
+                    # immediately.
                     gc.freeze()
                     gc.unfreeze()
                 gc.enable()

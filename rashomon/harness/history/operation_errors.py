@@ -24,15 +24,15 @@ import re
 from typing import NamedTuple
 
 ENDED = "the process of the clients has ended"
-"""The message of all operations after a client has ended its process, as a crash in a library does."""
+"""The error message of every operation after the client process has exited, for example because a library crashed."""
 OVERRUN = "the client went on long after its `timeout`"
 """The message of an operation that the harness abandoned because the client's method did not return."""
 NO_ROLLBACK = "`transaction` has kept what it wrote before an error: let it send ROLLBACK, never COMMIT"
-"""The message of all transactions of a client that does not roll back after an error."""
+"""The error message of every transaction from a client that does not roll back after an error."""
 REFUSED = "connection refused"
-"""The error of an operation whose built-in replica was not listening."""
+"""The error of an operation that was sent to a built-in replica that was not listening."""
 TOO_EARLY = "though `timeout` is"
-"""Part of the message that `early_timeout` returns."""
+"""The phrase that identifies an error message from `early_timeout`."""
 
 _CANNOT_CONNECT = "cannot connect"
 _MISTAKE = "mistake in "
@@ -76,14 +76,14 @@ class OperationError(NamedTuple):
     """The error that an operation ended with. `str` gives its stored form, and `parse` reads that form."""
 
     name: str
-    """The class of the exception, an HTTP status such as `status 500`, or the whole string if it has neither."""
+    """The exception's class name, an HTTP status such as `status 500`, or the whole error string if it contains neither."""
     message: str = ""
     place: str = ""
-    """The line of the client's file, such as `client.py:14`; empty if it is unknown."""
+    """The location in the client's source where the exception was raised, such as `client.py:14`. Empty if unknown."""
     is_mistake: bool = False
-    """Whether the exception is a bug in the client, by the rules in `rashomon.harness.systems.programs.clients`."""
+    """Whether the exception is a bug in the client, according to the rules in `rashomon.harness.systems.programs.clients`."""
     while_connecting: bool = False
-    """Whether the error came while the connection was opened, so that the operation was never sent."""
+    """Whether the error occurred while opening the connection, which means that the operation was never sent."""
 
     @classmethod
     def parse(cls, text: str) -> OperationError:
@@ -96,7 +96,8 @@ class OperationError(NamedTuple):
             return cls(text, while_connecting=while_connecting)
         name, mistake, place, message = found.groups("")
         if not place and (status := _STATUS_MESSAGE.match(message)):
-            name, message = status.groups()  # the errors of operations under `http` all have the same class
+            # All errors of the generic `http` client have the same class, so the status is the better name.
+            name, message = status.groups()
         return cls(name, message, place, bool(mistake), while_connecting)
 
     def __str__(self) -> str:
@@ -106,7 +107,7 @@ class OperationError(NamedTuple):
 
     @property
     def process_ended(self) -> bool:
-        """Whether the process that runs the clients had ended."""
+        """Whether the operation failed because the process that runs the clients had exited."""
         return self._contains(ENDED)
 
     @property
@@ -116,7 +117,9 @@ class OperationError(NamedTuple):
 
     @property
     def timed_out_early(self) -> bool:
-        """Whether the client timed out far too soon, as one does that takes seconds for milliseconds."""
+        """Whether the client timed out much sooner than its timeout, which suggests that it mistakes seconds for
+        milliseconds.
+        """
         return self._contains(TOO_EARLY)
 
     @property
@@ -131,7 +134,9 @@ class OperationError(NamedTuple):
 
     @property
     def role_status(self) -> int | None:
-        """The same, only if the request was the operation `role` of a system that is described under `http`."""
+        """The HTTP status if the error came from the `role` request of a system that is described under `http`, or else
+        None.
+        """
         return self._find_number(_ANY_ROLE_STATUS)
 
     @property
@@ -141,7 +146,7 @@ class OperationError(NamedTuple):
 
     @property
     def is_network_error(self) -> bool:
-        """Whether this is a kind of error that faults cause."""
+        """Whether this is a network error that faults can cause, such as a timeout or a refused or reset connection."""
         return not self.is_mistake and _NETWORK_ERROR.search(self.name) is not None
 
     @property
@@ -151,19 +156,23 @@ class OperationError(NamedTuple):
 
     @property
     def suggests_unreachable_service(self) -> bool:
-        """Whether a new connection may end this way. One that was reset long ago fails otherwise, as with `BrokenPipeError`."""
+        """Whether the error suggests that a new connection cannot reach the service.
+
+        Errors of a stale connection, such as `BrokenPipeError`, do not count.
+        """
         return _UNREACHABLE.search(str(self)) is not None
 
     @property
     def suggests_missing_replicas(self) -> bool:
-        """Whether a replica may respond this way because it runs alone and needs others."""
+        """Whether the error suggests that the replica is running but cannot serve requests without its peers."""
         return _NEEDS_OTHER_REPLICAS.search(str(self)) is not None
 
     @property
     def may_be_client_bug(self) -> bool:
         """Whether the error comes from the client's own code, and so says nothing about the system.
 
-        A `KeyError` or the like describes a program, not a server, even if the client raises it on purpose.
+        An exception such as `KeyError` counts even if the client raises it on purpose, because it describes a
+        programming error rather than a server's response.
         """
         return self.is_mistake or (bool(self.place) and self.name in _PROGRAMMING_ERRORS) or self.process_ended
 
@@ -181,9 +190,10 @@ def connect_failure(reason: str) -> str:
 
 
 def is_connect_failure(text: str | None) -> bool:
-    """Return whether a stored error says that a new connection could not be opened. Cheap enough to call for every attempt.
+    """Return whether a stored error says that a new connection could not be opened. Cheap enough to call for every
+    attempt.
 
-    Unlike `OperationError.while_connecting`, this leaves out an HTTP client that fails to reopen an idle connection.
+    Unlike `OperationError.while_connecting`, this is false if an HTTP client failed to reopen an idle connection.
     """
     return text is not None and text.startswith(_CANNOT_CONNECT)
 
@@ -194,10 +204,10 @@ def no_response(timeout_seconds: float) -> str:
 
 
 def unexpected_status(status: int, is_role: bool = False) -> str:
-    """Return how the message begins if an HTTP response has a status that the system's file gives no result for."""
+    """Return the start of the error message for an HTTP status that the system description does not map to a result."""
     return f"{_ROLE_STATUS if is_role else _STATUS} {status}"
 
 
 def early_timeout(seconds: float, timeout_seconds: float) -> str:
-    """Return the message for a client that timed out after `seconds`, far sooner than it was told to."""
+    """Return the error message for a client that timed out after only `seconds`, much sooner than its configured timeout."""
     return f"it came after {seconds:.3f} s, {TOO_EARLY} {timeout_seconds:g} s"

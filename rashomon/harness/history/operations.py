@@ -1,14 +1,15 @@
-"""The operations of a history: an invocation and its completion make one `HistoryOperation`.
+"""Pairs the events of a history into operations. An invocation and its completion form one `HistoryOperation`.
 
-An operation takes effect at one moment of its interval, depending on its type::
+When an operation can take effect depends on its type::
 
-    ok      |======|           between invocation and completion
-    info    |=============>    at any time after its invocation, or never: the outcome is unknown
+    ok      |======|           at one instant between its invocation and its completion
+    info    |=============>    at any time after its invocation, or never, because the outcome is unknown
     fail                       never
 
-The order of operations follows from the POSITIONS of their events in the history (`began`, `ended`), not from their times:
-events are written under one lock, so their order is right even if two times are equal. Times are only shown to people. If
-nothing but times is known (`set_positions_by_time`), operations with equal times count as concurrent.
+The real-time order of operations is determined by the positions of their events in the history (`began` and `ended`),
+not by their timestamps. Events are written under a lock, so their order is correct even if two timestamps are equal.
+Timestamps are used only for display. If a history has only timestamps (see `set_positions_by_time`), operations with
+equal times count as concurrent.
 """
 
 from __future__ import annotations
@@ -28,39 +29,48 @@ from rashomon.harness.history.events import HARNESS, NEMESIS, BadHistory, Event
 Outcome = Literal["ok", "info", "fail"]
 
 TRANSACTION = "transaction"
-"""The function of a transaction of several keys. Its value is a list of steps: `[["r", "x", null], ["append", "y", 5]]`."""
+"""The function name of a multi-key transaction, whose value is a list of steps: `[["r", "x", null], ["append", "y", 5]]`."""
 TXN = "txn"
-"""Elle's name for that function, and the default in a history of transactions."""
+"""Elle's function name for a transaction, and the default function in a history of transactions."""
 
 
 class HistoryOperation(Struct, eq=False, gc=False):
-    """One operation of one process. It is only equal to itself, and is not changed once the history is read.
+    """One client operation in a history, made from its invocation and its completion.
 
-    A `Struct` is made three times as fast as a dataclass. The garbage collector skips it: its values refer to no operation.
+    An operation compares equal only to itself, and must not be modified after the history has been read. It is a
+    `msgspec.Struct`, because that is created three times faster than a dataclass. The garbage collector does not track
+    it, which is safe because its values never refer to an operation.
     """
 
     process: int | str
+    """The client that invoked the operation."""
     f: str
+    """The name of the function that was called, such as `read` or `write`."""
     key: str
+    """The key that the operation accessed, or "" if the history has no keys."""
     value: Any
+    """The argument of the operation, such as the value to write."""
     result: Any
+    """The value that the operation returned. None unless its type is `ok`."""
     type: Outcome
+    """The outcome: `ok` (it took effect), `fail` (it certainly did not) or `info` (unknown)."""
     call_ns: int
-    """The time of the invocation: nanoseconds since the run began."""
+    """The time of the invocation, in nanoseconds since the start of the run."""
     return_ns: int | None
-    """The time of the completion; None for `info`."""
+    """The time of the completion in nanoseconds, or None if the outcome is unknown (`info`)."""
     replica: str | None
+    """The replica to which the operation was last sent, or None if the history does not say."""
     index: int
-    """The `index` of the invocation in the history."""
+    """The `index` field of the invocation event in the history."""
     began: int
-    """The position of the invocation among all events."""
+    """The position of the invocation among all events. Positions, rather than times, define the real-time order."""
     ended: int | None
-    """The position of the completion; None for `info`: the operation stays open."""
+    """The position of the completion among all events. None if the outcome is unknown, since the operation stays pending."""
     error: str | None = None
-    """Why it didn't succeed, in the words of the client."""
+    """The client's error message if the operation did not succeed."""
 
     def as_json(self) -> dict[str, Any]:
-        """Return the operation as JSON, as findings have it."""
+        """Return the operation as a JSON object, in the form in which findings list their operations."""
         error = {} if self.error is None else {"error": self.error}
         return {
             "process": self.process,
@@ -86,17 +96,17 @@ class PairedOperations:
     failed: list[HistoryOperation] = field(default_factory=list)
     """The operations that are `fail`. They are only needed to explain violations."""
     is_of_rows: bool = False
-    """Whether it comes from a table or list of operations, in which results may be written in other ways."""
+    """Whether the history was a table or list of whole operations. Such results may need `interpret_results`."""
     notes: str = ""
-    """What was taken for what in a table or list, if its names or times are not the documented ones."""
+    """How nonstandard column names and time units in a table or list were interpreted. Empty if there were none."""
     warning: str = ""
-    """Why the operations may prove less than it seems."""
+    """A warning that checking these operations may prove little, for example because their times were rounded."""
     has_times: bool = True
-    """Whether the history has times. If not, the time of each event or row is its number, in seconds."""
+    """Whether the history has timestamps. If not, each event or row is given its index as its time in seconds."""
     has_invocations: bool = True
-    """Whether the history tells when operations began. If not, it only orders the operations of each process."""
+    """Whether the history records when operations began. If not, only the order within each process is known."""
     lines: Sequence[int] = field(default=(), repr=False, compare=False)
-    """The line in which each event or row ends. Empty if the history is no file, or if several share a line."""
+    """The line number on which each event or row ends. Empty if the history is not a file, or if several share a line."""
 
 
 def pair_events(
@@ -106,21 +116,22 @@ def pair_events(
     finished: Callable[[HistoryOperation, int], None] | None = None,
     needs_invocations: bool = True,
 ) -> PairedOperations:
-    """Return the operations of the clients. Events of the nemesis and of the harness are skipped.
+    """Pair each client's invocations with their completions. Events of the nemesis and the harness are skipped.
 
-    `wanted` is called with each operation when it is invoked; only those for which it returns something true are kept.
-    `finished` is called with each operation and the index of its last event, once no later event can change the operation.
-    Without `needs_invocations`, the history may also consist of completions only, whose times need not be sorted.
+    `wanted` is called with each operation when it is invoked, and the operation is kept only if the result is true.
+    `finished` is called with each operation and the index of its last event, as soon as no later event can change the
+    operation. If `needs_invocations` is false, the history may consist only of completions, whose times need not be
+    sorted.
 
-    Raises `BadHistory`, with the index of the event, if a process completes an operation that it didn't invoke, or invokes one
-    while another is open, if an event lacks a field, or if time runs back.
+    Raises `BadHistory` with the index of the event if a process completes an operation that it did not invoke, or
+    invokes an operation while another is pending. Also raises it if an event lacks a field or if time goes backward.
     """
     open_operations: dict[Any, HistoryOperation] = {}
-    """By process."""
+    """The pending operation of each process."""
     operations: list[HistoryOperation] = []
     last_time = 0
     first_uninvoked = ""
-    """The error for the first completion of a history that has had no invocation so far."""
+    """The error message to raise if an invocation appears in a history that began with only completions."""
     has_invocations = needs_invocations
     for position, event in enumerate(events):
         process = event.get("process")
@@ -176,7 +187,7 @@ def _describe_uninvoked(event: Event, position: int) -> str:
 
 
 def without_failed(operations: list[HistoryOperation]) -> PairedOperations:
-    """Return the record of all operations, which sets those apart that failed."""
+    """Wrap a list of operations in `PairedOperations`, moving those of type `fail` into its `failed` list."""
     failed = [operation for operation in operations if operation.type == "fail"]
     if failed:
         operations = [operation for operation in operations if operation.type != "fail"]
@@ -184,16 +195,18 @@ def without_failed(operations: list[HistoryOperation]) -> PairedOperations:
 
 
 BYTES_PER_OPERATION = 400
-"""About what an `HistoryOperation` takes, with its values."""
+"""The approximate memory use of one `HistoryOperation`, including its values."""
 
 
 def pair_events_in_parts(
     events: Sequence[Event], partition: Callable[[HistoryOperation], str], max_operations: int
 ) -> Iterator[PairedOperations]:
-    """Yield the operations of a long history in parts, each with all operations of some partitions.
+    """Yield the operations of a long history in batches, to limit memory. All operations of a partition are in one
+    batch.
 
-    A part has at most `max_operations`, unless one partition has more. A shorter history is one part. The events are read once
-    for each part, and once more to count. Raises `BadHistory` as `pair_events` does.
+    A batch has at most `max_operations` operations, unless a single partition has more. A short history is one batch.
+    The events are read once to count the partitions, and once more for each batch. Raises `BadHistory` like
+    `pair_events`.
     """
     if len(events) <= 2 * max_operations:
         yield pair_events(events)
@@ -232,7 +245,7 @@ def _open_operation(event: Event, position: int, time: int) -> HistoryOperation:
         replica = sys.intern(replica)
     key = sys.intern(key)
     if type(index) is int and index == position:
-        position = index  # one object for both: saves 30 MB in a million operations
+        position = index  # sharing one int object saves 30 MB per million operations
     # Keyword arguments would take half a second more for a million operations.
     return HistoryOperation(process, f, key, value, None, "info", time, None, replica, index, position, None)
 
@@ -246,11 +259,11 @@ def complete(
     time: int,
     error: Any = None,
 ) -> None:
-    """Set what the completion tells: an event of the type ok, fail or info."""
+    """Update an operation with the data of its completion event, whose type `kind` is `ok`, `fail` or `info`."""
     if replica is not None and replica != operation.replica:
         operation.replica = replica
     if error is not None and kind != "ok":
-        operation.error = sys.intern(error) if type(error) is str else str(error)  # many have the same one
+        operation.error = sys.intern(error) if type(error) is str else str(error)  # many operations have the same error
     if kind == "ok":
         operation.type = "ok"
         operation.result = result
@@ -263,13 +276,13 @@ def complete(
 
 
 def set_positions_by_time(intervals: Sequence[HistoryOperation]) -> list[HistoryOperation]:
-    """Set the positions of operations by their times, and return them in order of invocation.
+    """Derive the positions of operations from their times, and return the operations in order of invocation.
 
-    Of equal times invocations come first, so that the operations are concurrent. Raises `BadHistory` if an operation returns
-    before it is called.
+    If times are equal, invocations come before completions, so that the operations are concurrent. Raises `BadHistory`
+    if an operation returns before it is invoked.
     """
     moments: list[tuple[int, int, int]] = []
-    """For each call and return: the time, 1 if it is a return, and the number of the operation."""
+    """For each call and return: its time, 0 for a call or 1 for a return, and the index of the operation."""
     for number, operation in enumerate(intervals):
         moments.append((operation.call_ns, 0, number))
         if operation.return_ns is not None:
@@ -294,7 +307,7 @@ NEVER = math.inf
 
 
 def end_of(operation: HistoryOperation | None) -> float:
-    """Return the position of the completion: `NEVER` if the outcome is unknown, or if the operation is None."""
+    """Return the position of an operation's completion, or `NEVER` if its outcome is unknown or the operation is None."""
     return NEVER if operation is None or operation.ended is None else operation.ended
 
 
@@ -325,13 +338,15 @@ class OutcomeTotals:
 
 @dataclass(frozen=True)
 class OperationCounts(OutcomeTotals):
-    """The outcomes of all operations, and those of each function."""
+    """The number of operations with each outcome, in total and per function."""
 
     by_function: dict[str, OutcomeTotals] = field(default_factory=dict)
 
 
 def count_operations(events: Iterable[Event]) -> OperationCounts:
-    """Count the clients' operations by outcome, in total and by function. Without a completion it is `info`."""
+    """Count the clients' operations by outcome, in total and per function. An operation that never completed counts as
+    `info`.
+    """
     invoked: Counter[str] = Counter()
     completed: dict[str, Counter[str]] = {}
     for event in events:

@@ -1,8 +1,9 @@
-"""The rules of histories. A history that breaks one proves nothing, neither a violation nor its absence.
+"""Checks that a recorded history is well-formed. A malformed history proves neither a violation nor its absence.
 
-- Events are numbered without gaps, have a known type and process, and their times never run back.
-- A process has one operation open at a time, completes just that operation, and does nothing after an unknown outcome.
-- An injection or a healing of the nemesis is completed once, after it began; only what was injected is healed.
+- Events are numbered without gaps, have a known type and process, and their times never decrease.
+- A process has at most one pending operation, completes only that operation, and invokes nothing after an unknown
+  outcome.
+- Each injection and healing by the nemesis completes once, after it began. Only an injected fault is healed.
 """
 
 from __future__ import annotations
@@ -14,12 +15,12 @@ from rashomon.harness.history.events import HARNESS, NEMESIS, Event
 
 _TYPES = ("invoke", "ok", "fail", "info")
 _SAME_FIELDS = ("f", "key", "value")
-"""An invocation and its completion have them in common."""
+"""The fields that must be equal in an invocation and its completion."""
 _MAX_SENTENCES = 20
 
 
 def validate(events: Iterable[Event]) -> list[str]:
-    """Return a sentence for each broken rule, with the event: the first 20, and how many more there are. Empty if none is."""
+    """Return a message for each of the first 20 ways in which the history is malformed, followed by a count of any others."""
     validator = _Validator()
     for position, event in enumerate(events):
         validator.add(position, event)
@@ -34,11 +35,11 @@ class _Validator:
         self.problems: list[str] = []
         self._time = 0
         self._open: dict[int, Event] = {}
-        """By process, the invocation of its open operation."""
+        """The invocation event of each process's pending operation."""
         self._retired: dict[int, Any] = {}
-        """By process, the index of its operation of unknown outcome."""
+        """The processes that had an operation with an unknown outcome, each with the index of that operation's invocation."""
         self._nemesis: dict[tuple[str, Any], str] = {}
-        """By `inject` or `heal` and number: `begun` or `completed`."""
+        """The state (`begun` or `completed`) of each nemesis action, keyed by `inject` or `heal` and the fault's number."""
 
     def add(self, position: int, event: Event) -> None:
         self._check_stamps(position, event)
@@ -117,5 +118,5 @@ class _Validator:
 
 
 def _is_same(one: Any, other: Any) -> bool:
-    """Whether the values are equal and of the same type: true is not 1."""
+    """Return whether two values are equal and have the same type, so that `True` differs from `1`."""
     return type(one) is type(other) and bool(one == other)

@@ -1,7 +1,8 @@
-"""Reading JSON values, comparing them, and showing them in sentences.
+"""Parses and compares JSON values, and formats them for messages.
 
-In Python `True == 1`, and lists can't be hashed. `canonical` turns JSON values into hashable ones that are equal exactly if the
-JSON values are: 1 equals 1.0 and not true; arrays and objects are equal by their contents.
+In Python, `True == 1` and lists cannot be hashed. `canonical` therefore converts JSON values into hashable values that
+are equal exactly if the JSON values are equal: 1 equals 1.0 but not true, and arrays and objects are compared by
+content.
 """
 
 from __future__ import annotations
@@ -14,15 +15,18 @@ from operator import index
 from typing import Any
 
 PLAIN_TYPES = frozenset({int, str, float, bool, type(None)})
-"""The types of JSON values without parts."""
+"""The Python types of scalar JSON values."""
 
 MAX_DEPTH = 100
-"""Of nested brackets. Deeper values would overflow Python's stack in the middle of a check."""
+"""The maximum nesting depth of a value. Deeper values would overflow Python's stack in the middle of a check."""
 
 
 def parse_json(text: str) -> Any:
-    """Return a JSON value. Raises `ValueError`, whose message says why, if the text is not JSON (NaN and Infinity aren't), is
-    nested too deeply, or has a number that is too large for a float: 1e400 and 1e401 would be equal."""
+    """Parse a string as strict JSON. Raises `ValueError` with an explanation if that fails.
+
+    NaN, Infinity and deeply nested values are rejected. So are numbers too large for a float, since 1e400 and 1e401
+    would compare equal.
+    """
     try:
         if text[:1] in _SPACES:
             text = text.strip(_SPACES)
@@ -61,7 +65,10 @@ _SPACES = " \t\n\r"
 
 
 def canonical(value: Any) -> Hashable:
-    """Return a hashable value that is equal for equal JSON values, and for no others. Raises `TypeError` if it isn't JSON."""
+    """Return a hashable form of a JSON value, such that two forms are equal exactly if the values are equal as JSON.
+
+    Raises `TypeError` if the value is not JSON.
+    """
     kind = type(value)
     if kind is int or kind is str or value is None:
         return value  # type: ignore[no-any-return]
@@ -77,10 +84,10 @@ def canonical(value: Any) -> Hashable:
 
 
 def json_value(value: Any) -> Any:
-    """Return the value as None, bool, int, float, str, list and dict, and no subclass of these.
+    """Convert a value to plain JSON types: None, bool, int, float, str, list and dict, without subclasses.
 
-    Converts members of an `IntEnum` or a `StrEnum`, tuples, and scalars of numpy and pandas. Raises `TypeError` for everything
-    else.
+    Members of an `IntEnum` or `StrEnum`, tuples, and numpy and pandas scalars are converted. Any other type raises
+    `TypeError`.
     """
     kind = type(value)
     if kind in PLAIN_TYPES:
@@ -95,7 +102,7 @@ def json_value(value: Any) -> Any:
         return int(value)
     if isinstance(value, float):
         return float(value)
-    if getattr(value, "ndim", 0) == 0:  # no array
+    if getattr(value, "ndim", 0) == 0:  # a scalar, not an array
         if hasattr(kind, "item") and type(value.item()) in PLAIN_TYPES:
             return value.item()
         if hasattr(kind, "__index__"):
@@ -109,7 +116,7 @@ def is_boolean_or_null(value: Any) -> bool:
 
 
 def describe_unexpected_value(f: str, value: Any) -> str:
-    """Return a sentence about an operation that takes no value but has one: most likely that value is its result."""
+    """Return the error message for an operation that has an argument although it takes none. It is probably the result."""
     return f"a {f} has no value of its own, but here it is {show(value)}: what came back belongs into the result"
 
 
@@ -118,12 +125,12 @@ _INVISIBLE = re.compile("[\x00-\x08\x0b-\x1f\x7f-\x9f\u061c\u200b-\u200f\u2028-\
 
 
 def visible(text: str) -> str:
-    """Write invisible characters as escapes, such as `\\u202e`. Tabs and newlines stay."""
+    """Replace invisible characters by escapes such as `\\u202e`. Tabs and newlines are kept."""
     return _INVISIBLE.sub(lambda found: f"\\u{ord(found.group()):04x}", text)
 
 
 def show(value: Any, limit: int = 60) -> str:
-    """Return the value as JSON for a sentence, cut to `limit` characters."""
+    """Format a value as JSON for use in a message, truncated to `limit` characters."""
     text = json.dumps(value, ensure_ascii=False, separators=(", ", ": "), default=str)
     return text if len(text) <= limit else text[: limit - 3] + "..."
 
@@ -132,7 +139,7 @@ _MOST_ELEMENTS = 3
 
 
 def show_steps(steps: Any) -> str:
-    """Return a transaction in a line: `r x [..., 3, 4, 5]; append y 6`. Of a long list only the end is shown."""
+    """Format a transaction on one line, as in `r x [..., 3, 4, 5]; append y 6`. Only the end of a long list is shown."""
     try:
         return "; ".join(" ".join([f, _show_key(key), _show_end(value)]) for f, key, value, *_ in steps)
     except (TypeError, ValueError):

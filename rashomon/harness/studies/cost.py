@@ -1,11 +1,11 @@
-"""Measures what an operation costs when nothing fails: messages between replicas, and the time until the answer.
+"""Measures the cost of an operation when nothing fails: the messages between replicas, and the latency.
 
-Messages are counted in two simulated runs, one with the operation and one without. In these every message takes the same
-time; disks and replicas take none. So the time until the answer is a whole number of message delays, of which the client's
-request and answer are two.
+Messages are counted by comparing two simulated runs, one with the operation and one without. In these runs every
+message takes the same time, and disks and processing take none. The latency is therefore a whole number of message
+delays, two of which are the client's request and the response.
 
-Milliseconds are measured in runs of their own, with each replica in another place. The client is beside the replica that it
-asks: the leader, if there is one.
+Latency in milliseconds is measured in separate runs, with each replica at a different site. The client is at the same
+site as the replica that it uses, which is the leader if there is one.
 """
 
 from __future__ import annotations
@@ -34,27 +34,27 @@ from rashomon.node.machines import MACHINES
 from rashomon.node.protocols import PROTOCOLS, protocol_traits
 
 FUNCTIONS = ("write", "read")
-NEAR_MS = 0.25  # one way within a data centre
+NEAR_MS = 0.25  # the one-way delay within a data center
 
 _DELAY_MS = 10.0
 _WARM_UP_AT_SECONDS, _MEASURED_AT_SECONDS, _END_SECONDS = 0.5, 1.0, 1.7
-"""Times of the operations. The first one warms up the run, so that one-time costs aren't counted."""
+"""The times of the warm-up write, the measured operation and the end of the run. The warm-up absorbs one-time costs."""
 _READ_AGAIN_AFTER_SECONDS = (0.14, 0.28, 0.42, 0.56)
-"""A read may wait for a round of heartbeats that has begun, as in Raft: its time is the median of several."""
+"""The offsets at which a read is repeated to take a median. Its latency can depend on the heartbeat phase, as in Raft."""
 _WORKLOADS = ("register", "write-once", "rw-register")
-"""Those with a write and a read. A protocol gets the first one whose machine it can replicate."""
+"""The workloads that have a write and a read. A protocol is measured with the first whose state machine it supports."""
 
 
 @dataclass(frozen=True)
 class Variant:
-    """A protocol with options."""
+    """A protocol with the options and workload under which its cost is measured."""
 
     protocol: str
     options: Mapping[str, Any] = field(default_factory=dict)
     workload: str | None = None
-    """None: the first of `_WORKLOADS` that fits."""
+    """The workload to use. If None, the first of `_WORKLOADS` that the protocol supports is used."""
     reads_from: str | None = None
-    """The replica that reads are sent to; None: the leader."""
+    """The replica that reads are sent to. If None, they are sent to the leader."""
 
     def __str__(self) -> str:
         return str(Named(name=self.protocol, options=dict(self.options)))
@@ -65,9 +65,9 @@ class Cost:
     """The cost of one operation."""
 
     messages: Mapping[str, int]
-    """Messages between replicas, by type."""
+    """The number of messages between replicas that the operation causes, by message type."""
     delays: int
-    """Message delays from the client's request until its answer."""
+    """The latency from the client's request until the response, as a number of message delays."""
 
     @property
     def total(self) -> int:
@@ -75,12 +75,12 @@ class Cost:
 
     @property
     def round_trips(self) -> float:
-        """Those between replicas for which the client waits."""
+        """The number of sequential round trips between replicas that the client has to wait for."""
         return (self.delays - 2) / 2
 
 
 def variants_of(protocols: Iterable[str]) -> list[Variant]:
-    """Return what is measured of these protocols, ordered by their `cost_rank`."""
+    """Return the variants of these protocols whose cost is measured, ordered by each protocol's `cost_rank`."""
     traits = {name: protocol_traits(name) for name in protocols}
     ranks = {name: math.inf if declared.cost_rank is None else declared.cost_rank for name, declared in traits.items()}
     return [
@@ -91,7 +91,7 @@ def variants_of(protocols: Iterable[str]) -> list[Variant]:
 
 
 def measure_cost(variant: Variant, function: str, replicas: int) -> Cost:
-    """Count messages and message delays of a write or a read. Raises `RunFailed` if it gets no answer."""
+    """Count the messages and message delays of a write or read. Raises `RunFailed` if the operation does not succeed."""
     empty = _spec(variant, replicas, _network(_DELAY_MS))
     warm_up, measured = _operations(variant, function, empty)
     without = simulate(_with_operations(empty, warm_up), trace=True)
@@ -103,9 +103,11 @@ def measure_cost(variant: Variant, function: str, replicas: int) -> Cost:
 
 
 def measure_milliseconds(variant: Variant, function: str, replicas: int, between_ms: float) -> float:
-    """Measure a write or a read if messages between replicas take `between_ms`, and those of the client `NEAR_MS`.
+    """Measure the latency of a write or read if messages between replicas take `between_ms` and client messages take
+    `NEAR_MS`.
 
-    Raises `RunFailed` if it gets no answer, as when the protocol's timeouts are too short for the distance.
+    Raises `RunFailed` if the operation does not succeed, for example because the protocol's timeouts are too short for
+    the distance.
     """
     places = {f"place {number}": [f"n{number}"] for number in range(1, replicas + 1)}
     network = _network(NEAR_MS, places=places, between_places_ms=between_ms - NEAR_MS)
@@ -121,7 +123,7 @@ def measure_milliseconds(variant: Variant, function: str, replicas: int, between
 
 
 def formula(costs: Mapping[int, Cost]) -> str:
-    """The number of messages as a function of the number of replicas: `2(n-1)`, `4(n-1) + 2`, `0`."""
+    """Express the message count as a formula in the number of replicas n, such as `2(n-1)`, `4(n-1) + 2` or `0`."""
     (few, first), (many, second) = sorted(costs.items())[0], sorted(costs.items())[-1]
     slope, rest = divmod(second.total - first.total, many - few)
     offset = first.total - slope * (few - 1)
@@ -137,7 +139,7 @@ def _network(delay_ms: float, **more: Any) -> SimulationSpec:
 
 
 def _spec(variant: Variant, replicas: int, network: SimulationSpec, time_factor: float = 1.0) -> RunSpec:
-    """A run without operations. `time_factor` multiplies its duration."""
+    """Return the spec of a simulated run that has no operations yet. `time_factor` scales its duration."""
     workload = variant.workload or _fitting_workload(variant.protocol)
     return RunSpec(
         campaign="cost",
@@ -172,7 +174,7 @@ def _with_operations(spec: RunSpec, *operations: ScenarioOperation) -> RunSpec:
 def _operations(
     variant: Variant, function: str, spec: RunSpec, time_factor: float = 1.0
 ) -> tuple[ScenarioOperation, ScenarioOperation]:
-    """A write that warms up, and the measured operation. For a workload of transactions each has one step."""
+    """Return a warm-up write and the operation to measure. In a workload of transactions, each is a one-step transaction."""
 
     def operation(at_seconds: float, replica: str, f: str, key: str, value: Any) -> ScenarioOperation:
         if WORKLOADS[spec.workload.name].has_transactions():
@@ -190,20 +192,20 @@ def _operations(
 
 
 def _find_leader(spec: RunSpec) -> str:
-    """The leader; n1 if the protocol has none."""
+    """Simulate the run and return the name of its leader, or `n1` if the protocol has no leader."""
     role = PROTOCOLS[spec.system.name].leader_role
     statuses = simulate(spec).statuses if role else []
     return next((status["replica"] for status in reversed(statuses) if status["role"] == role), "n1")
 
 
 def _count_messages(simulated: SimulationResult) -> Counter[str]:
-    """Messages between replicas after time 0, by type."""
+    """Count the messages that replicas sent to each other during the measured part of a run, by type."""
     sent = (step for step in simulated.trace or [] if step["what"] == "send" and 0 <= step["time"] < _END_SECONDS * 1e9)
     return Counter(step["message"]["type"] for step in sent if "client" not in (step["replica"], step.get("peer")))
 
 
 def _milliseconds(simulated: SimulationResult, name: str) -> float:
-    """The median duration of the operations after the warm-up."""
+    """Return the median latency of the operations after the warm-up, in milliseconds. Raises `RunFailed` if any failed."""
     record = pair_events(simulated.events)
     durations = [one.return_ns - one.call_ns for one in record.operations if one.return_ns is not None]
     if record.failed or len(durations) < max(2, len(record.operations)):

@@ -1,8 +1,11 @@
-"""Ten small interleavings of transactions, each of which shows an anomaly unless the database prevents it.
+"""Tests a database's isolation with small interleavings of transactions, covering ten anomalies.
 
-They are those of Hermitage (https://github.com/ept/hermitage). `2 w x 12` means that the second transaction writes 12 to x. At
-first x is 10, and y is 20; a and b are the lists [10] and [20]. Steps are executed one at a time, in the order in which they
-are listed. If a transaction waits for another one, its next steps wait too, and the others go on.
+Each interleaving exhibits its anomaly unless the database prevents it. The tests follow Hermitage
+(https://github.com/ept/hermitage).
+
+In the notation used here, `2 w x 12` means that transaction 2 writes 12 to x. Initially x is 10 and y is 20, and a and
+b are the lists [10] and [20]. Steps are executed one at a time, in the listed order. If a transaction blocks on
+another, its remaining steps are queued while the other transactions continue.
 """
 
 from __future__ import annotations
@@ -21,10 +24,15 @@ from rashomon.harness.systems.stepped_transaction import SteppedTransaction
 from rashomon.node.protocol import Outcome
 
 How = Literal["possible", "reads only", "waits", "refuses", "hides", "unknown", "not tried"]
-"""What a level does about an anomaly. `reads only`: it is hidden from transactions that only read, but not from others."""
+"""How an isolation level handles an anomaly.
+
+The anomaly is `possible`, or it is prevented by blocking (`waits`), by aborting a transaction (`refuses`), or without
+either (`hides`). `reads only` means that it is prevented for read-only transactions, but not for transactions that also
+write.
+"""
 
 Reads = Mapping[int, Sequence[Any]]
-"""What each transaction has read, in order; of those that were committed only. 0 is one that runs after all others."""
+"""The values that each committed transaction read, in order. Transaction 0 is a final read after all the others."""
 
 
 class InterleavingVariant(NamedTuple):
@@ -34,10 +42,10 @@ class InterleavingVariant(NamedTuple):
 
 class Anomaly(NamedTuple):
     symbol: str
-    """Its name in the literature."""
+    """The anomaly's name in the literature, such as `G1a`."""
     title: str
     variants: tuple[InterleavingVariant, ...]
-    """A second one is for transactions that also write."""
+    """The interleavings that test for this anomaly. If there is a second, it tests transactions that also write."""
 
 
 def _both(reads: Reads, expected: Any) -> bool:
@@ -45,7 +53,9 @@ def _both(reads: Reads, expected: Any) -> bool:
 
 
 def _is_torn(seen: Sequence[Any]) -> bool:
-    """Whether somebody who had seen the second transaction (12 and 18) misses it later."""
+    """Return whether a reader saw a write of transaction 2 (12 or 18), and later read a value from before that
+    transaction.
+    """
     return any(one in (12, 18) and later not in (12, 18) for i, one in enumerate(seen) for later in seen[i:])
 
 
@@ -108,30 +118,30 @@ LITERATURE: Final = {
 """The anomalies that each level of the literature prevents."""
 
 _LEVELS: Final = ("read uncommitted", "read committed", "repeatable read", "serializable")
-"""Those of the SQL standard."""
+"""The isolation levels of the SQL standard."""
 _CLIENT_SECONDS = 10.0
-"""What `connect` of a client is told: a deadlock that the database doesn't notice ends after that time."""
+"""The timeout that is passed to the client's `connect`. It ends a deadlock that the database does not detect."""
 _PATIENCE_SECONDS = (0.1, 1.0, 5.0)
-"""A step that takes longer waits for another transaction. If it was only slow, all is played again with the next limit."""
+"""The time limits after which a step counts as blocked. If it was merely slow, the test is repeated with the next limit."""
 _PULSE = "p"
-"""A key that only shows whether the database answers."""
+"""A key that is read only to test whether the database is responsive."""
 _SCALE = 1000
-"""By so much the values of one interleaving differ from those of the next, so that `find` finds no others."""
+"""The offset between the values of consecutive interleavings, so that `find` never matches data from another test."""
 
 
 class LevelResult(NamedTuple):
-    """What was found out about one level of a database."""
+    """How a database handled each anomaly at one of its isolation levels."""
 
     name: str
-    """As the database calls it; empty if it can't be chosen."""
+    """The database's name for the isolation level. Empty if the level cannot be configured."""
     found: Mapping[str, How]
-    """By the symbol of the anomaly. Empty if the database refuses the level."""
+    """How each anomaly was handled, keyed by its symbol. Empty if the database rejects this isolation level."""
     problem: str = ""
-    """Why it refuses the level."""
+    """The error with which the database rejected this isolation level, or "" if it accepted the level."""
 
     @property
     def literature(self) -> str:
-        """The strongest levels of the literature that allow all that was possible here."""
+        """The names of the strongest isolation levels in the literature that allow every anomaly that was possible here."""
         possible = {symbol for symbol, how in self.found.items() if how in ("possible", "reads only", "unknown")}
         fitting = {name: prevented for name, prevented in LITERATURE.items() if not prevented & possible}
         strongest = [name for name, one in fitting.items() if not any(one < other for other in fitting.values())]
@@ -139,26 +149,26 @@ class LevelResult(NamedTuple):
 
 
 class Interleavings:
-    """Plays the interleavings with the client of a described system that is up, at the address of one replica.
+    """Runs the interleavings against one replica of a running external system, using the system's client.
 
-    `judge` raises `BadInput` if the client can't take part, with a sentence that says what to change.
+    `check_level` raises `BadInput` if the client is unsuitable, with a message that says what to change.
     """
 
     def __init__(self, system: DescribedSystem, address: str) -> None:
         self._system, self._address = system, address
-        self._number = random.randrange(100_000)  # a cluster that ran before may have the keys of an earlier call
+        self._number = random.randrange(100_000)  # a running cluster may still hold the keys of an earlier invocation
         self._is_examined = False
         self.not_possible: dict[str, str] = {}
-        """Steps that the client can't execute, with the reason."""
+        """The kinds of steps (`find`, `append`) that the client cannot execute, each with the reason."""
 
     @property
     def levels(self) -> Sequence[str]:
-        """The names of the levels; a single empty one if the description has no option `isolation`."""
+        """The isolation levels to test. If the system description has no `isolation` option, this is a single empty name."""
         own = self._system.options.model_dump().get("isolation")
         return [""] if own is None else list(dict.fromkeys([*_LEVELS, own]))
 
     def judge(self, level: str) -> LevelResult:
-        """Play all interleavings at one level."""
+        """Run all interleavings at one isolation level, and return how the database handled each anomaly."""
         options = {"isolation": level} if level else {}
         try:
             if (found := self._stage(options).run_alone("w x 10, r x")) != [10]:
@@ -199,7 +209,7 @@ class Interleavings:
         return "possible" if variant.happened(reads) else play.how
 
     def _examine_client(self, options: Mapping[str, Any]) -> None:
-        """Refuse a client whose transactions can't be interleaved, or aren't rolled back."""
+        """Reject a client whose transactions cannot be interleaved or are not rolled back, and detect unsupported steps."""
         name = f"`transaction` of {self._system.client_name}"
         play = self._stage(options).interleave("1 r x, 2 w x 11, 2 commit, 1 commit", _PATIENCE_SECONDS[-1])
         if play.reads.get(1) == [11]:
@@ -225,11 +235,11 @@ class Interleavings:
 
 
 class _Failed(Exception):
-    """A transaction failed though no other one was open."""
+    """Raised if the client cannot connect, or if a transaction fails although no other transaction was running."""
 
 
 class _Stage:
-    """Keys and values of their own for one interleaving, and transactions that use them."""
+    """A fresh set of keys and values for one interleaving, with methods that run transactions on them."""
 
     def __init__(self, system: DescribedSystem, address: str, options: Mapping[str, Any], number: int) -> None:
         self._system, self._address, self._options, self._number = system, address, options, number
@@ -241,7 +251,9 @@ class _Stage:
         return f"{key}{self._number}"
 
     def step(self, f: str, *arguments: str) -> list[Any]:
-        """Return a step as the client gets it: `w x 12` is `["w", "x17", 17012]`."""
+        """Translate a step into the form that the client receives. In key space 17, `w x 12` becomes
+        `["w", "x17", 17012]`.
+        """
         key = None if f == "find" else self.name(arguments[0])
         return [f, key, None if f == "r" else self._shift(json.loads(arguments[-1]), 1)]
 
@@ -251,7 +263,7 @@ class _Stage:
         return value + direction * self._number * _SCALE if isinstance(value, int) else value
 
     def reads(self, outcome: Outcome) -> list[Any]:
-        """Return what a committed transaction has read. Raises `BadInput` if it hasn't returned its steps."""
+        """Return the values that a committed transaction read. Raises `BadInput` if the client did not return its steps."""
         try:
             return [self._shift(value, -1) for f, _, value in outcome.result if f in ("r", "find")]
         except (TypeError, ValueError) as error:
@@ -261,7 +273,9 @@ class _Stage:
             ) from error
 
     def run_alone(self, steps: str, seconds: float = _CLIENT_SECONDS) -> list[Any]:
-        """Execute a transaction that waits for no other one, and return what it has read. Raises `_Failed`."""
+        """Execute a transaction that nothing should block, and return the values that it read. Raises `_Failed` if it
+        fails.
+        """
         try:
             with closing(self.open()) as transaction:
                 for step in steps.split(", "):
@@ -278,7 +292,9 @@ class _Stage:
         return self.reads(outcome)
 
     def interleave(self, turns: str, patience_seconds: float) -> _Play:
-        """Execute several transactions at once, in this order. Raises `_Failed` if the client can't connect."""
+        """Execute concurrent transactions, with their steps in the order of `turns`. Raises `_Failed` if the client
+        cannot connect.
+        """
         planned = [(int(number), step) for number, _, step in (turn.partition(" ") for turn in turns.split(", "))]
         with ExitStack() as stack:
             try:
@@ -294,30 +310,30 @@ class _Stage:
 
 
 class _Play:
-    """Transactions that are open at the same time. What one of them can't execute yet is queued."""
+    """One execution of concurrent transactions. The steps of a blocked transaction are queued until it can continue."""
 
     def __init__(self, stage: _Stage, transactions: Mapping[int, SteppedTransaction]) -> None:
         self._stage, self._transactions = stage, transactions
         self.queues: dict[int, deque[str]] = {number: deque() for number in transactions}
         self._ended = 0
         self._waits: dict[int, int] = {}
-        """How many transactions had ended when this one was last waited for."""
+        """For each blocked transaction, the number of transactions that had ended when it was last found to be blocked."""
         self._has_waited = False
         self._rolled_back: set[int] = set()
         self.was_slow = False
-        """Whether a step was taken for one that waits, but ended though no other transaction had ended."""
+        """Whether a step that seemed blocked was merely slow, since it finished without any other transaction ending."""
 
     def go_on(self, patience_seconds: float) -> None:
-        """Execute the queues until they are empty, or all that is left waits for other transactions."""
+        """Execute queued steps until the queues are empty or every remaining transaction is blocked."""
         ended = -1
-        while ended < self._ended:  # a transaction that ends may let others go on
+        while ended < self._ended:  # a transaction that ends may unblock others
             ended = self._ended
             for number, queue in self.queues.items():
                 while self._is_free(number, patience_seconds) and queue:
                     self._execute(number, queue.popleft())
 
     def finish(self, patience_seconds: float) -> None:
-        """Wait until all transactions have ended, as the client's own time limit makes sure."""
+        """Keep executing steps until all transactions have ended. The client's timeout ensures that they eventually do."""
         until = time.monotonic() + 2 * _CLIENT_SECONDS
         while self._ended < len(self._transactions) and time.monotonic() < until:
             time.sleep(0.01)
@@ -354,24 +370,26 @@ class _Play:
         return transaction.is_open()
 
     def _is_slow(self, transaction: SteppedTransaction, patience_seconds: float) -> bool:
-        """Return whether the step ends while somebody else gets an answer: on a busy machine all take long."""
+        """Return whether a step finishes while a probe read runs. This distinguishes a busy machine from a blocked
+        transaction.
+        """
         with suppress(_Failed):
             self._stage.run_alone(f"r {_PULSE}", patience_seconds)
         return transaction.wait(0.0)
 
     @property
     def _outcomes(self) -> dict[int, Outcome | None]:
-        """Of the transactions that were to be committed."""
+        """The outcome of each transaction that was meant to commit, or None if it has not ended."""
         return {number: one.outcome for number, one in self._transactions.items() if number not in self._rolled_back}
 
     @property
     def reads(self) -> dict[int, list[Any]]:
-        """What each committed transaction has read."""
+        """The values that each committed transaction read, keyed by transaction number."""
         return {number: self._stage.reads(one) for number, one in self._outcomes.items() if one and one.type == "ok"}
 
     @property
     def how(self) -> How:
-        """How an anomaly was prevented, if it was."""
+        """How the database prevented the anomaly, assuming that it did: by aborting, by blocking, or without either."""
         outcomes = {outcome.type if outcome else "info" for outcome in self._outcomes.values()}
         if "info" in outcomes:
             return "unknown"

@@ -1,4 +1,4 @@
-"""Validates the protocols that a study is asked to measure."""
+"""Validates the protocols that a user selects for a study."""
 
 from __future__ import annotations
 

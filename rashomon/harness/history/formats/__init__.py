@@ -1,15 +1,15 @@
-"""Reading and writing histories, in the format of Rashomon and in those of other tools.
+"""Reads and writes histories in Rashomon's format and in the formats of other tools.
 
-| format | |
+| format | content |
 |---|---|
-| `jsonl` | the format of Rashomon, one event a line: see `rashomon.harness.history.events` |
-| `edn` | Jepsen's operation maps: a vector or list of maps, or one map a line |
-| `edn-keyed` | the same, but every value is `[key value]`, as `jepsen.independent` writes them |
-| `jepsen-log` | Jepsen's log, or its `history.txt`: process, type, f and value between tabs |
-| `porcupine` | Porcupine's key-value logs: get, put and append, or operations in JSON; a missing key holds `""` |
-| `csv` | a table with named columns: one event a row, or one operation a row with `call` and `return` |
+| `jsonl` | Rashomon's format, with one event per line; see `rashomon.harness.history.events` |
+| `edn` | Jepsen's operation maps, either in a vector or list, or one per line |
+| `edn-keyed` | like `edn`, but every value is `[key value]`, as `jepsen.independent` writes them |
+| `jepsen-log` | Jepsen's log or `history.txt`, with process, type, f and value separated by tabs |
+| `porcupine` | Porcupine's key-value logs (get, put and append), or its operations in JSON; a missing key holds `""` |
+| `csv` | a table with named columns, and one event per row, or one operation per row with `call` and `return` |
 
-`open_history` returns a `HistoryReader`; `write_history` writes a file.
+`open_history` returns a `HistoryReader`, and `write_history` writes a file.
 """
 
 from __future__ import annotations

@@ -19,10 +19,10 @@ from rashomon.harness.files import refuse_links
 
 RUN_HISTORY = "history.jsonl"
 _JEPSEN_HISTORIES = ("history.edn", "history.txt")
-"""In order of preference: only the first has times."""
+"""The names of Jepsen's history files, in order of preference. Only `history.edn` has timestamps."""
 _LINKS = ("latest", "current")
 _START_TIME = re.compile(r"\d{8}T\d{6}(?:\.\d+)?(?:Z|[+-]\d\d(?::?\d\d)?)?")
-"""The beginning of the directory name of one Jepsen run."""
+"""Matches the timestamp at the start of the directory name of a Jepsen run."""
 
 
 def is_history_of_run(path: Path) -> bool:
@@ -31,9 +31,9 @@ def is_history_of_run(path: Path) -> bool:
 
 
 def find_history(path: Path) -> Path:
-    """Return the history file that `path` stands for: the path itself unless it is a directory.
+    """Return the history file for `path`: the path itself if it is not a directory, or else the history inside it.
 
-    In a directory with several Jepsen runs, the latest run is chosen. Raises `BadInput` if the directory has no history.
+    If a directory has several Jepsen runs, the latest is chosen. Raises `BadInput` if the directory has no history.
     """
     try:
         if not path.is_dir():
@@ -65,7 +65,8 @@ def jepsen_history_in(directory: Path) -> Path | None:
 def _latest_run(directory: Path) -> Path:
     """Return the latest Jepsen run in `store` or `store/TEST`, or else the directory itself.
 
-    A copy of a store often has dangling links or none. Then the names of the directories tell which run is the latest.
+    In a copied store, the `latest` links are often missing or dangling. The latest run is then determined from the
+    directory names.
     """
     if jepsen_history_in(directory):
         return directory

@@ -40,7 +40,7 @@ _FLAT_MAP = re.compile(
     \{ ( [^{}()"\\;\#^]* (?: "[^"\\]*" [^{}()"\\;\#^]* )* ) \}""",
     re.VERBOSE,
 )
-"""A map of atoms, plain strings, and vectors of them: nearly every event of a history."""
+"""Matches a map that contains only atoms, plain strings and vectors of these. Nearly every history event has this form."""
 _WORD = re.compile(r"""[^\s,\[\]"]+ | [\[\]] | "[^"]*" """, re.VERBOSE)
 _BLANK = re.compile(r"(?:[\s,]|;[^\n]*(?:\n|\Z))*")
 _INTEGER = re.compile(r"[+-]?\d+N?")
@@ -52,27 +52,28 @@ _ESCAPES = {"n": "\n", "t": "\t", "r": "\r", "b": "\b", "f": "\f"}
 _CLOSES = {"]": "[", ")": "("}
 _BRACKETS = ("{", "[", "(", "#{")
 _OUTER = {"outer [": "[", "outer (": "("}
-"""The brackets around all events of a file: their contents are yielded one by one."""
+"""The stack markers for a bracket that encloses all events of a file. Its elements are yielded one at a time."""
 _CHUNK = 1 << 18
 _CACHE_SIZE = 10_000
 _LONG = 1000
-"""Characters. A shorter text has no number with so many digits that Python refuses to read it."""
+"""A length in characters. Shorter numbers are safely below Python's limit on the digits of an integer."""
 _MAX_FLAT_DEPTH = 20
 
 _Frame = tuple[str, list[Any]]
-"""An open bracket, or a prefix that waits for a value (`tag`, `discard`), with the values read so far."""
+"""A parser stack entry: an open bracket or a prefix (`tag`, `discard`) that awaits a value, and the values read so far."""
 
 
 def read_items(file: TextIO) -> Iterator[tuple[int, Any]]:
-    """Yield the values of a file, each after the line in which it ends. A vector or list around all of them is taken apart.
+    """Yield each value in an EDN file, paired with the number of the line on which it ends.
 
-    Raises `BadLine` if the text is not EDN.
+    If a vector or list encloses the whole file, its elements are yielded instead. Raises `BadLine` if the text is not
+    EDN.
     """
     return _Reader(file).items()
 
 
 def loads(text: str) -> Any:
-    """Return the value of the text. Raises `BadLine` if the text is not exactly one value."""
+    """Parse a string that contains exactly one EDN value. Raises `BadLine` if it contains anything else."""
     if text.isdecimal() and len(text) < _LONG:
         return int(text)  # by far the most frequent value
     values = [value for _, value in _Reader(StringIO(text), take_apart=False).items()]
@@ -82,7 +83,7 @@ def loads(text: str) -> Any:
 
 
 def split_value(text: str) -> tuple[str, str]:
-    """Return the first value of the text, still as text, and what follows it."""
+    """Split a string after its first EDN value, and return both parts unparsed."""
     end = depth = 0
     while match := _TOKEN.match(text, end):
         end = match.end()
@@ -100,7 +101,7 @@ class _Reader:
         self._at = 0
         self._line = 1
         self._counted = 0
-        """Line breaks up to here are counted in `_line`."""
+        """The position in `_text` up to which line breaks have been counted in `_line`."""
         self._at_end = False
         self._stack: list[_Frame] = []
         self._atoms = _Atoms()
@@ -140,7 +141,7 @@ class _Reader:
             raise self._error("the file ends in the middle of a value")
 
     def _flat_map(self, inside: str) -> dict[str, Any] | None:
-        """Return the map with this text between its braces; None if it has to be read token by token."""
+        """Parse the text between a map's braces on the fast path. Return None if the map must be parsed token by token."""
         if '"' in inside:
             words = _WORD.findall(inside)
         else:
@@ -156,12 +157,14 @@ class _Reader:
         return dict(zip(names, values[1::2], strict=True))
 
     def _nested_values(self, words: list[str]) -> list[Any]:
-        """Return the values of words with brackets among them. Raises `ValueError` if the brackets don't match."""
+        """Parse a list of words that includes square brackets into nested lists. Raises `ValueError` if brackets do not
+        match.
+        """
         values: list[Any] = []
         around: list[list[Any]] = []
-        """The values before each open bracket."""
+        """For each open bracket, the values that precede it in the enclosing list."""
         for word in words:
-            if word.isdecimal():  # most elements of lists, and too many different ones for the cache of atoms
+            if word.isdecimal():  # most list elements are numbers, and too many are distinct for the cache of atoms
                 values.append(int(word))
             elif word == "[":
                 around.append(values)
@@ -184,7 +187,9 @@ class _Reader:
         self._stack.append((f"outer {bracket}" if is_outer else bracket, []))
 
     def _next(self) -> re.Match[str] | None:
-        """Return the next token; None at the end. A token at the end of the text may continue in the next chunk."""
+        """Return the next token, or None at the end of the file. Reads more text if the token may continue in the next
+        chunk.
+        """
         while True:
             match = _TOKEN.match(self._text, self._at)
             if match is not None and (match.end() < len(self._text) or self._at_end):
@@ -202,7 +207,7 @@ class _Reader:
         if len(self._text) - self._at > MAX_LINE_LENGTH:
             raise self._error(f"one word or string is longer than {MAX_LINE_LENGTH // 2**20} MB: this is no history")
         line = self._current_line()
-        # At least as much as is waiting, so that a long string is not scanned too often.
+        # Read at least as much as is already buffered, so that a long string is not rescanned too often.
         chunk = self._file.read(max(_CHUNK, len(self._text) - self._at))
         self._at_end = not chunk
         self._text = self._text[self._at :] + chunk
@@ -217,7 +222,9 @@ class _Reader:
         return BadLine(self._current_line(), what)
 
     def _complete(self, value: Any) -> bool:
-        """Add a value to the open bracket or prefix. Return True if there is none: the value is complete."""
+        """Add a parsed value to the enclosing collection. Return True if it is instead a top-level value that should be
+        yielded.
+        """
         stack = self._stack
         while stack:
             kind, values = stack[-1]
@@ -260,7 +267,7 @@ class _Reader:
 
 
 class _Atoms(dict[str, Any]):
-    """The values of atoms and plain strings by their text, parsed when they are first asked for."""
+    """A cache that maps the text of an atom or plain string to its value, and parses the text on first access."""
 
     def __missing__(self, text: str) -> Any:
         value = int(text) if text.isdecimal() else text[1:-1] if text[0] == '"' else _parsed(text)
@@ -278,7 +285,8 @@ def _parsed(text: str) -> Any:
         return int(text.rstrip("N"))
     if _FLOAT.fullmatch(text) and math.isfinite(number := float(text.rstrip("M"))):
         return number
-    return text  # a symbol, or a number that is too large: as infinity it would equal others
+    # A symbol, or a number too large for a float. As infinity, such a number would equal other large numbers.
+    return text
 
 
 def _unescaped(match: re.Match[str]) -> str:

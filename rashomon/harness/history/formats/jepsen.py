@@ -1,21 +1,23 @@
-"""Reading Jepsen's histories: operation maps in EDN, and log lines.
+"""Reads Jepsen's histories, both as operation maps in EDN and as log lines.
 
-An operation of Jepsen has one value: that of the completion is the result. Rashomon keeps both, as `value` and `result`:
+A Jepsen event has a single value, which is the argument in an invocation and the result in a completion. Rashomon keeps
+these separately, as `value` and `result`:
 
     Jepsen                                  Rashomon
     :read nil,  then :ok :read 5            value null, result 5
     :write 5,   then :ok :write 5           value 5, no result
     :cas [1 2], then :ok :cas [1 2]         value [1, 2], result true
 
-A `:fail` means that the operation did not happen. The exception is a `cas` that fails without an error in a log of 2014, whose
-lines begin with `INFO  jepsen.util - `: it found another value, and has the result false. Porcupine checks these logs so.
+`:fail` means that the operation did not happen, with one exception. In logs from 2014, whose lines begin with
+`INFO  jepsen.util - `, a `cas` that fails without an error found a different value. It is read as an `ok` with the
+result false, which is also how Porcupine interprets these logs.
 
-`jepsen.independent` tests many objects at once: then every value is `[key value]`, and `has_keys` tells so.
+`jepsen.independent` tests many objects at once, and makes every value a pair `[key value]`. `has_keys` detects this.
 
-A result that the value can't tell stands in an entry of its own, which Jepsen's tools ignore:
+If Jepsen's value cannot express a result, Rashomon writes the result in an extra entry, which Jepsen's tools ignore:
 
-    :fail :cas [1 2], :rashomon/result false        it was answered, and found another value than 1
-    :ok :append 5, :rashomon/result 5               it was answered 5
+    :fail :cas [1 2], :rashomon/result false        the cas completed, and found a value other than 1
+    :ok :append 5, :rashomon/result 5               the append returned 5
 """
 
 from __future__ import annotations
@@ -35,41 +37,46 @@ from rashomon.harness.history.values import canonical, show
 RETURNING = frozenset({"read", "get", "dequeue", "pop", "contains"})
 """Functions whose result is the value of the completion, even if it equals the value of the invocation."""
 OWN_RESULT = "rashomon/result"
-"""The entry of an operation map for a result that the value can't tell."""
+"""The key of the extra entry in an operation map that holds a result which Jepsen's `:value` cannot express."""
 KEYED = "rashomon/keyed"
-"""An entry of the first operation map: whether the values are `[key value]`. It is left out if that value is no vector."""
-JEPSEN_FORMATS = ("edn", "edn-keyed", "jepsen-log")
-"""Formats in which the value of a read is its result, and `nil` may mean that it is unknown."""
-_LOGGER = r".*?\bjepsen\.(?:util|print)(?:\s*(-)|:)?\s+(?:\[ \d+ \] )?"
-"""What stands before the process: `jepsen.util - ` until 2016, then `jepsen.util: `, and since 2026 `jepsen.print: `.
+"""The key of an extra entry in the first operation map, which states whether values are `[key value]` pairs.
 
-Some tools that are built on Jepsen add the time: `jepsen.util: [ 2327886777 ] `.
+The entry is omitted if the first value is not a vector, since the answer is then obvious.
+"""
+JEPSEN_FORMATS = ("edn", "edn-keyed", "jepsen-log")
+"""The formats in which a read's value is its result, and in which `nil` may mean that the result is unknown."""
+_LOGGER = r".*?\bjepsen\.(?:util|print)(?:\s*(-)|:)?\s+(?:\[ \d+ \] )?"
+"""A pattern for the logger prefix that precedes the process in a line of Jepsen's log.
+
+The prefix was `jepsen.util - ` until 2016, then `jepsen.util: `, and is `jepsen.print: ` since 2026. Some tools that
+are built on Jepsen add a timestamp, as in `jepsen.util: [ 2327886777 ] `.
 """
 _PROCESS_AND_TYPE = rf"(?:{_LOGGER}|\s*)(:?[\w.-]+(?=\s*\t)|\d+|:nemesis)\s+:(invoke|ok|fail|info)\b"
 _LOG_LINE = re.compile(_PROCESS_AND_TYPE + r"\s+:?(\S+)(?:\s+(.*))?$")
-"""Process, type, f and value between tabs. After a number as process, blanks will do: some logs are aligned with them."""
+"""Matches a log line with process, type, f and value separated by tabs. If the process is a number, spaces also work."""
 _LIKE_A_LOG_LINE = re.compile(rf"{_LOGGER}:?[\w.-]+\s*\t|{_PROCESS_AND_TYPE}")
 _MESSAGE = re.compile(r"(?:\d{4}-\d\d-\d\d [^\t]*\t)?(?:TRACE|DEBUG|INFO|WARN|ERROR)\t\[[^\t]*\] \S+: ")
-"""The beginning of any message in a `jepsen.log` or on the console. Thousands of them may come before the first operation."""
+"""Matches the start of any message in Jepsen's log, which can have thousands of messages before the first operation."""
 _PARTS_OF_TRANSACTION = ("r", "w", "append", "read", "write", "R", "W", ":r", ":w", ":append")
-"""In JSON, keywords may have kept their colons."""
+"""The function names that a transaction step can have. Keywords that were converted to JSON may still have their colons."""
 _REQUIRED = ("process", "type", "f")
 _CACHE_SIZE = 10_000
 _HEAD_CHARACTERS = 1 << 16
 _NO_TIME = -1
-"""What the library `jepsen.history` gives to events without a time."""
+"""The time that the `jepsen.history` library assigns to events that have no time."""
 _CALLED_WITH_NIL = frozenset({"read", "get", "dequeue", "pop", "acquire", "release"})
 _UNANSWERED = frozenset({"write", "put", "append", "add", "enqueue", "push"})
-"""Functions that tell nothing of the state. If there are no others, keys make no difference."""
+"""Functions whose results reveal nothing about the state. If a history has only these, keys do not affect the verdict."""
 KEYS_UNKNOWN = (
     "every value is a pair, which may be a key and a value: add --format edn-keyed if it is so, else --format edn"
 )
 
 
 def drop_early_results(record: PairedOperations) -> bool:
-    """Make the values of reads null if each read was called with the value that it returned: Knossos' `complete` writes so.
+    """Clear the arguments of reads if they merely repeat the results, as in histories that Knossos' `complete` has
+    processed.
 
-    Returns whether it did.
+    Return whether the arguments were cleared.
     """
     reads = [operation for operation in record.operations if operation.f == "read"]
     if any(
@@ -105,17 +112,19 @@ def is_keyed_transaction(value: Any) -> bool:
 
 
 class ResultTracker:
-    """Tells the result of an operation from the value of its completion."""
+    """Converts Jepsen-style completions, whose `value` is the result, into events with separate `value` and `result`."""
 
     def __init__(self) -> None:
         self._open_values: dict[Any, Any] = {}
-        """By process, the value of its open operation."""
+        """The argument of each process's pending operation."""
 
     def add_result(self, event: Event) -> Event:
-        """Return the event: a completion with the `value` of its invocation, and with its `result` if it has one."""
+        """Update and return the event. A completion gets its invocation's `value`, and a `result` if the operation has
+        one.
+        """
         process, kind = event["process"], event["type"]
         if not isinstance(process, int | str) or not isinstance(event["f"], str):
-            return event  # `pair_events` refuses it, and says why
+            return event  # `pair_events` will reject this event with a proper message
         if kind == "invoke":
             self._open_values[process] = event["value"]
             return event
@@ -137,17 +146,17 @@ class ResultTracker:
 
 
 def read_edn(path: Path) -> Iterator[tuple[int, Event]]:
-    """Yield the events of a file of operation maps, or of a log."""
+    """Yield the line number and event for each entry of a file of Jepsen operation maps or log lines."""
     return _with_results(raw_events(path), keyed=False)
 
 
 def read_keyed_edn(path: Path) -> Iterator[tuple[int, Event]]:
-    """Yield the events of such a file if every value in it is `[key value]`, as `jepsen.independent` writes them."""
+    """Yield the line number and event for each entry of a Jepsen history whose values are `[key value]` pairs."""
     return _with_results(raw_events(path), keyed=True)
 
 
 def read_log(path: Path) -> Iterator[tuple[int, Event]]:
-    """Yield the events of a log, with keys or without. Lines that aren't about operations are skipped."""
+    """Yield the line number and event for each operation in a Jepsen log, detecting whether values have keys."""
     keyed = has_keys(log_events(path))
     if keyed is None:
         raise BadLine(1, KEYS_UNKNOWN)
@@ -155,7 +164,7 @@ def read_log(path: Path) -> Iterator[tuple[int, Event]]:
 
 
 def raw_events(path: Path, required: Sequence[str] = _REQUIRED) -> Iterator[tuple[int, Event]]:
-    """Yield the events as they stand in the file: the `value` of a completion is its result.
+    """Yield the events of a Jepsen history unconverted, so that the `value` of a completion is still its result.
 
     `required` names the entries that every operation map must have.
     """
@@ -163,13 +172,13 @@ def raw_events(path: Path, required: Sequence[str] = _REQUIRED) -> Iterator[tupl
 
 
 def is_log_file(path: Path) -> bool:
-    """Whether the file is a log of Jepsen, or a `history.txt`, whatever its name."""
+    """Return whether a file is a Jepsen log or `history.txt`, based on its content rather than its name."""
     with open_text(path) as file:
         return is_log(file.read(_HEAD_CHARACTERS).splitlines())
 
 
 def is_log(lines: list[str]) -> bool:
-    """Whether a text that begins with these lines is a log of Jepsen, or a `history.txt`."""
+    """Return whether these first lines of a file belong to a Jepsen log or `history.txt`."""
     return any(_MESSAGE.match(line) or _LOG_LINE.match(line) for line in lines)
 
 
@@ -177,7 +186,7 @@ def _with_results(events: Iterator[tuple[int, Event]], keyed: bool) -> Iterator[
     results = ResultTracker()
     for line, event in events:
         if event["process"] != NEMESIS:
-            keyed = event.pop(KEYED, keyed)  # what the file itself says counts, whatever format was named
+            keyed = event.pop(KEYED, keyed)  # the file's own declaration overrides the format that the user named
             if keyed:
                 take_key(line, event)
             event = results.add_result(event)
@@ -185,14 +194,14 @@ def _with_results(events: Iterator[tuple[int, Event]], keyed: bool) -> Iterator[
 
 
 def take_key(line: int, event: Event) -> None:
-    """Take the key out of the value: `[key value]`, or `[key old new]` for a cas."""
+    """Move the key out of an event's value, which is `[key value]`, or `[key old new]` for a `cas`."""
     value = event.get("value")
     if isinstance(value, list) and len(value) == 2:
         event["key"], event["value"] = value
     elif isinstance(value, list) and len(value) == 3 and event.get("f") == "cas":
         event["key"], *event["value"] = value
     elif event.get("type") in ("fail", "info"):
-        event["value"] = None  # some clients write the error in its place
+        event["value"] = None  # some clients write the error in place of the value
     else:
         raise BadLine(
             line,
@@ -202,24 +211,25 @@ def take_key(line: int, event: Event) -> None:
 
 
 def has_keys(events: Iterable[tuple[int, Event]]) -> bool | None:
-    """Whether the values are `[key value]`, as `jepsen.independent` writes them; None if nothing tells and it matters.
+    """Return whether the values are `[key value]` pairs from `jepsen.independent`, or None if that is unclear and
+    matters.
 
-    A value that is no pair has no key. If all are pairs, these tell:
+    If any value is not a pair, there are no keys. If all values are pairs, these patterns decide:
 
-        read [7 nil]                      a key: without one, a read is called with nil
-        add [7 3], which returns [7 4]    a key, which stays the same
-        cas [7 [3 4]], cas [7 3 4]        a key: values are pairs here, and this would replace a value that is none
-        cas [[7 3] [7 4]], write [7 3]    no key: the first part is a pair in some values, but not in others
+        read [7 nil]                      keys, because a read without a key is invoked with plain nil
+        add [7 3], which returns [7 4]    keys, because the first element stays the same
+        cas [7 [3 4]], cas [7 3 4]        keys, because otherwise the cas would expect a value that is not a pair
+        cas [[7 3] [7 4]], write [7 3]    no keys, because the first element is a pair in some values but not in others
 
-    Reads the events only as far as they are needed, which is seldom beyond the first ones.
+    Events are consumed only until the answer is clear, which usually takes just a few.
     """
     keys: dict[Any, Any] = {}
-    """By process, the pair that its open operation was called with."""
+    """The pair with which each process invoked its pending operation."""
     functions: set[str] = set()
     kinds: set[bool] = set()
-    """Whether the first part of a pair is a vector or a map."""
+    """The answers seen so far to the question of whether a pair's first element is a vector or map."""
     seems_keyed = False
-    with suppress(BadLine):  # the reader of the file will say what is wrong there
+    with suppress(BadLine):  # the error is reported later, when the file is read
         for _, event in events:
             process, kind, f, value = map(event.get, ("process", "type", "f", "value"))
             if process == NEMESIS or kind not in ("invoke", "ok") or not isinstance(process, int | str):
@@ -255,7 +265,7 @@ def has_keys(events: Iterable[tuple[int, Event]]) -> bool | None:
 
 
 def map_events(path: Path, required: Sequence[str] = _REQUIRED) -> Iterator[tuple[int, Event]]:
-    """Yield the events of operation maps as they stand in the file: the `value` of a completion is its result."""
+    """Yield the operation maps of an EDN file as unconverted events, in which a completion's `value` is its result."""
     with open_text(path) as file:
         for line, item in edn.read_items(file):
             event = _from_map(line, item, required)
@@ -295,7 +305,7 @@ def _from_map(line: int, item: Any, required: Sequence[str]) -> Event:
 
 
 def log_events(path: Path) -> Iterator[tuple[int, Event]]:
-    """Yield the events of a log as they stand there: the `value` of a completion is its result."""
+    """Yield the operations of a Jepsen log as unconverted events, in which a completion's `value` is its result."""
     values: dict[str, Any] = {}
     operations = others = 0
     for number, line in numbered_lines(path):

@@ -1,10 +1,10 @@
-"""The format of Rashomon: `history.jsonl`, described in `rashomon.harness.history.events`. Or each line is an operation.
+"""Reads histories in JSON, including Rashomon's own `history.jsonl` (see `rashomon.harness.history.events`).
 
-The events or operations may also be the items of one JSON list. If the `value` of completions is the result, as in Jepsen's
-histories, it is read as that.
+Each JSON object is either an event or a whole operation. The objects can be on separate lines or in one JSON list.
+Jepsen's convention, in which a completion's `value` is its result, is detected and converted.
 
-`read_jsonl` yields the events of any file, or says what is wrong with it. `read_operations` makes the operations of an ordinary
-history in one loop, which takes a third of the time.
+`read_jsonl` handles every variant and reports errors. `read_operations` is a fast path for ordinary histories, which
+builds the operations in one loop and takes a third of the time.
 """
 
 from __future__ import annotations
@@ -53,15 +53,15 @@ from rashomon.harness.history.values import MAX_DEPTH, canonical, parse_json, sh
 _BLOCK_BYTES = 1 << 16
 _BYTE_ORDER_MARK = b"\xef\xbb\xbf"
 _FUNCTIONS_OF_RUNS = (TRANSACTION, "note", "inject", "heal")
-"""The functions with which the history of a run of transactions can begin."""
+"""The functions that can appear in the first event when Rashomon itself recorded a history of transactions."""
 _DECODER = json.JSONDecoder()
 _parse_plain = Decoder().decode
 
 
 def read_jsonl(path: Path, rows: Rows) -> Iterator[tuple[int, Event | HistoryOperation]]:
-    """Yield the events of a file, or its operations. A torn last line is left out: its writer was killed."""
+    """Yield each event or operation of a JSON history with its line number. An incomplete last line is ignored."""
     open_values: dict[Any, Any] = {}
-    """By process, the value of its open operation."""
+    """The argument of each process's pending operation."""
     results: ResultTracker | None = None
     has_intervals = keyed = may_have_gaps = False
     for count, (number, event) in enumerate(json_objects(path)):
@@ -91,11 +91,11 @@ def _has_results_as_values(path: Path) -> bool:
     try:
         return has_results_as_values(event for _, event in json_objects(path))
     except BadLine:
-        return False  # raised again where it is read
+        return False  # the error is raised again when the line is read
 
 
 def json_objects(path: Path) -> Iterator[tuple[int, dict[str, Any]]]:
-    """Yield each JSON object of a file with the line in which it ends: one a line, or the items of a list."""
+    """Yield each object in a file of JSON lines or a JSON list, paired with the number of the line on which it ends."""
     items = _items_in_lines(path) if _has_item_per_line(path) else _items_in_any_lines(path)
     for count, (number, item) in enumerate(items):
         if not isinstance(item, dict):
@@ -111,7 +111,7 @@ def _has_item_per_line(path: Path) -> bool:
 
 
 def has_torn_line(path: Path) -> bool:
-    """Whether a file of JSON lines ends in the middle of a line. Reading leaves that line out without an error."""
+    """Return whether a file of JSON lines ends in the middle of a line. The reader silently skips such a line."""
     if not _has_item_per_line(path):
         return False
     last = next((line for _, line in deque(numbered_lines(path), maxlen=1)), "")
@@ -119,7 +119,7 @@ def has_torn_line(path: Path) -> bool:
 
 
 def _list_in(item: dict[str, Any]) -> str | None:
-    """Return the name of the first list of objects in an object that is no event or operation."""
+    """If an object is a wrapper rather than an event or operation, return the key of its first list of objects."""
     lists = (name for name, value in item.items() if isinstance(value, list) and value and isinstance(value[0], dict))
     return next(lists, None) if "f" not in item and "process" not in item else None
 
@@ -141,7 +141,7 @@ def _items_in_lines(path: Path) -> Iterator[tuple[int, Any]]:
 
 
 def _parse_quickly(text: str) -> Any:
-    """Return what `parse_json` returns, or raise its error."""
+    """Parse JSON exactly like `parse_json`, but try the faster `msgspec` decoder first."""
     if text.count("[") + text.count("{") <= MAX_DEPTH:
         with suppress(MsgspecError):
             return _parse_plain(text)
@@ -149,7 +149,7 @@ def _parse_quickly(text: str) -> Any:
 
 
 def _items_in_any_lines(path: Path) -> Iterator[tuple[int, Any]]:
-    """Yield the items of a JSON list, or JSON values that follow each other, with line breaks anywhere."""
+    """Yield the items of a JSON list, or a sequence of JSON values, where a value may span several lines."""
     with open_text(path) as file:
         text = file.read(_BLOCK_BYTES)
         is_list = text.lstrip().startswith("[")
@@ -179,7 +179,7 @@ def _items_in_any_lines(path: Path) -> Iterator[tuple[int, Any]]:
 
 
 class _EventLine(Struct, gc=False):
-    """What an event tells of an operation. Its names are those of `rashomon.harness.history.events`."""
+    """The fields of a history event that the fast path needs. `rashomon.harness.history.events` describes them."""
 
     process: int | str
     type: Literal["invoke", "ok", "info", "fail"]
@@ -198,18 +198,21 @@ def read_operations(
     report: Callable[[int], None],
     collector: StepCollector | None = None,
 ) -> PairedOperations | None:
-    """Return the operations of an ordinary history; None if anything in it is unusual, and `read_jsonl` has to look at it.
+    """Read an ordinary JSON history on the fast path. Return None if anything is unusual, so that `read_jsonl` must be
+    used.
 
-    The operations are those that `pair_events` makes of the events of `read_jsonl`. All that these refuse is unusual.
-    `report` is called now and then with the number of events so far. With a `collector` the operations are
-    transactions, and it takes their steps.
+    The result is the same as that of `pair_events` on the events from `read_jsonl`. Anything that those functions would
+    reject counts as unusual.
+
+    `report` is called periodically with the number of events read so far. If `collector` is given, the operations are
+    transactions, and their steps are passed to it.
     """
     line_numbers = array("q")
     lines = _lines(path, report, line_numbers, limits_depth=collector is None)
     default_f = None if collector is None else TXN
     operations: list[HistoryOperation] = []
     open_operations: dict[int | str, HistoryOperation] = {}
-    """By process."""
+    """The pending operation of each process."""
     has_times = False
     latest = 0
     try:
@@ -243,7 +246,7 @@ def read_operations(
                 if type(value) is list and not operations and not event.key and collector is None:
                     return None  # it may be a key and a value, as in Jepsen's histories
                 replica = event.replica
-                # There are few different functions, keys and replicas.
+                # Interning saves memory, since there are few distinct functions, keys and replicas.
                 operation = open_operations[process] = HistoryOperation(
                     process, intern(f), intern(event.key), None if value is UNSET else value, None, "info", time,
                     None, None if replica is None else intern(replica), position, position, None,
@@ -279,16 +282,16 @@ def read_operations(
 def _lines(
     path: Path, report: Callable[[int], None], line_numbers: array[int], limits_depth: bool
 ) -> Iterator[list[_EventLine]]:
-    """Yield the lines of the file, in parts. Raises `ValueError` or `MsgspecError` if one is unusual.
+    """Yield the decoded lines of the file in batches. Raises `ValueError` or `MsgspecError` if a line is unusual.
 
-    Without `limits_depth`, the caller has to reject values that are nested too deeply.
+    If `limits_depth` is false, the caller must reject values that are nested too deeply.
     """
     decode = Decoder(_EventLine).decode_lines
     count, first_number = 0, 1
     for block in _blocks(path):
         report(count)
         if count and not block.endswith(b"\n") and not _is_json(block):
-            return  # a torn last line
+            return  # an incomplete last line
         lines = block.split(b"\n")
         numbers = [number for number, line in enumerate(lines, first_number) if line]
         first_number += len(lines) - 1
@@ -304,16 +307,16 @@ def _lines(
 
 
 def _is_same(one: Any, other: Any) -> bool:
-    """Whether the JSON values are equal. `repr` is faster than `canonical`, but minds the order of names."""
+    """Return whether two JSON values are equal. `repr` is tried first for speed, but depends on the order of object keys."""
     if type(one) is int and type(other) is int:
         return one == other
     return repr(one) == repr(other) or canonical(one) == canonical(other)
 
 
 def _blocks(path: Path) -> Iterator[bytes]:
-    """Yield the file in parts of whole lines; a last line without a line break comes by itself.
+    """Yield the file in blocks of whole lines. A last line that has no line break is yielded separately.
 
-    Raises `ValueError` if a line is very long, or may have another kind of line break inside.
+    Raises `ValueError` if a line is very long, or contains a lone carriage return, which may be a line break.
     """
     rest, is_first = b"", True
     with path.open("rb") as file:

@@ -1,11 +1,11 @@
-"""Reading Porcupine's histories of key-value stores: its logs, and operations that a Go program saved as JSON.
+"""Reads Porcupine's key-value histories: its logs, and operations that a Go program saved as JSON.
 
     {:process 0, :type :invoke, :f :put, :key "x", :value "1"}
     {"ClientId": 0, "Input": {"Op": "put", "Key": "x", "Value": "1"}, "Call": 0, "Output": {"Value": ""}, "Return": 10}
 
-A log has one event a line. JSON has whole operations, with times in nanoseconds, one after the other or in a list. `Input` and
-`Output` are whatever the program's model takes; known are those of Porcupine's own key-value model, which many have copied.
-A missing key holds the empty string.
+A log has one event per line. The JSON form has whole operations with times in nanoseconds, either one after another or
+in a list. `Input` and `Output` depend on the Go program's model. Only those of Porcupine's own key-value model are
+supported, which many programs have copied. A missing key holds the empty string.
 """
 
 from __future__ import annotations
@@ -29,9 +29,9 @@ LOG_LINE = re.compile(
     r':value (nil|"(?:[^"\\]|\\.)*")\}\s*'
 )
 _FUNCTIONS = ("get", "put", "append")
-"""A number as `Op` is a place in this list."""
+"""The functions of Porcupine's key-value model. A numeric `Op` is an index into this tuple."""
 _NEVER = 2**63 - 1
-"""Go's largest integer, the `Return` of an operation that didn't return."""
+"""Go's largest integer, which is used as the `Return` time of an operation that never returned."""
 _MISSING_KEY = ("ErrNoKey", "key not found")
 _REMEDY = "write a table with the columns f, key, value, result, call and return instead"
 
@@ -72,7 +72,7 @@ def _read_log(path: Path) -> Iterator[tuple[int, Event]]:
 
 def _read_json(path: Path) -> Iterator[tuple[int, HistoryOperation]]:
     busy_until: dict[Any, int] = {}
-    """By client."""
+    """The latest return time so far for each client ID."""
     for line, item in json_objects(path):
         f, key, value = _read_input(item.get("Input"), line)
         outcome, result = _read_output(item.get("Output"), f, line)
@@ -85,7 +85,8 @@ def _read_json(path: Path) -> Iterator[tuple[int, HistoryOperation]]:
             line,
             make_operation(
                 line=line,
-                process=client if is_free else f"{client} in line {line}",  # Porcupine needs no ClientId: all may be 0
+                # Porcupine does not require distinct client IDs, so all may be 0.
+                process=client if is_free else f"{client} in line {line}",
                 f=f,
                 key=key,
                 value=value,
@@ -99,7 +100,7 @@ def _read_json(path: Path) -> Iterator[tuple[int, HistoryOperation]]:
 
 
 def _read_input(given: Any, line: int) -> tuple[str, str, str | None]:
-    """Return function, key and value."""
+    """Return the function, key and value in the `Input` of a Porcupine operation. Raises `BadLine` if it has another form."""
     fields = _by_small_name(given)
     f = fields.pop("op", None)
     f = _FUNCTIONS[f] if type(f) is int and 0 <= f < len(_FUNCTIONS) else str(f).lower()
@@ -114,7 +115,7 @@ def _read_input(given: Any, line: int) -> tuple[str, str, str | None]:
 
 
 def _read_output(given: Any, f: str, line: int) -> tuple[str, str | None]:
-    """Return the outcome, ok or info, and what a get returned."""
+    """Return the outcome (`ok` or `info`) in the `Output` of a Porcupine operation, and the value that a `get` returned."""
     fields = {"value": given} if isinstance(given, str) else _by_small_name(given)
     value, error = fields.pop("value", None), fields.pop("err", fields.pop("error", None))
     if error in _MISSING_KEY and f == "get":
@@ -127,5 +128,5 @@ def _read_output(given: Any, f: str, line: int) -> tuple[str, str | None]:
 
 
 def _by_small_name(given: Any) -> dict[str, Any]:
-    """Return the fields of a Go struct by their names in small letters."""
+    """Return the fields of a Go struct, keyed by their lowercase names."""
     return {name.lower(): value for name, value in given.items()} if isinstance(given, dict) else {}

@@ -1,4 +1,4 @@
-"""Reading a history from a list of operations or events, as a program has it."""
+"""Reads a history from an in-memory Python list of operations or events."""
 
 from __future__ import annotations
 
@@ -35,23 +35,24 @@ def record_from(
     collector: StepCollector | None = None,
     time_order: TimeOrder = "sorted",
 ) -> PairedOperations:
-    """Return the record of a list of operations, or of a list of events in the order in which they happened.
+    """Build paired operations from a list of operations, or from a list of events in the order in which they happened.
 
-    An operation is a mapping:
+    An operation is a mapping with these keys:
 
         f               the function
-        call, return    seconds, as `time.monotonic()` returns them; `return` is None or missing if there was no answer. Also
-                        `call_ns`, `call_ms` and the like, dates, and the numbers of `time.monotonic_ns()`
-        value, result   the argument, and what was returned
-        key, replica    if there are several
-        process         if missing, the operation has a process of its own
-        type            "ok", "info" or "fail"; if missing, "ok" with a `return` and "info" without
-        error           why it didn't succeed: its outcome is unknown unless the type is "fail"
+        call, return    times in seconds, as from `time.monotonic()`; `return` is None or missing if there was no response.
+                        Dates, `time.monotonic_ns()` values, and names such as `call_ns` and `call_ms` are also accepted
+        value, result   the argument and the return value
+        key, replica    needed only if there are several keys or replicas
+        process         the client; if missing, the operation gets a separate process
+        type            "ok", "info" or "fail"; the default is "ok" if there is a `return`, and "info" otherwise
+        error           why the operation did not succeed; this makes the outcome unknown unless the type is "fail"
 
-    Events are as `rashomon.harness.history.events` describes them, or as Jepsen has them: there the `value` of a completion is
-    the result. All fields are what `json_value` takes. Raises `BadInput` if the items are neither.
+    Events have the format of `rashomon.harness.history.events`, or Jepsen's format, in which a completion's `value` is
+    the result. Every field must be convertible by `json_value`. Raises `BadInput` if the items are neither operations
+    nor events.
 
-    With a `collector` the operations are transactions, and it takes their steps.
+    If `collector` is given, the operations are transactions, and their steps are passed to it.
     """
     rest = iter(items)
     first = next(rest, None)
@@ -81,7 +82,8 @@ def _operations(
     def as_operation(item: Mapping[str, Any] | HistoryOperation, number: int) -> HistoryOperation:
         if not isinstance(item, HistoryOperation):
             return rows.operation(_mapping(item, number), number)
-        return item if collector is None else structs.replace(item)  # a collector empties the operation
+        # Copy it, because the collector removes the steps from the operation.
+        return item if collector is None else structs.replace(item)
 
     made = map(as_operation, items, count())
     operations: list[HistoryOperation] = []

@@ -1,6 +1,7 @@
-"""Reading a history from a file or a pipe, in any known format.
+"""Reads a history in any supported format from a file or a pipe.
 
-`open_history` recognizes the format, and returns a `HistoryReader`. Files are read as a stream, never held in memory as text.
+`open_history` detects the format and returns a `HistoryReader`. Files are streamed, so their text is never held in
+memory as a whole.
 """
 
 from __future__ import annotations
@@ -59,7 +60,7 @@ from rashomon.harness.history.operations import HistoryOperation, PairedOperatio
 from rashomon.node.registry import unknown_name
 
 _Parser = Callable[[Path, Rows], Iterator[tuple[int, Any]]]
-"""Yields the events of a file, or its operations, each with the line in which it ends."""
+"""A function that yields the events or operations of a file, each paired with the number of the line on which it ends."""
 
 
 def _jepsen_parser(parser: Callable[[Path], Iterator[tuple[int, Any]]]) -> _Parser:
@@ -76,7 +77,7 @@ _PARSERS: dict[str, _Parser] = {
 }
 FORMATS = tuple(_PARSERS)
 _BRACKETED = ("jsonl", "edn", "edn-keyed", "porcupine")
-"""Formats in which an event ends with a bracket: if that is there, the event is complete."""
+"""The formats in which every event ends with a bracket, so that a closing bracket shows that the event is complete."""
 _HEAD_CHARACTERS = 65536
 _ITEMS_PER_REPORT = 4096
 _UNPACK = "this file is compressed: unpack it, as in `zcat history.csv.gz | rashomon check -`"
@@ -89,37 +90,37 @@ _PACKED = {
     b"PK\x03\x04": _SAVE_AS_CSV,
     b"\xd0\xcf\x11\xe0": _SAVE_AS_CSV,
 }
-"""By the first bytes of a file that is no text, what to do."""
+"""The error message for each kind of compressed or binary file, keyed by the file's first bytes."""
 STANDARD_INPUT = Path("/dev/stdin")
 _CHUNK_BYTES = 1 << 20
 _POLL_SECONDS = 0.1
 
 
 def _ignore(number: int) -> None:
-    """The default for `report`."""
+    """Do nothing. This is the default progress callback."""
 
 
 class HistoryReader:
     """Reads the history in one file."""
 
     def __init__(self, path: Path, format: str, copy: IO[bytes] | None = None) -> None:
-        """`copy` is a file with the contents of `path`, if that is a pipe."""
+        """Create a reader for `path`. If `path` is a pipe, `copy` is a temporary file that holds its contents."""
         self.path = path
         self.format = format
         self._copy = copy
         self._file = path if copy is None else Path(copy.name)
         self.line = 0
-        """The line (from 1) in which the last event ended."""
+        """The number of the line on which the most recently read event ended, counted from 1."""
         self.has_intervals = False
-        """Whether the file has turned out to be a table of operations, not of events."""
+        """Whether the file turned out to contain whole operations, with call and return times, rather than events."""
         self._operations: list[HistoryOperation] = []
-        """Those of a table, in the order of its rows."""
+        """The operations of a table, in row order. Empty if the file contains events."""
         self.has_all_rows = True
-        """Whether no row of a table of operations was left out."""
+        """Whether every row of a table of operations was read. False if a possibly truncated last row was dropped."""
         self._rows = Rows()
         self._timestamps = Timestamps("sorted")
         self._lines: Sequence[int] = ()
-        """The line in which each event or row ends that has been read."""
+        """The line number on which each event or row that has been read ends."""
         self._report: Callable[[int], None] = _ignore
 
     @property
@@ -140,12 +141,14 @@ class HistoryReader:
 
     @property
     def may_be_cut(self) -> bool:
-        """Whether the last line has no line break: its writer may have been killed in the middle of a word."""
+        """Whether the file's last line has no line break, which suggests that its writer was killed in the middle of
+        the line.
+        """
         return self._end.strip(b"\0")[-1:] not in (b"", b"\n", b"\r")
 
     @property
     def is_complete(self) -> bool:
-        """Whether what was read can't change if the last line goes on, so that it needs no line break."""
+        """Whether the last event is recognizably complete even without a line break, for example by its closing bracket."""
         if self.format == "jsonl" or (self.format == "porcupine" and not is_porcupine_log(self._file)):
             with self._errors_with_place():
                 if has_torn_line(self._file):
@@ -172,11 +175,12 @@ class HistoryReader:
     def read(
         self, report: Callable[[int], None] = _ignore, whole: bool = True, collector: StepCollector | None = None
     ) -> PairedOperations:
-        """Return the operations. Raises `BadInput`, with file and line, if they aren't a history that can be checked.
+        """Read the history and return its operations. Raises `BadInput` with the file and line if the history is
+        invalid.
 
-        `report` is called now and then with the number of events, or of rows, read so far. Without `whole` the last line is
-        left out, unless it shows that it is complete, as JSON and EDN do by their brackets. With a `collector` the
-        operations are transactions, and it takes their steps.
+        `report` is called periodically with the number of events or rows read so far. If `whole` is false, the last
+        line is skipped unless it is recognizably complete, as JSON and EDN are by their brackets. If `collector` is
+        given, the operations are transactions, and their steps are passed to it.
         """
         self._report = report
         with self._errors_with_place(), garbage_collection_paused():
@@ -221,7 +225,7 @@ class HistoryReader:
             raise BadLine(self._lines[number], str(error)) from error
 
     def _peek(self, items: Iterator[Any]) -> Iterator[Any]:
-        """Set `has_intervals` by the first item, and return all items."""
+        """Set `has_intervals` from the type of the first item, and return an iterator over all items."""
         first = list(islice(items, 1))
         self.has_intervals = any(isinstance(item, HistoryOperation) for item in first)
         return chain(first, items)
@@ -236,9 +240,9 @@ class HistoryReader:
         return self._rows.finish(record_from_intervals(operations, self._lines.__getitem__))
 
     def events(self) -> Iterator[Event]:
-        """Yield the events (see `rashomon.harness.history.events`), those of the nemesis included.
+        """Yield all events of the history, including those of the nemesis. Raises `BadInput` if the history is invalid.
 
-        For a table of operations `events_of` makes the events. Raises `BadInput` as `read` does.
+        If the file is a table of operations, the events are generated from its rows by `events_of`.
         """
         with self._errors_with_place():
             self._rows = Rows()
@@ -251,7 +255,9 @@ class HistoryReader:
                 yield from self._without_early_results(self._with_times(items))
 
     def events_to_convert(self) -> Iterator[Event]:
-        """Yield the events to write them in another format: without made-up times, and transactions as Elle has them."""
+        """Yield the events for conversion to another format. Synthetic times are omitted, and transactions use Elle's
+        form.
+        """
         for event in renumbered_for_elle(self._transaction_events()) if self.has_transactions else self.events():
             if not (self._rows.has_times if self.has_intervals else self._timestamps.has_times):
                 del event["time"]
@@ -268,7 +274,11 @@ class HistoryReader:
                 yield from self._with_times(with_defaults(items))
 
     def _without_early_results(self, events: Iterator[Event]) -> Iterator[Event]:
-        """Do for events what `drop_early_results` does for operations. Reads the file once more if a read has a value."""
+        """Clear the arguments of read events if they merely repeat the results, like `drop_early_results` does for
+        operations.
+
+        If any read has an argument, deciding this requires a second pass over the file.
+        """
         drops: bool | None = None
         for event in events:
             if event.get("f") == "read" and event.get("value") is not None and self.format in JEPSEN_FORMATS:
@@ -280,7 +290,7 @@ class HistoryReader:
 
     @contextmanager
     def _errors_with_place(self) -> Iterator[None]:
-        """Turn errors of reading into `BadInput` with file and line."""
+        """Convert parse errors and I/O errors inside the block into `BadInput` with the file name and line number."""
         try:
             yield
         except BadLine as error:
@@ -291,12 +301,12 @@ class HistoryReader:
             raise BadInput(f"{self.path}: can't be read ({error.strerror})") from error
 
     def locate(self, operation: HistoryOperation) -> str:
-        """Return `file:line` of an operation of the record."""
+        """Return the location, as `file:line`, of an operation that `read` returned."""
         numbers = (number for number, one in enumerate(self._operations) if one is operation)
         return f"{self.path}:{self._lines[next(numbers, operation.index)]}"
 
     def _items(self) -> Iterator[Any]:
-        """Yield events or operations."""
+        """Yield the file's events or operations, while recording their line numbers and reporting progress."""
         lines = self._lines = array("q")
         for number, (line, item) in enumerate(_PARSERS[self.format](self._file, self._rows)):
             self.line = line
@@ -306,7 +316,7 @@ class HistoryReader:
                 self._report(number)
 
     def _items_before_cut(self) -> Iterator[Any]:
-        """Yield events or operations, without what stands in the last line if that may lack its end."""
+        """Yield the file's events or operations, except for the contents of the last line if that line may be truncated."""
         last = max((number for number, line in numbered_lines(self._file) if line.strip()), default=0)
         items, is_first = self._items(), True
         last_row: HistoryOperation | None = None
@@ -335,14 +345,18 @@ class HistoryReader:
         return map(self._timestamps.complete, chain(self._replay(sample), rest), count())
 
     def _replay(self, sample: list[tuple[int, Event]]) -> Iterator[Event]:
-        """Yield events that were read ahead, and set `line` for each, so that an error names the right one."""
+        """Yield events that were read ahead, restoring `line` for each so that errors name the right line."""
         for line, event in sample:
             self.line = line
             yield event
 
 
 def _return_late(operation: HistoryOperation, operations: list[HistoryOperation]) -> None:
-    """Let an operation return as late as it can have: before the next one of its process, or after all others were called."""
+    """Postpone an operation's return as far as possible, because its recorded return time may be missing digits.
+
+    It then returns when its process invokes the next operation, or else when the last operation of the history is
+    invoked.
+    """
     if operation.return_ns is not None:
         calls = [one.call_ns for one in operations]
         own = [
@@ -352,9 +366,9 @@ def _return_late(operation: HistoryOperation, operations: list[HistoryOperation]
 
 
 def record_from_intervals(operations: list[HistoryOperation], line_of: Callable[[int], int]) -> PairedOperations:
-    """Return the record of operations of which only the times are known.
+    """Order operations by their call and return times, and return them as `PairedOperations`.
 
-    Raises `BadLine` if two operations of one process overlap; `line_of` returns the line of an operation by its number.
+    Raises `BadLine` if two operations of one process overlap. `line_of` maps an index in `operations` to a line number.
     """
     last: dict[int | str, HistoryOperation] = {}
     numbers = {id(operation): number for number, operation in enumerate(operations)}
@@ -377,16 +391,16 @@ def record_from_intervals(operations: list[HistoryOperation], line_of: Callable[
 
 
 def events_of(record: PairedOperations) -> list[Event]:
-    """Return the events of a record, in order.
+    """Convert operations back into an ordered list of invocation and completion events.
 
-    An operation without a return gets an `info` event just before the next operation of its process, or at the end.
+    An operation that never returned gets an `info` event just before the next operation of its process, or at the end.
     """
     operations = sorted([*record.operations, *record.failed], key=lambda operation: operation.began)
     end = max((operation.return_ns or operation.call_ns for operation in operations), default=0)
     next_call: dict[int | str, tuple[float, int]] = {}
-    """By process: position and time."""
+    """The position and time of each process's next invocation."""
     placed: list[tuple[float, int, Event]] = []
-    """Position, time and event."""
+    """The position, time and content of each event that has been generated so far."""
     for operation in reversed(operations):
         event: Event = {"process": operation.process, "f": operation.f, "value": operation.value}
         event |= {"key": operation.key} if operation.key else {}
@@ -407,10 +421,10 @@ def events_of(record: PairedOperations) -> list[Event]:
 
 
 def open_history(path: Path, format: str = "auto", report: Callable[[int], None] = _ignore) -> HistoryReader:
-    """Open a file, a pipe, or the history in a directory. With the format `auto` the format is recognized.
+    """Open a history in a file, a pipe or a run directory. If `format` is `auto`, the format is detected.
 
-    `report` is called now and then while a pipe is being read. Raises `BadInput` if the path can't be read, or if the format is
-    unknown or can't be recognized.
+    `report` is called periodically while a pipe is being read. Raises `BadInput` if the path cannot be read, or if the
+    format is unknown or cannot be detected.
     """
     if format != "auto" and format not in _PARSERS:
         raise BadInput(str(unknown_name("format", format, [*FORMATS, "auto"])))
@@ -440,14 +454,16 @@ def open_history(path: Path, format: str = "auto", report: Callable[[int], None]
 
 
 def _is_pipe(path: Path) -> bool:
-    """Whether the path can be read only once: a pipe, a socket, `/dev/null`."""
+    """Return whether the path can be read only once, like a pipe, a socket or a device."""
     return path.exists() and not path.is_file() and not path.is_dir()
 
 
 def _copy_pipe(path: Path, report: Callable[[int], None]) -> IO[bytes]:
-    """Copy a pipe into a temporary file, which is removed when it is closed: histories are read twice.
+    """Copy a pipe into a temporary file, because a history is read more than once. The file is deleted when it is
+    closed.
 
-    `report` is called now and then with the number of bytes, also while nothing arrives. An exception of it ends the reading.
+    `report` is called periodically with the number of bytes copied, even while no data arrives. It can raise an
+    exception to abort the copy.
     """
     # The standard input may be a socket, which has no path that could be opened.
     pipe = os.dup(0) if path == STANDARD_INPUT else os.open(path, os.O_RDONLY)

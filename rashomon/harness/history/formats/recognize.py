@@ -1,4 +1,4 @@
-"""Tells the format of a file from its beginning, and from its name where that tells nothing."""
+"""Detects the format of a history file from its first lines, or from its extension if they are inconclusive."""
 
 from __future__ import annotations
 
@@ -12,18 +12,19 @@ from rashomon.harness.history.formats.porcupine import LOG_LINE, has_operations
 from rashomon.harness.history.formats.table import is_table
 
 JEPSEN_MAGIC = "JEPSEN\0"
-"""The beginning of a `test.jepsen`."""
+"""The first characters of Jepsen's binary `test.jepsen` file."""
 _SUFFIXES = {".jsonl": "jsonl", ".edn": "edn", ".ndjson": "jsonl", ".csv": "csv", ".tsv": "csv"}
 _EDN = re.compile(r"""[\[({\s,]*(?:#[\w.:]+\s*)?\{\s*:|[\[(]\s*(?:[\])]|$)|#(?:_|\{|[A-Za-z:][\w.:/-]*\s*[\[({])""")
-"""Maps with keywords, brackets around nothing, or a tag. (Titles and comments of other texts begin with `#` too.)"""
+"""Matches the start of EDN: a map with keywords, empty brackets, or a tag. A `#` alone may just start a title or comment."""
 _JSON = re.compile(r"""\[?\s*\{\s*"(?:[^"\\]|\\.)*"\s*:[\s\d"\[{tfn-]""")
 
 
 def recognize(path: Path, head: str, file: Path) -> str | None:
-    """Return the format of the history `path`, whose text begins with `head`; None if it has none.
+    """Return the format of the history at `path`, whose text begins with `head`, or None if the format is not
+    recognized.
 
-    `file` holds its contents. It is read further if the beginning doesn't tell whether its values have keys. Raises `BadInput`
-    if nothing in it tells, and for Jepsen's binary files and results.
+    `file` holds the history's contents. It is read further if `head` does not show whether EDN values have keys. Raises
+    `BadInput` if that remains unclear, or if the file is Jepsen's binary file or its results file.
     """
     if head.startswith(JEPSEN_MAGIC):
         raise BadInput(f"{path}: this is Jepsen's binary file: check the history.edn beside it")
@@ -43,7 +44,7 @@ def recognize(path: Path, head: str, file: Path) -> str | None:
 
 
 def _by_text(lines: list[str]) -> str | None:
-    """Return the format of a text that begins with these lines; None if they don't show it."""
+    """Return the format that the first lines of a file indicate, or None if they are inconclusive."""
     if not lines:
         return None
     if LOG_LINE.fullmatch(lines[0]):

@@ -1,8 +1,8 @@
-"""Parses the steps of a transaction as people type them: `append x 1; w y "a b"; r x [1 2]`.
+"""Parses the steps of a transaction in the notation that people type, such as `append x 1; w y "a b"; r x [1 2]`.
 
-A step is a function, a key and a value. Keys and values are JSON, bare words, or strings in single quotes. The elements of a
-list are separated by blanks or commas. Text that could mean something else, such as `r x=1`, is rejected.
-A read without a value is a read of null.
+A step is a function, a key and a value. Keys and values are JSON, bare words, or strings in single quotes. The elements
+of a list are separated by spaces or commas. Ambiguous text, such as `r x=1`, is rejected. A read without a value is a
+read of null.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from rashomon.harness.history.formats.text import NOTHING, BadLine
 from rashomon.harness.history.values import MAX_DEPTH, parse_json
 
 READ_FUNCTIONS = frozenset(("r", "read", ":r"))
-"""The names of a read, in lowercase."""
+"""The lowercase function names that denote a read step."""
 
 _EXAMPLES = "write `append x 1`, `w x 1`, `r x 1` or `r x [1 2]`"
 _TOKEN = re.compile(
@@ -32,12 +32,12 @@ _TOKEN = re.compile(
 _PLAIN_STEP = re.compile(
     r" *+(r|w|append) (\w++) (?:(\w++)|\[((?:(?:0|[1-9]\d{0,17})\b,? ?)*+)\]) *+(?:;|\Z)", re.ASCII
 )
-"""A step of plain words, or with a list of whole numbers. Nearly all steps are such, and need not be read token by token."""
+"""Matches a step whose value is a plain word or a list of integers. Nearly all steps match, and skip the tokenizer."""
 _COMPOUND_WORD = re.compile(r"\w(?:[^\s,;\[\]\"\u201c]|,(?=\w)|\[\w*+\])*+(?=[\s;]|\Z)")
 """A key or a value that may have commas or brackets inside: `1,5` or `seats[3]`."""
 _NEXT_TERM = re.compile(r"\s++[^;]")
 _PAIR = re.compile(r"(?:=|->|<-|\u2192|\u2190)[^=]")
-"""A sign within a word, as in `x=1`. The padding of Base64 is none."""
+"""Matches an assignment sign inside a word, as in `x=1`. The trailing `=` padding of Base64 does not match."""
 _OPERATOR = re.compile(r"=|->|<-|\u2192|\u2190")
 _JSON_LIST_OF_LISTS = re.compile(r"\s*\[\s*[\[\]]")
 _BOOLEANS = {"true": True, "false": False}
@@ -51,19 +51,19 @@ class _Term(NamedTuple):
     word: str = ""
     """The text of the term if it is a bare word."""
     is_attached: bool = False
-    """Whether the next term follows without a blank."""
+    """Whether the next term follows immediately, without a space."""
 
 
 class StepParser:
-    """Parses the steps of one history. Some keys can only be told from typing errors by the other steps of the history."""
+    """Parses the transaction steps of one history. It remembers all keys, to distinguish unusual keys from typing errors."""
 
     def __init__(self) -> None:
         self.has_implicit_null = False
-        """Whether a committed read has no value."""
+        """Whether any read in a committed transaction was written without a value, and so was interpreted as reading null."""
         self._read_keys: set[str] = set()
         self._written_keys: set[str] = set()
         self._doubtful_keys: dict[str, tuple[int, str]] = {}
-        """Keys as in `r x: 1` or `r x:1`, each with the line and the text of its first such step."""
+        """Keys that may be typing errors, as in `r x: 1` or `r x:1`, each with the line and text of its first step."""
 
     def parse(self, text: str, is_committed: bool, line: int) -> list[Any]:
         """Return the steps in `text`, which are separated by semicolons or form a JSON list. Raises `BadHistory`."""
@@ -97,11 +97,13 @@ class StepParser:
             self._doubtful_keys.setdefault(key.word, (line, typed))
 
     def forget_doubts_from(self, line: int) -> None:
-        """Accept the keys that first occur in this line or later, because the line may have been cut."""
+        """Stop treating keys as suspicious if they first occur on or after this line, because the line may be truncated."""
         self._doubtful_keys = {key: place for key, place in self._doubtful_keys.items() if place[0] < line}
 
     def reject_doubtful_keys(self) -> None:
-        """Raise `BadLine` if the sign in a key more likely separates it from its value, as in `w x 1; r x: 1`."""
+        """Raise `BadLine` if a `:` or `=` in a key is more likely a separator between key and value, as in
+        `w x 1; r x: 1`.
+        """
         for key, (line, typed) in self._doubtful_keys.items():
             stem = key.rstrip("=:")
             needs_writer = stem == key or stem in self._written_keys
@@ -154,7 +156,9 @@ def _read_terms(text: str, start: int) -> tuple[list[_Term], int]:
 
 
 def _compound_word(text: str, position: int, terms: list[_Term]) -> str | None:
-    """Return the key or value at `position` with the commas and brackets in it, unless they may separate terms or elements."""
+    """Return the key or value at `position`, including embedded commas and brackets. Return None if they could be
+    separators.
+    """
     word = _COMPOUND_WORD.match(text, position)
     if word is None:
         return None
@@ -170,7 +174,7 @@ def _describe_sign(step: str) -> str:
 
 
 def _make_step(terms: list[_Term], text: str) -> list[Any]:
-    """Return `[function, key, value]`. `text` is the step as it was typed."""
+    """Validate the terms of a step and return `[function, key, value]`. `text` is the step as typed, for error messages."""
     if len(terms) < 2 or not terms[0].word:
         raise BadHistory(f"{text!r} is no step: {_EXAMPLES}")
     function, key, *values = terms
@@ -188,7 +192,9 @@ def _make_step(terms: list[_Term], text: str) -> list[Any]:
 
 
 def _key_of(term: _Term) -> Any:
-    """Return the key that a term names. Words such as `none` and `nil` are different keys, although as values all are null."""
+    """Return the key that a term names. Words such as `none` and `nil` stay distinct keys, although as values they mean
+    null.
+    """
     return term.word if term.value is None and term.word != "null" else term.value
 
 

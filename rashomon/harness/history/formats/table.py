@@ -1,21 +1,23 @@
-"""Reading and writing histories as CSV with named columns, separated by commas, semicolons, tabs or vertical bars.
+"""Reads and writes histories as CSV with named columns. The delimiter can be a comma, semicolon, tab or vertical bar.
 
-Each row is an operation, or each row is an event. The columns are:
+All rows of a table are of one kind:
 
-| row | needed columns | optional columns |
+| row | required columns | optional columns |
 |---|---|---|
-| operation | `f`, `call`, `return` (empty: no answer) | `value`, `result`, `key`, `process`, `type`, `replica`, `error` |
+| operation | `f`, `call`, `return` (empty: no response) | `value`, `result`, `key`, `process`, `type`, `replica`, `error` |
 | transaction | `transaction` | `call` and `return`, `process`, `type`, `replica`, `error` |
 | event | `process`, `type`, `f` | `value`, `result`, `key`, `time`, `error`, `replica` |
 
-The `type` of an event is invoke, ok, fail or info; that of an operation ok, fail or info. The
-module `rows` has other names and words for the same. Lines above the names of the columns, such as a title, are skipped.
+The `type` of an event is invoke, ok, fail or info. The `type` of an operation is ok, fail or info. The module `rows`
+lists the accepted synonyms for these words and for the column names. Lines above the header, such as a title, are
+skipped.
 
-Operations may stand in any order, events in the order in which they happened. If a table of events has no column `result`, the
-result is the `value` of the completion, as in Jepsen's histories.
+Operations can be in any order, but events must be in the order in which they happened. If a table of events has no
+`result` column, the `value` of a completion is its result, as in Jepsen's histories.
 
-A cell holds JSON, or else a string; an empty cell is null, and so are `None`, `nil` and the like. Keys are strings. Times are
-seconds, with any number of decimals, unless the name of the column has another unit: `call_ns`, `return_ms`, `time_us`.
+A cell is parsed as JSON if possible, and is otherwise a string. An empty cell is null, as are words such as `None` and
+`nil`. Keys are always strings. Times are in seconds with any number of decimals, unless the column name has a unit, as
+in `call_ns`, `return_ms` or `time_us`.
 """
 
 from __future__ import annotations
@@ -55,7 +57,7 @@ from rashomon.harness.history.values import parse_json, visible
 _DELIMITERS = ",;\t|"
 _MAX_LINES_ABOVE = 20
 _NO_ROW = re.compile(r"[-+|:=\s]+|\(\d+ rows?\)\s*")
-"""Lines that are drawn below the names and at the end of a table."""
+"""Matches a decorative line of a table, such as the rule below the header or a `(3 rows)` footer."""
 _NO_TIME = frozenset(("", "-", *NOTHING))
 _NOT_IN_NAMES = re.compile("[\0\r\ud800-\udfff]")
 """Characters that a cell can only hold as JSON escapes."""
@@ -63,7 +65,7 @@ _BOOLEANS = {"true": True, "false": False}
 
 
 def is_table(head: str) -> bool:
-    """Whether a text that begins with `head` is a table of operations or events: one of its first lines names the columns."""
+    """Return whether a file that begins with `head` is a table of operations or events, by looking for a header line."""
     return any(map(_has_names, islice(head.splitlines(), _MAX_LINES_ABOVE)))
 
 
@@ -73,7 +75,7 @@ def _has_names(line: str) -> bool:
 
 
 def read_csv(path: Path, rows: Rows) -> Iterator[tuple[int, Event | HistoryOperation]]:
-    """Yield the events, or the operations, of a table, each with its line."""
+    """Yield each event or operation of a CSV history, paired with its line number."""
     above, delimiter, has_blanks = _find_names(path)
     table = csv.reader(
         (line for _, line in islice(numbered_lines(path), above, None)),
@@ -84,7 +86,7 @@ def read_csv(path: Path, rows: Rows) -> Iterator[tuple[int, Event | HistoryOpera
     cells: _Cells | None = None
     names: list[str] = []
     results = ResultTracker()
-    end = above  # of the last whole row
+    end = above  # the line on which the last complete row ended
     is_complete = False
     try:
         for row in table:
@@ -93,7 +95,7 @@ def read_csv(path: Path, rows: Rows) -> Iterator[tuple[int, Event | HistoryOpera
                 row = [cell.strip() for cell in row]
             is_complete = len(row) == len(names)
             if cells is None or not is_complete or not row[cells.f_position].isalpha() or row == names:
-                # It may be no row of an operation.
+                # This row may be a header, a blank line or a decorative line.
                 if not any(map(str.strip, row)) or row == names or _is_drawn(row):
                     continue
                 if cells is None:
@@ -105,7 +107,7 @@ def read_csv(path: Path, rows: Rows) -> Iterator[tuple[int, Event | HistoryOpera
                         f"{len(row)} cells, but the table has {len(names)} columns: text with a {delimiter!r} needs quotes",
                     )
                 del row[len(names) :]
-            row.append("")  # for columns that are missing
+            row.append("")  # missing columns are read from this empty cell
             if cells.are_of_operation:
                 yield line, cells.operation(row, line)
             else:
@@ -122,7 +124,7 @@ def read_csv(path: Path, rows: Rows) -> Iterator[tuple[int, Event | HistoryOpera
 
 
 def _find_names(path: Path) -> tuple[int, str, bool]:
-    """Return how many lines are above the names of the columns, the delimiter, and whether blanks follow it."""
+    """Return the number of lines above the header, the delimiter, and whether spaces follow the delimiter."""
     first = [(number, line) for number, line in islice(numbered_lines(path), _MAX_LINES_ABOVE) if line.strip()]
     number, names = next((one for one in first if _has_names(one[1])), first[0] if first else (1, ""))
     delimiter = max(_DELIMITERS, key=names.count)
@@ -150,7 +152,7 @@ def _columns(names: list[str], rows: Rows, line: int) -> Columns:
 
 
 class _Cells:
-    """Reads the cells of one table, and remembers those that have two meanings."""
+    """Parses the cells of one table, and remembers ambiguous cells so that they can be rejected at the end."""
 
     def __init__(self, columns: Columns, rows: Rows, delimiter: str) -> None:
         at = columns.positions
@@ -164,20 +166,22 @@ class _Cells:
         self._nameless = columns.nameless
         self._rows = rows
         self._has_commas = delimiter != ","
-        """Whether decimals may have a comma."""
+        """Whether times may use a decimal comma, which is possible if the delimiter is not a comma."""
         self._first_with: dict[str, tuple[int, str]] = {}
-        """By decimal mark, the line and the text of the first time that has it."""
+        """The line and text of the first time that uses each decimal mark (`.` or `,`)."""
         self._has_decimals = False
-        """Whether a time has decimals that can't be thousands."""
+        """Whether some time has a mark that is certainly a decimal mark rather than a thousands separator."""
         self._least_with_three = Decimal("inf")
-        """The least time with three decimals, which may be thousands."""
+        """The smallest time with exactly three digits after its mark, which could therefore be a thousands separator."""
         self._largest_whole = Decimal(-1)
         self._written_word: tuple[int, str] | None = None
-        """The line and the text of the first word for nothing that was written as a value."""
+        """The line and text of the first written value that is a word for null, such as `None`, and so could also be a
+        string.
+        """
         self._has_read_nothing = False
 
     def operation(self, row: list[str], line: int) -> HistoryOperation:
-        """Return the operation of a row, whose last cell is empty."""
+        """Convert a row into an operation. The row must end with an extra empty cell, which stands in for missing columns."""
         process, kind, f, key, value, result, replica, error, call, returned, _ = self._pick(row)
         if self._nameless:
             self._refuse_nameless(row, line)
@@ -212,7 +216,7 @@ class _Cells:
         )
 
     def event(self, row: list[str], line: int) -> Event:
-        """Return the event of a row, whose last cell is empty."""
+        """Convert a row into an event. The row must end with an extra empty cell, which stands in for missing columns."""
         process, kind, f, key, value, result, replica, error, _, _, time = self._pick(row)
         if self._nameless:
             self._refuse_nameless(row, line)
@@ -236,7 +240,9 @@ class _Cells:
                 raise BadLine(line, f"{row[number][:40]!r} is in a column without a name: give it one, or remove it")
 
     def _value(self, f: str, cell: str, line: int) -> Any:
-        """Return what a cell of the column `value` says."""
+        """Parse a cell of the `value` column. A written word such as `None` is kept as a string, and remembered as
+        ambiguous.
+        """
         value = parse_cell(cell)
         if value is None and cell and f.lower() not in TAKES_NO_VALUE and cell.strip() not in ("", "null"):
             self._written_word = self._written_word or (line, cell)
@@ -244,12 +250,12 @@ class _Cells:
         return value
 
     def _result(self, f: str, cell: str) -> Any:
-        """Return what a cell of the column `result` says of an operation that was answered."""
+        """Parse a cell of the `result` column for an operation that completed."""
         value = parse_cell(cell)
         if f.lower() in RETURNS_VALUE:
             self._has_read_nothing = self._has_read_nothing or value is None
         elif type(value) is str:
-            word = cell.strip()  # a function of somebody's own may return the text `True`
+            word = cell.strip()  # a user-defined function may return the string `True`
             return _BOOLEANS.get(word.casefold(), value) if word.isupper() or f.lower() in RETURNS_NO_TEXT else value
         return value
 
@@ -259,7 +265,7 @@ class _Cells:
             text = self._with_point(text, line)
         try:
             time = Decimal(text)
-            if abs(time) <= MAX_TIME_NS:  # `round` would make an endless integer of 1e999999
+            if abs(time) <= MAX_TIME_NS:  # `round` would turn 1e999999 into a huge integer
                 if self._rows.form != NUMBER:
                     self._rows.expect_form(NUMBER, line, text)
                 return round(time * self._units[name])
@@ -268,7 +274,7 @@ class _Cells:
         return self._rows.nanoseconds_of_date(text, name, line)
 
     def _with_point(self, text: str, line: int) -> str:
-        """Return the time with a point before its decimals."""
+        """Return a time with its decimal comma replaced by a point, and record which marks the table uses."""
         match = re.fullmatch(r"(\d+)(?:([.,])(\d+))?", text)
         if match is None:
             return text
@@ -285,7 +291,7 @@ class _Cells:
         return text
 
     def refuse_ambiguous(self) -> None:
-        """Raise `BadLine` if something in the table has two meanings that lead to different histories."""
+        """Raise `BadLine` if the table has a time or value with two interpretations that would give different histories."""
         if len(self._first_with) > 1 or (not self._has_decimals and self._largest_whole > self._least_with_three):
             line, text = max(self._first_with.values())
             raise BadLine(
@@ -301,7 +307,7 @@ class _Cells:
 
 
 def parse_cell(text: str) -> Any:
-    """Return the JSON value of a cell: the text itself if it isn't JSON, None if it is empty or a word for nothing."""
+    """Parse a cell as JSON. Return None if it is empty or a word such as `nil`, and the text itself if it is not JSON."""
     if not text:
         return None
     if text.isdecimal() and text.isascii() and text[0] != "0" and len(text) < 20:
@@ -313,13 +319,13 @@ def parse_cell(text: str) -> Any:
 
 
 def format_cell(value: Any) -> str:
-    """Return the cell that `parse_cell` reads as this value."""
+    """Format a value as a CSV cell, such that `parse_cell` returns the same value."""
     if value is None:
         return ""
     is_plain = isinstance(value, str) and value and value.isprintable()
     if is_plain and parse_cell(value) == value and value.strip().casefold() not in _BOOLEANS:
         return str(value)
-    return visible(json.dumps(value, ensure_ascii=False))  # its escapes are those of JSON
+    return visible(json.dumps(value, ensure_ascii=False))  # `visible` produces valid JSON escapes
 
 
 def _format_name(event: Event, field: str) -> str:
@@ -335,7 +341,7 @@ def _format_name(event: Event, field: str) -> str:
 
 
 def write_csv(events: Iterable[Event], file: Any) -> None:
-    """Write one event a row."""
+    """Write events to a CSV file, with a header and one event per row."""
     names = ("time", "process", "type", "f", "key", "value", "result", "replica", "error")
     table = csv.writer(file, lineterminator="\n")
     table.writerow(("time_ns", *names[1:]))

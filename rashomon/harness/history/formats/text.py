@@ -1,4 +1,4 @@
-"""Reading lines from files that may hold anything: endless lines, binary data."""
+"""Reads lines from untrusted files, which may have huge lines, unusual encodings or binary data."""
 
 from __future__ import annotations
 
@@ -11,20 +11,20 @@ from typing import TextIO
 from rashomon.harness.history.events import BadHistory
 
 MAX_LINE_LENGTH = 16 * 2**20
-"""Characters. A file without line breaks must not be read into memory as one line."""
+"""The maximum length of a line, in characters. It keeps a file without line breaks from being read into memory at once."""
 
 SECOND = 1_000_000_000
-"""In nanoseconds."""
+"""One second, in nanoseconds."""
 
 MAX_TIME_NS = 10**30
-"""Later times are refused. This is enough even for nanoseconds since 1970 that are read as seconds."""
+"""The largest accepted time, in nanoseconds. It even allows for Unix timestamps in nanoseconds that are read as seconds."""
 
 NOTHING = frozenset(("none", "nil", "<nil>", "null", "(null)", "nan", "<na>", "undefined", r"\n"))
-"""What languages, databases and pandas print for nothing, in small letters."""
+"""The lowercase words that programming languages, databases and pandas print for a null value."""
 
 
 class BadLine(BadHistory):
-    """A line that can't be read. The message says why; `line` counts from 1."""
+    """Raised for a line of a history that cannot be parsed. The message says why, and `line` is counted from 1."""
 
     def __init__(self, line: int, what: str) -> None:
         super().__init__(what)
@@ -35,9 +35,10 @@ UTF_16_MARKS = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
 
 
 def open_text(path: Path) -> TextIO:
-    """Open a text file in UTF-8, with or without a byte order mark, or in UTF-16 with one.
+    """Open a text file in UTF-8, with or without a byte order mark, or in UTF-16 with a byte order mark.
 
-    Bytes that are neither are read as Windows writes them, one letter each: different texts stay different.
+    Bytes that are invalid in UTF-8 are decoded as Windows-1252, one character per byte, so that different strings stay
+    different.
     """
     with path.open("rb") as file:
         is_utf_16 = file.read(2) in UTF_16_MARKS
@@ -58,7 +59,7 @@ codecs.register_error(_ONE_LETTER_EACH, _read_as_windows)
 
 
 def numbered_lines(path: Path) -> Iterator[tuple[int, str]]:
-    """Yield each line, with its line break, after its number. Raises `BadLine` for a line that is too long."""
+    """Yield the number and text of each line, including its line break. Raises `BadLine` if a line is too long."""
     with open_text(path) as file:
         number = 1
         while line := file.readline(MAX_LINE_LENGTH + 1):
@@ -69,5 +70,5 @@ def numbered_lines(path: Path) -> Iterator[tuple[int, str]]:
 
 
 def in_seconds(nanoseconds: int) -> str:
-    """Return the time as `1.5 s`, also if it is too large for a float."""
+    """Format a time in nanoseconds as seconds, such as `1.5 s`. This also works for numbers too large for a float."""
     return f"{Decimal(nanoseconds) / 10**9:.12g} s"

@@ -25,12 +25,12 @@ any       The order of the events is known to be right, as in a run. Times are o
 _MAX_SWAP_NS = SECOND
 _NO_TIME = object()
 _SAMPLE_SIZE = 100
-"""How many events of clients are looked at to find out how the times are written."""
+"""The number of client events that are sampled to determine the format and unit of a history's times."""
 _QUOTED_NUMBER = re.compile(r"-?\d{1,30}(\.\d{1,30})?", re.ASCII)
 
 
 def first_events(events: Iterator[Event]) -> Iterator[Event]:
-    """Yield the first events, as many as `Timestamps` needs as its sample. The others stay in the iterator."""
+    """Yield the initial events that `Timestamps` needs as its sample, leaving the rest in the iterator."""
     client_events = 0
     for event in events:
         yield event
@@ -42,7 +42,7 @@ def first_events(events: Iterator[Event]) -> Iterator[Event]:
 def with_timestamps(
     events: Iterable[Event], order: TimeOrder, are_transactions: bool = False
 ) -> tuple[Iterator[Event], bool]:
-    """Return the events with their indexes and times, and whether they have times of their own."""
+    """Return the events with `index` and `time` filled in, and whether the history had its own timestamps."""
     rest = iter(events)
     sample = list(first_events(rest))
     timestamps = Timestamps(order, sample, are_transactions)
@@ -50,27 +50,31 @@ def with_timestamps(
 
 
 class Timestamps:
-    """Gives events their index, and their time in nanoseconds. If the history has no times, each event takes one second.
+    """Assigns each event its index and its time in nanoseconds. If the history has no times, events are one second
+    apart.
 
-    Whole numbers are nanoseconds. If a time in the `sample` is a float or a date, all times are read like those in a table.
+    Integer times are nanoseconds. If any time in `sample` is a float or a date, all times are interpreted as they would
+    be in a table, where numbers default to seconds.
     """
 
     def __init__(self, order: TimeOrder, sample: Sequence[Event] = (), are_transactions: bool = False) -> None:
         clients = [event for event in sample if event.get("process") not in (NEMESIS, HARNESS)] or sample
         times = [_unquoted(event["time"]) for event in clients if "time" in event]
         self._must_be_sorted = order == "sorted"
-        """Whether the format promises sorted times. Transactions that were exported from Jepsen get some tolerance even so."""
+        """Whether the format requires sorted times. Transactions still get some tolerance, as they may come from Jepsen."""
         self._latest_completion = 0
         self._order = "jepsen" if are_transactions and order == "sorted" else order
         self.has_times = not clients or ("time" in clients[0] if self._order == "sorted" else bool(times))
-        """Whether the events have times of their own."""
+        """Whether the events have their own timestamps, rather than synthetic ones."""
         self._has_only_completions = are_transactions and all(event.get("type") != "invoke" for event in clients)
         self._rows = Rows()
-        """Parses floats and dates."""
+        """The parser for times that are written as floats or dates."""
         self._are_nanoseconds = order == "any" or all(type(time) is int for time in times)
         self._divisor = 1
         self._origin = 0
-        """The time that becomes 0. The times below are not counted from it yet."""
+        """The time that is subtracted from each event's time. The other times in this object are stored before that
+        subtraction.
+        """
         if order != "any":
             self._choose_scale(times, may_be_negative=are_transactions)
         self._latest = self._origin
@@ -78,26 +82,27 @@ class Timestamps:
         self._latest_finished_call = self._origin - _MAX_SWAP_NS
         """The latest time of an invocation whose operation has completed."""
         self._open_by_process: dict[int | str, tuple[int, int]] = {}
-        """The time of each open invocation, and `_latest_finished_call` when it was recorded."""
+        """For each process, the time of its pending invocation, and the value of `_latest_finished_call` at that point."""
         self._last_by_process: dict[int | str, tuple[int, Any]] = {}
-        """In a history of completions only: the last time of each process, in nanoseconds and as it is written."""
+        """The last time of each process, in nanoseconds and as written. Used only for histories that have no invocations."""
 
     def _choose_scale(self, times: list[Any], may_be_negative: bool) -> None:
         parsed = []
         for time in times:
-            with suppress(BadHistory):  # raised again when it is the event's turn
+            with suppress(BadHistory):  # the error is raised again when the event is processed
                 parsed.append(self._nanoseconds(time, 0))
         start = min(parsed, default=0)
         if parsed and not self._are_nanoseconds:
             self._divisor = unit_divisor(start, max(parsed)) if self._rows.form == NUMBER else 1
             self._origin = origin_of_times(start, self._divisor) // self._divisor
-        if start < 0 and may_be_negative:  # Java's `System.nanoTime()` may be
+        if start < 0 and may_be_negative:  # Java's `System.nanoTime()` can be negative
             self._origin = start // self._divisor
 
     def complete(self, event: Event, position: int) -> Event:
-        """Return the event with `index` and `time`. Raises `BadHistory` if its process or time can't be right.
+        """Set an event's `index` and `time`, and return it. Raises `BadHistory` if its process or time is invalid.
 
-        Unless the order is `sorted`, an event whose time is missing or decreases gets the time of the previous event.
+        Unless the order is `sorted`, an event whose time is missing or slightly earlier gets the time of the previous
+        event.
         """
         process = event.get("process")
         if type(process) is not int and type(process) is not str:
@@ -159,16 +164,17 @@ class Timestamps:
             raise BadHistory(f"event {position}: {error}") from error
 
     def _earliest_after_swap(self, process: int | str, is_invocation: bool, time: int) -> int:
-        """Note an event, and return the earliest time for it that a delay in recording it can explain.
+        """Record an event, and return the earliest timestamp for it that a delay in logging could explain.
 
-        The delay is a second at most. Whatever the unit of the times, an operation also can't complete before another one was
-        invoked if it was recorded after that one had completed.
+        The delay may be at most one second. A second rule does not depend on the unit of time: if operation B was
+        logged after operation A completed, then B cannot have completed before A was invoked.
         """
         earliest = self._latest - _MAX_SWAP_NS
         if is_invocation:
             self._open_by_process[process] = time, self._latest_finished_call
             if self._must_be_sorted and self._latest_completion:
-                # The operation would count as later than one that it overlaps, so the delay must be small in any unit.
+                # This operation would be ordered after another that it overlaps, so the delay must also be small
+                # relative to the history's length.
                 return max(earliest, self._latest_completion - (self._latest_completion - self._origin) // 10)
             return earliest
         self._latest_completion = max(self._latest_completion, time)
@@ -178,7 +184,7 @@ class Timestamps:
 
 
 def _unquoted(time: Any) -> Any:
-    """Return a time as a number if it is one in quotes, as some encoders write 64-bit numbers."""
+    """Convert a time from a quoted number to a number, since some JSON encoders quote 64-bit integers."""
     if type(time) is str and (number := _QUOTED_NUMBER.fullmatch(time)):
         return float(time) if number[1] else int(time)
     return time

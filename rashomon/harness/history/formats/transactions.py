@@ -1,12 +1,13 @@
-"""What distinguishes histories of transactions from other histories when they are read.
+"""Handles the special cases of reading a history of transactions.
 
-They go through the same parsers, and the same rules for rows, times, outcomes and overlapping calls. The differences are:
+Such a history goes through the same parsers as any other, with the same rules for rows, times, outcomes and overlapping
+calls. The differences are:
 
 - `f` and `process` may be missing, as in Elle's examples.
-- Events may lack their time, or be slightly swapped as in Jepsen's formats.
-- The steps of an `ok` event are its `result`, or else its `value`.
-- A history may consist of completions only, and a table may have no times. Then nothing tells which transactions overlapped.
-- A `StepCollector` takes the steps while the history is read, because the lists that transactions read can fill gigabytes.
+- Events may lack a time, or be slightly out of order, as in Jepsen's formats.
+- The steps of an `ok` event are in its `result`, or else in its `value`.
+- A history may have only completions, and a table may have no times. It is then unknown which transactions overlapped.
+- A `StepCollector` consumes the steps during reading, because the lists that transactions read can add up to gigabytes.
 """
 
 from __future__ import annotations
@@ -23,22 +24,23 @@ from rashomon.harness.history.operations import TRANSACTION, TXN, HistoryOperati
 from rashomon.harness.history.values import show
 
 ITEMS_TO_RECOGNIZE = 100
-"""A history has transactions if one of this many first events or operations is a transaction."""
+"""The number of initial events or operations that are inspected to decide whether a history contains transactions."""
 
 _Item = TypeVar("_Item")
 
 
 class StepCollector(Protocol):
-    """Takes the steps of each transaction as soon as its outcome is known."""
+    """Consumes the steps of each transaction as soon as its outcome is known, so that the reader need not keep them."""
 
     def clear(self) -> None:
         """Forget all transactions, because the history is read again from its beginning."""
 
     def add(self, operation: HistoryOperation, number: int) -> None:
-        """Take `value` and `result` out of the operation. Raises `BadHistory` if they are not steps.
+        """Consume the operation's `value` and `result`, removing them from it. Raises `BadHistory` if they are not
+        valid steps.
 
-        `number` is that of the operation's last event or of its row, from 0. The reader sets the final times and positions of
-        the operation later.
+        `number` is the index of the operation's row or last event, counted from 0. The reader sets the operation's
+        final times and positions later.
         """
 
 
@@ -57,7 +59,7 @@ def holds_transaction(item: object) -> bool:
 
 
 def look_for_transactions(items: Iterable[_Item]) -> tuple[bool, Iterable[_Item]]:
-    """Return whether a list of events or operations has transactions, and all its items."""
+    """Return whether events or operations contain transactions, and an iterator over all items, including those inspected."""
     rest = iter(items)
     first = list(islice(rest, ITEMS_TO_RECOGNIZE))
     return any(map(holds_transaction, first)), chain(first, rest)
@@ -71,9 +73,10 @@ def describe_missing_steps(value: Any) -> str:
 
 
 def with_defaults(events: Iterable[Event]) -> Iterator[Event]:
-    """Yield the events of transactions with `f` and `process`, and with plain lists of steps as their values.
+    """Yield transaction events with a missing `f` or `process` filled in, and with keyed values flattened to lists of
+    steps.
 
-    A transaction without a process gets a process of its own, and its completion must be the next event without one.
+    A transaction without a process gets a new process. Its completion must be the next event that has no process.
     """
     anonymous_count = 0
     is_anonymous_open = False
@@ -101,15 +104,17 @@ def with_defaults(events: Iterable[Event]) -> Iterator[Event]:
 
 
 def _with_outer_key(outer_key: Any, steps: Iterable[Any]) -> list[Any]:
-    """Return the steps of `jepsen.independent` with keys that include the key of the whole transaction."""
+    """Prefix the key of each step with the transaction's key from `jepsen.independent`, so that keys are globally unique."""
     return [[f, [outer_key, key], *rest] for f, key, *rest in steps]
 
 
 def with_results(events: Iterable[Event]) -> Iterator[Event]:
-    """Yield the events of transactions with the steps of each `ok` as its `result`. Raises `BadHistory` if it has no steps."""
+    """Yield transaction events with `result` set to the steps in each `ok` event. Raises `BadHistory` if steps are
+    missing.
+    """
     for event in events:
         kind = event.get("type")
-        event["f"] = TXN  # only the steps matter, and a completion may name another function than its invocation
+        event["f"] = TXN  # only the steps matter, and a completion may name a different function than its invocation
         if kind in ("invoke", "ok") and event["process"] not in (NEMESIS, HARNESS):
             steps = event.get("value")
             if kind == "ok":
@@ -120,7 +125,7 @@ def with_results(events: Iterable[Event]) -> Iterator[Event]:
 
 
 def with_unknown_outcome_if_error(operation: HistoryOperation) -> HistoryOperation:
-    """Return the transaction of a row, with an unknown outcome if its result is an error such as `timeout`."""
+    """Mark a transaction's outcome as unknown if its result is an error such as `timeout`, and return the transaction."""
     if is_error_result(operation.result):
         operation.error = str(operation.result)
         operation.type, operation.result, operation.return_ns = "info", None, None
@@ -130,14 +135,16 @@ def with_unknown_outcome_if_error(operation: HistoryOperation) -> HistoryOperati
 def collect_rows(
     operations: Iterable[HistoryOperation], collect: Callable[[HistoryOperation, int], None]
 ) -> Iterator[HistoryOperation]:
-    """Yield the transactions of a table or list after passing each to `collect`, with its number."""
+    """Pass each transaction of a table or list to `collect` together with its index, and then yield it."""
     for number, operation in enumerate(operations):
         collect(with_unknown_outcome_if_error(operation), number)
         yield operation
 
 
 def as_elle_events(events: Iterable[Event], has_invocations: bool) -> Iterator[Event]:
-    """Yield the events that `events_of` made of rows as Elle has them: only the value of an `ok` says what was read."""
+    """Convert events that `events_of` generated from rows to Elle's form, in which only an `ok` event shows the values
+    read.
+    """
     for event in events:
         steps = event.pop("result", event["value"])
         if event["type"] != "ok" and is_transaction(steps):

@@ -1,15 +1,14 @@
-"""Writing a history in the format of another tool.
+"""Writes a history in Rashomon's format or in the format of another tool.
 
-An event that the format can't express is refused with an error. A process whose name it can't express gets a number.
+If the format cannot express an event, an error is raised. If it cannot express a process's name, the process is given a
+number. In EDN, transactions are written in Elle's form.
 
-Transactions become Elle's in EDN.
+In Jepsen's formats, a `cas`, `acquire` or `release` that returned false becomes a `:fail`, as Knossos expects. So does
+a `dequeue` or `pop` that found nothing. In operation maps, an extra entry records the real result for Rashomon.
+Jepsen's formats include nemesis events but no harness notes, and Porcupine's format includes neither.
 
-In Jepsen's formats a `cas`, `acquire` or `release` that was refused becomes a `:fail`, and so does a `dequeue` or `pop` that
-found nothing: Knossos expects that. In operation maps, another entry tells Rashomon that it was answered. They contain the
-events of the nemesis, but no notes of the harness. Porcupine's format contains neither.
-
-If there are several keys, all operation maps have values `[key value]`, by which `jepsen.independent` separates them. A single
-key is an entry of its own, which Knossos ignores.
+If the history has several keys, every value in an operation map is written as `[key value]`, as `jepsen.independent`
+expects. A single key is written as a separate entry, which Knossos ignores.
 """
 
 from __future__ import annotations
@@ -47,7 +46,7 @@ def write_history(events: Iterable[Event], path: Path, format: str) -> None:
 
 
 def _complete(events: Iterable[Event]) -> Iterator[Event]:
-    """Yield the events. Raises `BadInput` for one that lacks what every event needs."""
+    """Yield the events, raising `BadInput` for an event that lacks a valid `type` or `f`."""
     for position, event in enumerate(events):
         for name in ("type", "f"):
             if not isinstance(event.get(name), str):
@@ -56,7 +55,9 @@ def _complete(events: Iterable[Event]) -> Iterator[Event]:
 
 
 class _ProcessNames:
-    """Gives each process a name that the format can express: its own, or else a number that no other process has."""
+    """Names the processes in the output. A process keeps its name if the format allows it, and otherwise gets an unused
+    number.
+    """
 
     def __init__(self, is_expressible: Callable[[int | str], bool]) -> None:
         self._is_expressible = is_expressible
@@ -93,7 +94,7 @@ def _is_log_name(process: int | str) -> bool:
 
 
 def _keyword(event: Event) -> str:
-    """Return the function as a keyword: `:write`."""
+    """Return an event's function as an EDN keyword, such as `:write`. Raises `BadInput` if it is not a valid keyword."""
     f = event["f"]
     if re.fullmatch(r"""[^\s,;:"()\[\]{}\\#^][^\s,;"()\[\]{}\\#^]*""", f) is None:
         raise BadInput(
@@ -116,7 +117,7 @@ def _completion(event: Event) -> tuple[str, Any]:
 
 
 def _tells_result(event: Event, kind: str) -> bool:
-    """Whether the type and the value that the event has in Jepsen's histories tell its result."""
+    """Return whether an event's result can be recovered from its Jepsen type and value alone, without an extra entry."""
     result = event.get("result")
     if kind != "ok" or event["f"] in RETURNING or event["f"] == "cas":
         return kind == "ok"
@@ -138,7 +139,10 @@ def _write_edn(events: Iterable[Event], file: TextIO) -> None:
 
 
 def _has_several_keys(events: Iterable[Event], waiting: TextIO) -> tuple[bool, Iterator[Event]]:
-    """Return whether the clients' events have several keys, and the events. Those that were read for that wait in a file."""
+    """Return whether the clients use more than one key, and an iterator over all events.
+
+    The events that had to be consumed to find this out are buffered in the file `waiting`.
+    """
     rest = iter(events)
     keys: set[Hashable] = set()
     for event in rest:
@@ -161,7 +165,7 @@ def _write_maps(events: Iterable[Event], keyed: bool, file: TextIO) -> None:
         nemesis = event["process"] == NEMESIS
         if keyed and not nemesis:
             value = [event.get("key", ""), value]
-        has_steps = is_transaction(value)  # Elle takes only numbers for processes
+        has_steps = is_transaction(value)  # Elle accepts only numbers as processes
         process = ":nemesis" if nemesis else processes.name(event) if has_steps else edn.dumps(event["process"])
         parts = [
             f":process {process}",

@@ -1,7 +1,8 @@
-"""`rashomon availability`: for how long each protocol answers no write, if replicas fail and are repaired at random.
+"""`rashomon availability`: estimates how long each protocol cannot serve writes when replicas fail and recover at
+random.
 
-failures    draws when which replica is killed and restarted
-outages     simulates a protocol with these failures, and measures the seconds without an answer, by cause
-estimate    adds them up to a share of all time
-picture     draws the estimates
+    failures    generates the times at which replicas are killed and restarted
+    outages     simulates a protocol under these failures, and measures the downtime by cause
+    estimate    extrapolates the measured downtime to a fraction of all time
+    picture     renders the estimates as a chart
 """

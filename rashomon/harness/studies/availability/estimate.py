@@ -1,7 +1,8 @@
-"""Adds the outages of simulated episodes up to the share of all time without an answer.
+"""Estimates a protocol's unavailability, as a fraction of all time, from the outages in simulated failure episodes.
 
-The episodes were drawn with too many overlaps. So each span has a weight: how likely its episode is up to there, divided by
-how likely it was drawn (importance sampling). With other weights the same episodes also tell what another MTTF or MTTR gives.
+The episodes are generated with overlapping failures far more often than in reality. Importance sampling corrects for
+this: each span is weighted by the true probability of its episode so far, divided by the probability with which it was
+generated. With different weights, the same episodes also give estimates for another MTTF or MTTR.
 """
 
 from __future__ import annotations
@@ -30,13 +31,13 @@ YEAR_SECONDS = 365 * 86_400
 
 @dataclass(frozen=True)
 class Estimate:
-    """The availability of a variant. Nines are None if no outage was seen."""
+    """The estimated availability of a protocol variant. The numbers of nines are None if no outage was observed."""
 
     title: str
     nines: float | None
     seconds_a_year: Lost
     error: float
-    """The standard error of the sum of these seconds, as a share of it."""
+    """The relative standard error of the total downtime per year."""
     nines_with_half_mttr: float | None
     nines_with_double_mttf: float | None
 
@@ -46,21 +47,27 @@ class Estimate:
 
 
 class PeriodComparison(NamedTuple):
-    """The seconds without an answer in one period."""
+    """The downtime in one period, measured in two ways: with steady time skipped, and with every second simulated."""
 
     title: str
     added_up_seconds: float
     whole_seconds: float
-    """With every second of the period simulated."""
+    """The downtime that was measured by simulating every second of the period."""
 
     @property
     def difference(self) -> float:
-        """As a share of `whole_seconds`, or of one second if that is more: single writes are no measure."""
+        """The difference between the two measurements, relative to `whole_seconds`.
+
+        The divisor is at least one second, because shorter downtimes depend on the timing of single writes.
+        """
         return (self.added_up_seconds - self.whole_seconds) / max(self.whole_seconds, 1.0)
 
 
 def variants_of(systems: Iterable[str]) -> list[AvailabilityVariant]:
-    """Return the rows for these protocols; for all shipped ones if there is none. Raises `BadInput`."""
+    """Return the variants to measure for these protocols, or for all built-in protocols if none is given.
+
+    Raises `BadInput` if a name is not a protocol that supports writes.
+    """
     variants: list[AvailabilityVariant] = []
     for name in dict.fromkeys(systems) or PROTOCOLS.paths:
         check_protocol(name, "--system")
@@ -90,7 +97,7 @@ def protocol_notes(
 
 
 def estimate(variant: AvailabilityVariant, failures: Failures, kills: int, replay_seconds: float) -> Estimate:
-    """Simulate episodes with so many kills in all. Raises `RunFailed`."""
+    """Estimate a variant's availability by simulating failure episodes with at least `kills` kills. Raises `RunFailed`."""
     episodes = failures.draw_episodes(kills)
     spans = [span for episode in episodes for span in episode]
     measured = measure(variant, failures, spans, replay_seconds)
@@ -100,7 +107,7 @@ def estimate(variant: AvailabilityVariant, failures: Failures, kills: int, repla
 def compare(
     variant: AvailabilityVariant, failures: Failures, seconds: float, replay_seconds: float
 ) -> PeriodComparison:
-    """Simulate the failures of one period twice: only the time around each of them, and all of it. Raises `RunFailed`."""
+    """Simulate one period twice, once skipping the steady time between failures and once in full. Raises `RunFailed`."""
     spans = failures.draw_period(seconds)
     added_up, whole = (
         sum(sum(one.lost.values()) for one in measure(variant, failures, spans, replay_seconds, whole))
@@ -110,7 +117,7 @@ def compare(
 
 
 def add_up(title: str, failures: Failures, episodes: Sequence[Episode], measured: Sequence[Measured]) -> Estimate:
-    """`measured` has an item for each span of the episodes, which `failures` has drawn."""
+    """Combine measurements into an availability estimate. `measured` has one item for each span of the episodes, in order."""
     shares, error = _shares_of_time(failures, failures, episodes, measured)
     half_mttr, double_mttf = (
         _nines(_shares_of_time(failures, other, episodes, measured)[0])
@@ -131,20 +138,24 @@ def _nines(shares: Lost) -> float | None:
 def _shares_of_time(
     drawn: Failures, wanted: Failures, episodes: Sequence[Episode], measured: Sequence[Measured]
 ) -> tuple[Lost, float]:
-    """Return the share of all time that is lost to each cause if replicas fail as `wanted`, and the relative standard error."""
+    """Return the fraction of time lost to each cause under the failure rates `wanted`, and the relative standard error.
+
+    `sampled` holds the failure rates with which the episodes were generated.
+    """
     remaining = iter(measured)
     losses = [_weigh(drawn, wanted, episode, remaining) for episode in episodes]
     totals = [sum(lost.values()) for lost in losses]
     mean = statistics.fmean(totals)
     if not mean:
         return dict.fromkeys(CAUSES, 0.0), 0.0
-    per_second = min(wanted.episodes_per_second, 1 / mean)  # by chance the outages may add up to more than all time
+    # By chance, the outages could otherwise add up to more than 100%.
+    per_second = min(wanted.episodes_per_second, 1 / mean)
     shares = {cause: statistics.fmean(lost[cause] for lost in losses) * per_second for cause in CAUSES}
     return shares, statistics.stdev(totals) / math.sqrt(len(totals)) / mean
 
 
 def _weigh(drawn: Failures, wanted: Failures, episode: Episode, measured: Iterator[Measured]) -> Lost:
-    """Return the weighted seconds that an episode loses. Takes an item of `measured` for each of its spans."""
+    """Return an episode's importance-weighted downtime by cause. Consumes one item of `measured` for each of its spans."""
     lost, weight = dict.fromkeys(CAUSES, 0.0), 1.0
     for span, one in zip(episode, measured, strict=False):
         kill_rate, restart_rate = wanted.rates(span.down + (-1 if span.is_kill else 1))
@@ -154,7 +165,8 @@ def _weigh(drawn: Failures, wanted: Failures, episode: Episode, measured: Iterat
         if one.steady_after_seconds is None:
             weight *= rate / drawn_rate * math.exp((drawn_rate - rate) * span.seconds)
         else:
-            # It only matters that the span lasted until then. On average it goes on for 1 / rate, however old it is.
+            # Only the fact that the span lasted until the cluster became steady matters. Its duration is memoryless, so
+            # the expected remainder is 1 / rate.
             weight *= math.exp((drawn_rate - rate) * one.steady_after_seconds)
             if one.is_blocked:
                 cause = "repair" if span.down else "other"

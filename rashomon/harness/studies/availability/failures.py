@@ -1,15 +1,17 @@
-"""Random failures of replicas. Each is up and down in turn, for exponentially distributed times, whatever the others do.
+"""Generates random replica failures. Each replica independently alternates between exponentially distributed up and
+down times.
 
     n1          ------          ------------------------------------------
     n2          -----------        ---------------------      ------------
     spans             |    |    |  |                    |     |
     episodes          |                                 |
 
-A span lasts from one kill or restart to the next. An episode begins with a kill while all replicas are up, and lasts until
-the next such kill.
+A span lasts from one kill or restart to the next. An episode begins with a kill while all replicas are up, and lasts
+until the next such kill.
 
-With an MTTF of 30 days and an MTTR of a minute, one failure in 20,000 overlaps with another. For some protocols only these
-failures matter. So `draw_episodes` draws overlaps far too often, and `estimate` makes up for it with weights.
+With an MTTF of 30 days and an MTTR of one minute, only one failure in 20,000 overlaps with another. For some protocols,
+these are the only failures that matter. `generate_episodes` therefore generates overlaps far too often, and `estimate`
+compensates with weights.
 """
 
 from __future__ import annotations
@@ -21,19 +23,19 @@ from typing import NamedTuple
 
 from rashomon.faults.randomness import rng_for
 
-_DRAWN_SHARE_OF_OVERLAPS = 0.4  # how often one more replica fails before the first repair of an episode, at least
+_DRAWN_SHARE_OF_OVERLAPS = 0.4  # the probability that another replica fails before the first repair of an episode
 
 
 class Span(NamedTuple):
-    """A kill or a restart, and the time until the next one."""
+    """A kill or restart of one replica, and the time until the next kill or restart in the cluster."""
 
     replica: str
     is_kill: bool
     seconds: float
     down: int
-    """How many replicas are down meanwhile."""
+    """The number of replicas that are down during this span."""
     drawn_share: float = 1.0
-    """The probability with which a kill, or a restart, was drawn here."""
+    """The probability with which the generator chose this kind of event (kill or restart) at this point of the episode."""
 
 
 Episode = list[Span]
@@ -41,7 +43,7 @@ Episode = list[Span]
 
 @dataclass(frozen=True)
 class Failures:
-    """How the replicas of a cluster fail."""
+    """The failure model of a cluster: each replica's mean time to failure (MTTF) and to repair (MTTR), and a random seed."""
 
     mttf_seconds: float
     mttr_seconds: float
@@ -54,11 +56,13 @@ class Failures:
         return share_all_up * self.replicas / self.mttf_seconds
 
     def rates(self, down: int) -> tuple[float, float]:
-        """Return the kills and the restarts per second while so many replicas are down."""
+        """Return the cluster's rates of kills and of restarts, per second, while `down` replicas are down."""
         return (self.replicas - down) / self.mttf_seconds, down / self.mttr_seconds
 
     def draw_episodes(self, kills: int) -> list[Episode]:
-        """Return two episodes or more, with at least so many kills in all. Too many have overlaps."""
+        """Generate at least two episodes with at least `kills` kills in total. Overlapping failures are oversampled on
+        purpose.
+        """
         episodes: list[Episode] = []
         while kills > 0 or len(episodes) < 2:
             episodes.append(list(self._draw_episode(len(episodes), _DRAWN_SHARE_OF_OVERLAPS)))
@@ -66,7 +70,7 @@ class Failures:
         return episodes
 
     def draw_period(self, seconds: float) -> list[Span]:
-        """Return the spans of a period that begins with a kill, with as many overlaps as there really are."""
+        """Generate the spans of a period that begins with a kill. Overlapping failures occur with their true probability."""
         spans = []
         for span in itertools.chain.from_iterable(self._draw_episode(number, 0.0) for number in itertools.count()):
             spans.append(span._replace(seconds=min(span.seconds, seconds)))

@@ -1,15 +1,17 @@
-"""Measures for how long a simulated cluster answers no write while its replicas are killed and restarted.
+"""Measures how long a simulated cluster cannot serve writes while its replicas are killed and restarted.
 
-A client writes once a second, and five times a second just after a kill, a restart or an outage. While it has no answer it
-sends further writes, to all replicas. An outage lasts from the first of these writes to the first `ok`.
+A client writes once per second, and five times per second just after a kill, a restart or an outage. While it gets no
+acknowledgment, it sends further writes to all replicas. An outage lasts from the first of these writes until the first
+`ok`.
 
-One cluster goes through all spans, so its leader and its logs are those that earlier failures have left. Once it is steady,
-the rest of a span is left out: the next kill or restart comes earlier.
+The same cluster is used for all spans (the intervals between kills and restarts), so its leader and logs reflect the
+earlier failures. Once the cluster is in a steady state, the rest of the span is skipped, and the next kill or restart
+follows early.
 
-    real time    kill |xx-----.....................| restart |x-----..........| kill     x  no answer
-    simulated    kill |xx-----| restart |x-----| kill                                    .  left out
+    real time    kill |xx-----.....................| restart |x-----..........| kill     x  outage
+    simulated    kill |xx-----| restart |x-----| kill                                    .  skipped
 
-Left out time counts as an outage if the cluster didn't answer before it.
+Skipped time counts as an outage if the cluster was unavailable when the skip began.
 """
 
 from __future__ import annotations
@@ -41,9 +43,9 @@ CAUSES = {
 }
 
 Lost = dict[str, float]
-"""Seconds without an answer, by cause."""
+"""The seconds during which no write was acknowledged, keyed by cause (see `CAUSES`)."""
 
-_WRITES = {  # by state machine: the function, and a workload that has the machine's model
+_WRITES = {  # for each state machine: the write function, and a workload that uses the machine
     "kv": ("write", "register"),
     "transactions": (TRANSACTION, "rw-register"),
     "write-once": ("write", "write-once"),
@@ -59,35 +61,38 @@ _BACKOFF_AFTER_NS = 2 * SECOND  # in a longer outage these two grow: simulating 
 
 
 class Measured(NamedTuple):
-    """What happened in a span."""
+    """The downtime that was measured between one kill or restart and the next, and the cluster's state at the end."""
 
     lost: Lost
     steady_after_seconds: float | None
-    """From when on nothing changed; None if the span ended before."""
+    """The time after which the cluster's availability stopped changing, or None if the span ended before that."""
     is_blocked: bool
-    """Whether it ended in a long outage."""
+    """Whether the span ended during a long outage."""
 
 
 @dataclass(frozen=True)
 class AvailabilityVariant:
-    """A protocol with options: one row of the table."""
+    """A protocol with options whose availability is measured. Each variant is one row of the result table."""
 
     title: str
     protocol: str
     options: Mapping[str, Any] = field(default_factory=dict)
     cycle_seconds: int = 3
-    """Only multiples of this are left out, so that a failure meets heartbeats and checkpoints as it would otherwise."""
+    """Steady time is skipped only in multiples of this period, so that failures keep their phase relative to heartbeats
+    and checkpoints.
+    """
 
 
 def measure(
     variant: AvailabilityVariant, failures: Failures, spans: Iterable[Span], replay_seconds: float, whole: bool = False
 ) -> list[Measured]:
-    """Simulate the spans, one after the other. With `whole` nothing is left out.
+    """Simulate the spans in order and measure the downtime in each. If `whole` is true, steady time is not skipped.
 
-    Executing takes no virtual time. So a standby that takes over counts as silent for `replay_seconds` for each update that it
-    had to replay.
+    Executing operations takes no virtual time in the simulator. To model log replay, a standby that takes over counts
+    as unavailable for `replay_seconds` per update that it had to replay.
 
-    Raises `BadInput` if the protocol takes no writes, and `RunFailed` if it doesn't start, or a replica dies on its own.
+    Raises `BadInput` if the protocol does not support writes. Raises `RunFailed` if the cluster does not start or a
+    replica crashes by itself.
     """
     try:
         cluster = _Cluster(variant, failures.replicas, failures.seed, replay_seconds, whole)
@@ -98,7 +103,7 @@ def measure(
 
 
 def machine_for(protocol: str) -> str:
-    """Return a state machine of which the protocol replicates writes. Raises `BadInput` if there is none."""
+    """Return the name of a state machine whose writes the protocol can replicate. Raises `BadInput` if there is none."""
     for machine, (function, _) in _WRITES.items():
         if PROTOCOLS[protocol].unsupported_reason(MACHINES[machine], [function]) is None:
             return machine
@@ -130,21 +135,23 @@ class _Cluster:
         self._cycle_ns = None if whole else variant.cycle_seconds * SECOND
         self._replay_ns = round(replay_seconds * SECOND)
         self._end = 0
-        """When the present span ends."""
+        """The virtual time at which the current span ends."""
         self._steady_at: int | None = None
         self._statuses: dict[str, Status] = {}
-        """Of the replicas that are up, when they were last asked."""
+        """The most recently read status of each replica that is up."""
         self._replaying: tuple[str, int] | None = None
-        """The standby that took over last, and when its replay ends."""
+        """The standby that most recently took over, and the time at which it finishes replaying its log."""
         self._writes = 0
         self._free_clients: list[str] = []
-        """Names without an open request: a protocol expects one at a time of each client."""
+        """Client names that have no pending request and can be reused. Protocols expect one request at a time from each
+        client.
+        """
         self._asked = spec.replica_names[0]
-        """The replica that answered last."""
+        """The replica that most recently acknowledged a write. The next write is sent to it first."""
         self._open: dict[str, tuple[int, int]] = {}
-        """By replica: the number of its last write, and when that was sent, if it has no outcome yet."""
+        """The number and send time of the latest write to each replica, for as long as that write is pending."""
         self._first_awaited = 0
-        """The number of the first write whose `ok` ends the present wait."""
+        """The lowest write number whose acknowledgment ends the current wait. Acknowledgments of older writes are ignored."""
         self._answered_at: int | None = None
 
     def start(self) -> None:
@@ -165,13 +172,13 @@ class _Cluster:
         return self._pass(span.seconds, span.is_kill)
 
     def _pass(self, seconds: float, after_kill: bool) -> Measured:
-        """Let time pass while the client writes."""
+        """Simulate `seconds` of virtual time while the client writes, and return the measured downtime."""
         loop, began, lost = self._loop, self._loop.now, defaultdict[str, float](float)
         self._end, self._steady_at = began + round(seconds * SECOND), None
         self._statuses = self._read_statuses()
         steady_from, is_blocked = began + _STEADY_NS, False
         while loop.now < self._end:
-            loop.events = 0  # their limit is meant for short runs
+            loop.events = 0  # reset the counter, because the limit on events is meant for short runs
             outage = self._write(after_kill)
             if sum(outage.values()) >= _SHORTEST_OUTAGE_NS:
                 for cause, nanoseconds in outage.items():
@@ -191,7 +198,7 @@ class _Cluster:
         return Measured(dict(lost), None if self._steady_at is None else (self._steady_at - began) / SECOND, is_blocked)
 
     def _leave_out(self) -> int:
-        """The cluster is steady: shorten the span, and return by how many nanoseconds."""
+        """Shorten the current span because the cluster is in a steady state. Return the number of nanoseconds skipped."""
         if self._cycle_ns is None:
             return 0
         left_out = (self._end - self._loop.now) // self._cycle_ns * self._cycle_ns
@@ -199,7 +206,7 @@ class _Cluster:
         return left_out
 
     def _write(self, after_kill: bool) -> dict[str, int]:
-        """Send writes until one succeeds or the span ends. Return the nanoseconds until then, by cause."""
+        """Send writes until one is acknowledged or the span ends. Return the time spent waiting in nanoseconds, by cause."""
         loop, began, waited = self._loop, self._loop.now, defaultdict[str, int](int)
         self._forget_writes()
         while self._is_waiting():
@@ -234,12 +241,16 @@ class _Cluster:
         return self._answered_at is None and self._loop.now < self._end
 
     def _forget_writes(self) -> None:
-        """From now on only the `ok` of a new write shows that the cluster answers."""
+        """Ignore all writes sent so far, so that only the acknowledgment of a new write shows that the cluster is
+        available.
+        """
         self._first_awaited, self._answered_at = self._writes + 1, None
         self._open.clear()
 
     def _follow_roles(self) -> bool:
-        """Read all statuses, and begin a replay if a standby has taken over. Return whether any replica has reacted."""
+        """Refresh the replicas' statuses, and start a log replay if a standby has taken over. Return whether any view
+        changed.
+        """
         before, self._statuses = self._statuses, self._read_statuses()
         leader_role, has_reacted = self._world.protocol.leader_role, False
         for name, status in self._statuses.items():
@@ -279,5 +290,5 @@ def _detail(status: Status, name: str) -> Any:
 
 
 def _view(status: Status) -> tuple[Any, ...]:
-    """What changes when a replica reacts to a failure."""
+    """Return the parts of a replica's status that change when it reacts to a failure."""
     return status["role"], status["leader"], status["term"], _detail(status, "waits_for_lease")

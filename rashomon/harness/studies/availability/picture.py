@@ -1,4 +1,4 @@
-"""The estimates as one SVG picture: the nines of each protocol, and the causes of its outages."""
+"""Renders availability estimates as an SVG chart, with each protocol's number of nines and the causes of its outages."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ _TOP, _ROW, _BAR = 100, 26, 14
 
 
 def format_seconds(seconds: float) -> str:
-    """`2,190`, `27`, `0.85`, `<0.01`."""
+    """Format a number of seconds with a precision that suits its size, such as `2,190`, `27`, `0.85` or `<0.01`."""
     if 0 < seconds < 0.01:
         return "<0.01"
     return f"{seconds:,.0f}" if seconds >= 10 or not seconds else f"{seconds:.{1 if seconds >= 1 else 2}f}"
 
 
 def draw(title: str, estimates: Sequence[Estimate]) -> str:
-    """Return the text of the file."""
+    """Return the source of an SVG chart that shows the availability estimates."""
     bottom = _TOP + _ROW * len(estimates)
     most = max((nines for one in estimates for nines in _all_nines(one) if nines is not None), default=0.0)
     most = math.ceil(most) + 1
