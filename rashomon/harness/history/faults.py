@@ -12,7 +12,7 @@ from rashomon.harness.history.events import NEMESIS, Event
 
 _UNSYNCED = "not synced"
 """The phrase in a fault's evidence that marks data lost in a power failure. Stored histories depend on its wording."""
-_MOST_LINKS = 3
+_MAX_LINKS_LISTED = 3
 
 Proof = Literal["verified", "ineffective", "unverified", "failed", "unfinished"]
 """What is known about the effect of injecting or healing a fault:
@@ -85,8 +85,8 @@ class RecordedInjection:
             links = sorted(
                 ((counts[what], link) for link, counts in self.packets.items() if what in counts), reverse=True
             )
-            names = ", ".join(f"{link} {count:,}" for count, link in links[:_MOST_LINKS])
-            more = f" and {len(links) - _MOST_LINKS} more" if len(links) > _MOST_LINKS else ""
+            names = ", ".join(f"{link} {count:,}" for count, link in links[:_MAX_LINKS_LISTED])
+            more = f" and {len(links) - _MAX_LINKS_LISTED} more" if len(links) > _MAX_LINKS_LISTED else ""
             total = sum(count for count, _ in links)
             parts.append(f"{total:,} packet{'s' * (total != 1)} {what} ({names}{more})")
         return ", ".join(parts) or "it hit no packet of the system"
@@ -155,7 +155,7 @@ def _add_packets(injection: RecordedInjection, packets: Any) -> None:
     if not isinstance(packets, dict):
         return
     injection.packets = {
-        str(link): {str(what): count for what, count in counts.items() if type(count) is int}
+        str(link): {str(effect): count for effect, count in counts.items() if type(count) is int}
         for link, counts in packets.items()
         if isinstance(counts, dict)
     }
@@ -165,7 +165,9 @@ def _add_packets(injection: RecordedInjection, packets: Any) -> None:
         injection.proof = "ineffective"
     injection.detail = "; ".join(filter(None, (injection.packets_sentence, injection.detail)))
     for link, counts in injection.packets.items():
-        injection.measurements.append({"link": link, **{f"packets {what}": count for what, count in counts.items()}})
+        injection.measurements.append(
+            {"link": link, **{f"packets {effect}": count for effect, count in counts.items()}}
+        )
 
 
 def _applied_at(event: Event, time: int) -> int:
@@ -177,8 +179,8 @@ def _evidence(event: Event) -> tuple[Proof, str, list[dict[str, Any]]]:
     if event.get("type") == "fail":
         return "failed", str(event.get("error") or ""), []
     evidence = event.get("evidence")
-    found = evidence if isinstance(evidence, dict) else {}
-    measurements, effective = found.get("measurements"), found.get("effective")
+    fields = evidence if isinstance(evidence, dict) else {}
+    measurements, effective = fields.get("measurements"), fields.get("effective")
     rows = [row for row in measurements if isinstance(row, dict)] if isinstance(measurements, list) else []
     proof: Proof = "unverified" if effective is None else "verified" if effective else "ineffective"
-    return proof, str(found.get("detail") or ""), rows
+    return proof, str(fields.get("detail") or ""), rows

@@ -91,18 +91,18 @@ class OperationError(NamedTuple):
         while_connecting = False
         while prefix := _CONNECT_PREFIX.match(text):
             text, while_connecting = text[prefix.end() :], True
-        found = _ERROR.fullmatch(text)
-        if found is None:
+        match = _ERROR.fullmatch(text)
+        if match is None:
             return cls(text, while_connecting=while_connecting)
-        name, mistake, place, message = found.groups("")
-        if not place and (status := _STATUS_MESSAGE.match(message)):
+        name, bug_marker, location, message = match.groups("")
+        if not location and (status := _STATUS_MESSAGE.match(message)):
             # All errors of the generic `http` client have the same class, so the status is the better name.
             name, message = status.groups()
-        return cls(name, message, place, bool(mistake), while_connecting)
+        return cls(name, message, location, bool(bug_marker), while_connecting)
 
     def __str__(self) -> str:
-        place = f" ({_MISTAKE if self.is_mistake else ''}{self.place})" if self.place else ""
-        text = f"{self.name}{place}: {self.message}" if self.message else f"{self.name}{place}"
+        location = f" ({_MISTAKE if self.is_mistake else ''}{self.place})" if self.place else ""
+        text = f"{self.name}{location}: {self.message}" if self.message else f"{self.name}{location}"
         return connect_failure(text) if self.while_connecting else text
 
     @property
@@ -180,8 +180,8 @@ class OperationError(NamedTuple):
         return phrase in self.name or phrase in self.message
 
     def _find_number(self, pattern: re.Pattern[str]) -> int | None:
-        found = pattern.search(self.name) or pattern.search(self.message)
-        return int(found[1]) if found else None
+        match = pattern.search(self.name) or pattern.search(self.message)
+        return int(match[1]) if match else None
 
 
 def connect_failure(reason: str) -> str:

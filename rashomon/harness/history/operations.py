@@ -126,7 +126,7 @@ def pair_events(
     Raises `BadHistory` with the index of the event if a process completes an operation that it did not invoke, or
     invokes an operation while another is pending. Also raises it if an event lacks a field or if time goes backward.
     """
-    open_operations: dict[Any, HistoryOperation] = {}
+    pending_operations: dict[Any, HistoryOperation] = {}
     """The pending operation of each process."""
     operations: list[HistoryOperation] = []
     last_time = 0
@@ -146,20 +146,20 @@ def pair_events(
             if first_uninvoked:
                 raise BadHistory(first_uninvoked)
             has_invocations = True
-            if process in open_operations:
+            if process in pending_operations:
                 raise BadHistory(
                     f"{_event_name(event, position)}: process {process} invokes while its operation of event "
-                    f"{open_operations[process].index} is open: a process has one operation open at a time"
+                    f"{pending_operations[process].index} is open: a process has one operation open at a time"
                 )
-            operation = _open_operation(event, position, time)
-            open_operations[process] = operation
+            operation = _start_operation(event, position, time)
+            pending_operations[process] = operation
             if wanted is None or wanted(operation):
                 operations.append(operation)
         elif kind in ("ok", "fail", "info"):
-            completed = open_operations.pop(process, None)
+            completed = pending_operations.pop(process, None)
             if not has_invocations:
                 first_uninvoked = first_uninvoked or _describe_uninvoked(event, position)
-                completed = _open_operation(event, position, time)
+                completed = _start_operation(event, position, time)
                 operations.append(completed)
             if completed is None or completed.f != event.get("f", completed.f):
                 raise BadHistory(_describe_uninvoked(event, position))
@@ -169,7 +169,7 @@ def pair_events(
         else:
             raise BadHistory(f"{_event_name(event, position)}: type {kind!r} is none of invoke, ok, fail, info")
     if finished is not None:
-        for operation in open_operations.values():
+        for operation in pending_operations.values():
             finished(operation, operation.index)
     record = without_failed(operations)
     record.has_invocations = not first_uninvoked
@@ -213,22 +213,22 @@ def pair_events_in_parts(
         return
     counts: Counter[str] = Counter()
     pair_events(events, lambda operation: counts.update((partition(operation),)))
-    part_of: dict[str, int] = {}
+    part_by_partition: dict[str, int] = {}
     part = size = 0
     for name, count in counts.items():
         if size and size + count > max_operations:
             part, size = part + 1, 0
-        part_of[name] = part
+        part_by_partition[name] = part
         size += count
     for number in range(part + 1):
-        yield pair_events(events, lambda operation, number=number: part_of[partition(operation)] == number)  # type: ignore[misc]
+        yield pair_events(events, lambda operation, number=number: part_by_partition[partition(operation)] == number)  # type: ignore[misc]
 
 
 def _event_name(event: Event, position: int) -> str:
     return f"event {event.get('index', position)}"
 
 
-def _open_operation(event: Event, position: int, time: int) -> HistoryOperation:
+def _start_operation(event: Event, position: int, time: int) -> HistoryOperation:
     process, f = event.get("process"), event.get("f")
     if not isinstance(process, int | str) or isinstance(process, bool):
         raise BadHistory(f"{_event_name(event, position)}: process {process!r} is neither a number nor a name")
@@ -281,19 +281,19 @@ def set_positions_by_time(intervals: Sequence[HistoryOperation]) -> list[History
     If times are equal, invocations come before completions, so that the operations are concurrent. Raises `BadHistory`
     if an operation returns before it is invoked.
     """
-    moments: list[tuple[int, int, int]] = []
+    endpoints: list[tuple[int, int, int]] = []
     """For each call and return: its time, 0 for a call or 1 for a return, and the index of the operation."""
     for number, operation in enumerate(intervals):
-        moments.append((operation.call_ns, 0, number))
+        endpoints.append((operation.call_ns, 0, number))
         if operation.return_ns is not None:
             if operation.return_ns < operation.call_ns:
                 raise BadHistory(
                     f"operation {number} of process {operation.process} returns at {operation.return_ns}, before its "
                     f"invocation at {operation.call_ns}"
                 )
-            moments.append((operation.return_ns, 1, number))
-    moments.sort()
-    for position, (_, is_return, number) in enumerate(moments):
+            endpoints.append((operation.return_ns, 1, number))
+    endpoints.sort()
+    for position, (_, is_return, number) in enumerate(endpoints):
         operation = intervals[number]
         if is_return:
             operation.ended = position

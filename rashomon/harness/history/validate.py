@@ -117,6 +117,6 @@ class _Validator:
             self._nemesis[f, number] = "completed"
 
 
-def _is_same(one: Any, other: Any) -> bool:
+def _is_same(first: Any, second: Any) -> bool:
     """Return whether two values are equal and have the same type, so that `True` differs from `1`."""
-    return type(one) is type(other) and bool(one == other)
+    return type(first) is type(second) and bool(first == second)

@@ -49,7 +49,7 @@ def is_too_deep(value: Any) -> bool:
     return bool(level)
 
 
-def _refuse_constant(name: str) -> Any:
+def _reject_constant(name: str) -> Any:
     raise ValueError(f"{name} is not JSON")
 
 
@@ -60,7 +60,7 @@ def _finite_float(text: str) -> float:
     return number
 
 
-_DECODER = json.JSONDecoder(parse_constant=_refuse_constant, parse_float=_finite_float)
+_DECODER = json.JSONDecoder(parse_constant=_reject_constant, parse_float=_finite_float)
 _SPACES = " \t\n\r"
 
 
@@ -126,7 +126,7 @@ _INVISIBLE = re.compile("[\x00-\x08\x0b-\x1f\x7f-\x9f\u061c\u200b-\u200f\u2028-\
 
 def visible(text: str) -> str:
     """Replace invisible characters by escapes such as `\\u202e`. Tabs and newlines are kept."""
-    return _INVISIBLE.sub(lambda found: f"\\u{ord(found.group()):04x}", text)
+    return _INVISIBLE.sub(lambda match: f"\\u{ord(match.group()):04x}", text)
 
 
 def show(value: Any, limit: int = 60) -> str:
@@ -135,7 +135,7 @@ def show(value: Any, limit: int = 60) -> str:
     return text if len(text) <= limit else text[: limit - 3] + "..."
 
 
-_MOST_ELEMENTS = 3
+_MAX_ELEMENTS = 3
 
 
 def show_steps(steps: Any) -> str:
@@ -151,6 +151,6 @@ def _show_key(key: Any) -> str:
 
 
 def _show_end(value: Any) -> str:
-    if not isinstance(value, list) or len(value) <= _MOST_ELEMENTS + 1:
+    if not isinstance(value, list) or len(value) <= _MAX_ELEMENTS + 1:
         return show(value)
-    return f"[..., {show(value[-_MOST_ELEMENTS:])[1:]}"
+    return f"[..., {show(value[-_MAX_ELEMENTS:])[1:]}"

@@ -207,7 +207,9 @@ def _count_messages(simulated: SimulationResult) -> Counter[str]:
 def _milliseconds(simulated: SimulationResult, name: str) -> float:
     """Return the median latency of the operations after the warm-up, in milliseconds. Raises `RunFailed` if any failed."""
     record = pair_events(simulated.events)
-    durations = [one.return_ns - one.call_ns for one in record.operations if one.return_ns is not None]
+    durations = [
+        operation.return_ns - operation.call_ns for operation in record.operations if operation.return_ns is not None
+    ]
     if record.failed or len(durations) < max(2, len(record.operations)):
         raise RunFailed(f"{name} did not succeed, though nothing failed: see whether `rashomon run` works with it")
     return median(durations[1:]) / 1e6

@@ -52,11 +52,11 @@ def _both(reads: Reads, expected: Any) -> bool:
     return reads.get(1) == reads.get(2) == expected
 
 
-def _is_torn(seen: Sequence[Any]) -> bool:
+def _observed_write_vanishes(seen: Sequence[Any]) -> bool:
     """Return whether a reader saw a write of transaction 2 (12 or 18), and later read a value from before that
     transaction.
     """
-    return any(one in (12, 18) and later not in (12, 18) for i, one in enumerate(seen) for later in seen[i:])
+    return any(value in (12, 18) and later not in (12, 18) for i, value in enumerate(seen) for later in seen[i:])
 
 
 ANOMALIES: Final = (
@@ -78,7 +78,7 @@ ANOMALIES: Final = (
     )),
     Anomaly("OTV", "vanishing writes", (
         InterleavingVariant("1 w x 11, 1 w y 19, 2 w x 12, 1 commit, 3 r x, 3 r y, 2 w y 18, 2 commit, 3 r y, 3 r x, 3 commit",
-                lambda reads: _is_torn(reads.get(3, ()))),
+                lambda reads: _observed_write_vanishes(reads.get(3, ()))),
     )),
     Anomaly("PMP", "phantom", (
         InterleavingVariant("1 find 30, 2 w z 30, 2 commit, 1 find 30, 1 commit",
@@ -123,7 +123,7 @@ _CLIENT_SECONDS = 10.0
 """The timeout that is passed to the client's `connect`. It ends a deadlock that the database does not detect."""
 _PATIENCE_SECONDS = (0.1, 1.0, 5.0)
 """The time limits after which a step counts as blocked. If it was merely slow, the test is repeated with the next limit."""
-_PULSE = "p"
+_PROBE_KEY = "p"
 """A key that is read only to test whether the database is responsive."""
 _SCALE = 1000
 """The offset between the values of consecutive interleavings, so that `find` never matches data from another test."""
@@ -144,7 +144,9 @@ class LevelResult(NamedTuple):
         """The names of the strongest isolation levels in the literature that allow every anomaly that was possible here."""
         possible = {symbol for symbol, how in self.found.items() if how in ("possible", "reads only", "unknown")}
         fitting = {name: prevented for name, prevented in LITERATURE.items() if not prevented & possible}
-        strongest = [name for name, one in fitting.items() if not any(one < other for other in fitting.values())]
+        strongest = [
+            name for name, prevented in fitting.items() if not any(prevented < other for other in fitting.values())
+        ]
         return " and ".join(strongest) or "none"
 
 
@@ -164,8 +166,8 @@ class Interleavings:
     @property
     def levels(self) -> Sequence[str]:
         """The isolation levels to test. If the system description has no `isolation` option, this is a single empty name."""
-        own = self._system.options.model_dump().get("isolation")
-        return [""] if own is None else list(dict.fromkeys([*_LEVELS, own]))
+        configured = self._system.options.model_dump().get("isolation")
+        return [""] if configured is None else list(dict.fromkeys([*_LEVELS, configured]))
 
     def judge(self, level: str) -> LevelResult:
         """Run all interleavings at one isolation level, and return how the database handled each anomaly."""
@@ -183,52 +185,54 @@ class Interleavings:
             return LevelResult(level, {}, str(error))
         return LevelResult(level, {anomaly.symbol: self._try(anomaly, options) for anomaly in ANOMALIES})
 
-    def _stage(self, options: Mapping[str, Any]) -> _Stage:
+    def _stage(self, options: Mapping[str, Any]) -> _KeySpace:
         self._number += 1
-        return _Stage(self._system, self._address, options, self._number)
+        return _KeySpace(self._system, self._address, options, self._number)
 
     def _try(self, anomaly: Anomaly, options: Mapping[str, Any]) -> How:
-        variants = [one for one in anomaly.variants if not any(f" {f} " in one.turns for f in self.not_possible)]
-        found = [self._play(variant, options) for variant in variants]
-        if not found:
+        variants = [
+            variant for variant in anomaly.variants if not any(f" {f} " in variant.turns for f in self.not_possible)
+        ]
+        results = [self._play(variant, options) for variant in variants]
+        if not results:
             return "not tried"
-        return "reads only" if found[0] != "possible" and "possible" in found else found[0]
+        return "reads only" if results[0] != "possible" and "possible" in results else results[0]
 
     def _play(self, variant: InterleavingVariant, options: Mapping[str, Any]) -> How:
         for patience in _PATIENCE_SECONDS:
-            stage = self._stage(options)
+            key_space = self._stage(options)
             try:
                 first = "append a 10, append b 20" if " append " in variant.turns else "w x 10, w y 20"
-                stage.run_alone(f"{first}, w {_PULSE} 0")
-                play = stage.interleave(variant.turns, patience)
-                reads = {0: stage.run_alone("r x, r y"), **play.reads}
+                key_space.run_alone(f"{first}, w {_PROBE_KEY} 0")
+                execution = key_space.interleave(variant.turns, patience)
+                reads = {0: key_space.run_alone("r x, r y"), **execution.reads}
             except _Failed:
                 return "unknown"
-            if not play.was_slow:
+            if not execution.was_slow:
                 break
-        return "possible" if variant.happened(reads) else play.how
+        return "possible" if variant.happened(reads) else execution.how
 
     def _examine_client(self, options: Mapping[str, Any]) -> None:
         """Reject a client whose transactions cannot be interleaved or are not rolled back, and detect unsupported steps."""
         name = f"`transaction` of {self._system.client_name}"
-        play = self._stage(options).interleave("1 r x, 2 w x 11, 2 commit, 1 commit", _PATIENCE_SECONDS[-1])
-        if play.reads.get(1) == [11]:
+        execution = self._stage(options).interleave("1 r x, 2 w x 11, 2 commit, 1 commit", _PATIENCE_SECONDS[-1])
+        if execution.reads.get(1) == [11]:
             raise BadInput(
                 f"{name} takes all steps before it executes the first one: let it execute each step before it takes the next, "
                 "as in `for f, key, value in steps`"
             )
-        stage = self._stage(options)
-        stage.interleave("1 w x 11, 1 rollback", _CLIENT_SECONDS)
-        if stage.run_alone("r x") == [11]:
+        key_space = self._stage(options)
+        key_space.interleave("1 w x 11, 1 rollback", _CLIENT_SECONDS)
+        if key_space.run_alone("r x") == [11]:
             raise BadInput(
                 f"{name} keeps what it wrote before an error: let it send ROLLBACK then, never COMMIT, also if the error comes "
                 "from `steps`"
             )
         for f, steps in (("find", "w x 10, find 10"), ("append", "append x 10, append x 11, r x")):
-            stage = self._stage(options)
-            expected = [self._system.key_prefix + stage.name("x")] if f == "find" else [10, 11]
+            key_space = self._stage(options)
+            expected = [self._system.key_prefix + key_space.name("x")] if f == "find" else [10, 11]
             try:
-                if (found := stage.run_alone(steps)) != [expected]:
+                if (found := key_space.run_alone(steps)) != [expected]:
                     self.not_possible[f] = f"it returns {json.dumps(found)} where {json.dumps([expected])} is right"
             except _Failed as error:
                 self.not_possible[f] = str(error)
@@ -238,7 +242,7 @@ class _Failed(Exception):
     """Raised if the client cannot connect, or if a transaction fails although no other transaction was running."""
 
 
-class _Stage:
+class _KeySpace:
     """A fresh set of keys and values for one interleaving, with methods that run transactions on them."""
 
     def __init__(self, system: DescribedSystem, address: str, options: Mapping[str, Any], number: int) -> None:
@@ -259,7 +263,7 @@ class _Stage:
 
     def _shift(self, value: Any, direction: int) -> Any:
         if isinstance(value, list):
-            return [self._shift(one, direction) for one in value]
+            return [self._shift(element, direction) for element in value]
         return value + direction * self._number * _SCALE if isinstance(value, int) else value
 
     def reads(self, outcome: Outcome) -> list[Any]:
@@ -291,7 +295,7 @@ class _Stage:
             raise _Failed(outcome.error)
         return self.reads(outcome)
 
-    def interleave(self, turns: str, patience_seconds: float) -> _Play:
+    def interleave(self, turns: str, patience_seconds: float) -> _Execution:
         """Execute concurrent transactions, with their steps in the order of `turns`. Raises `_Failed` if the client
         cannot connect.
         """
@@ -299,21 +303,21 @@ class _Stage:
         with ExitStack() as stack:
             try:
                 numbers = sorted({number for number, _ in planned})
-                play = _Play(self, {number: stack.enter_context(closing(self.open())) for number in numbers})
+                execution = _Execution(self, {number: stack.enter_context(closing(self.open())) for number in numbers})
                 for number, step in planned:
-                    play.queues[number].append(step)
-                    play.go_on(patience_seconds)
-                play.finish(patience_seconds)
+                    execution.queues[number].append(step)
+                    execution.go_on(patience_seconds)
+                execution.finish(patience_seconds)
             except OSError as error:
                 raise _Failed(str(error)) from error
-        return play
+        return execution
 
 
-class _Play:
+class _Execution:
     """One execution of concurrent transactions. The steps of a blocked transaction are queued until it can continue."""
 
-    def __init__(self, stage: _Stage, transactions: Mapping[int, SteppedTransaction]) -> None:
-        self._stage, self._transactions = stage, transactions
+    def __init__(self, key_space: _KeySpace, transactions: Mapping[int, SteppedTransaction]) -> None:
+        self._stage, self._transactions = key_space, transactions
         self.queues: dict[int, deque[str]] = {number: deque() for number in transactions}
         self._ended = 0
         self._waits: dict[int, int] = {}
@@ -374,18 +378,26 @@ class _Play:
         transaction.
         """
         with suppress(_Failed):
-            self._stage.run_alone(f"r {_PULSE}", patience_seconds)
+            self._stage.run_alone(f"r {_PROBE_KEY}", patience_seconds)
         return transaction.wait(0.0)
 
     @property
     def _outcomes(self) -> dict[int, Outcome | None]:
         """The outcome of each transaction that was meant to commit, or None if it has not ended."""
-        return {number: one.outcome for number, one in self._transactions.items() if number not in self._rolled_back}
+        return {
+            number: transaction.outcome
+            for number, transaction in self._transactions.items()
+            if number not in self._rolled_back
+        }
 
     @property
     def reads(self) -> dict[int, list[Any]]:
         """The values that each committed transaction read, keyed by transaction number."""
-        return {number: self._stage.reads(one) for number, one in self._outcomes.items() if one and one.type == "ok"}
+        return {
+            number: self._stage.reads(outcome)
+            for number, outcome in self._outcomes.items()
+            if outcome and outcome.type == "ok"
+        }
 
     @property
     def how(self) -> How:

@@ -13,10 +13,10 @@ from rashomon.node.registry import UnknownName
 def check_protocol(name: str, option: str) -> None:
     """Raise `BadInput` unless the value of this command-line option names a protocol with valid traits."""
     try:
-        found = PROTOCOLS[name] if source_of(name).is_python_class else None
+        protocol = PROTOCOLS[name] if source_of(name).is_python_class else None
     except UnknownName as error:
         raise BadInput(f"{option}: {error} (only protocols can be simulated)") from error
-    if not (isinstance(found, type) and issubclass(found, Protocol)):
+    if not (isinstance(protocol, type) and issubclass(protocol, Protocol)):
         raise BadInput(f"{option} {name}: only protocols can be simulated: name one such as raft")
-    if problem := traits_problem(found):
+    if problem := traits_problem(protocol):
         raise BadInput(f"{option}: {problem}")

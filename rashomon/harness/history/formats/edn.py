@@ -161,22 +161,22 @@ class _Reader:
         match.
         """
         values: list[Any] = []
-        around: list[list[Any]] = []
+        enclosing: list[list[Any]] = []
         """For each open bracket, the values that precede it in the enclosing list."""
         for word in words:
             if word.isdecimal():  # most list elements are numbers, and too many are distinct for the cache of atoms
                 values.append(int(word))
             elif word == "[":
-                around.append(values)
+                enclosing.append(values)
                 values = []
             elif word == "]":
-                if not 0 < len(around) < _MAX_FLAT_DEPTH:
+                if not 0 < len(enclosing) < _MAX_FLAT_DEPTH:
                     raise ValueError("it closes nothing, or is nested too deeply")
-                around[-1].append(values)
-                values = around.pop()
+                enclosing[-1].append(values)
+                values = enclosing.pop()
             else:
                 values.append(self._atoms[word])
-        if around:
+        if enclosing:
             raise ValueError("it is never closed")
         return values
 
@@ -218,8 +218,8 @@ class _Reader:
         self._counted = self._at
         return self._line
 
-    def _error(self, what: str) -> BadLine:
-        return BadLine(self._current_line(), what)
+    def _error(self, message: str) -> BadLine:
+        return BadLine(self._current_line(), message)
 
     def _complete(self, value: Any) -> bool:
         """Add a parsed value to the enclosing collection. Return True if it is instead a top-level value that should be

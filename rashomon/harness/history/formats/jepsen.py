@@ -57,7 +57,7 @@ _LOG_LINE = re.compile(_PROCESS_AND_TYPE + r"\s+:?(\S+)(?:\s+(.*))?$")
 _LIKE_A_LOG_LINE = re.compile(rf"{_LOGGER}:?[\w.-]+\s*\t|{_PROCESS_AND_TYPE}")
 _MESSAGE = re.compile(r"(?:\d{4}-\d\d-\d\d [^\t]*\t)?(?:TRACE|DEBUG|INFO|WARN|ERROR)\t\[[^\t]*\] \S+: ")
 """Matches the start of any message in Jepsen's log, which can have thousands of messages before the first operation."""
-_PARTS_OF_TRANSACTION = ("r", "w", "append", "read", "write", "R", "W", ":r", ":w", ":append")
+_STEP_FUNCTIONS = ("r", "w", "append", "read", "write", "R", "W", ":r", ":w", ":append")
 """The function names that a transaction step can have. Keywords that were converted to JSON may still have their colons."""
 _REQUIRED = ("process", "type", "f")
 _CACHE_SIZE = 10_000
@@ -65,7 +65,7 @@ _HEAD_CHARACTERS = 1 << 16
 _NO_TIME = -1
 """The time that the `jepsen.history` library assigns to events that have no time."""
 _CALLED_WITH_NIL = frozenset({"read", "get", "dequeue", "pop", "acquire", "release"})
-_UNANSWERED = frozenset({"write", "put", "append", "add", "enqueue", "push"})
+_WRITE_ONLY_FUNCTIONS = frozenset({"write", "put", "append", "add", "enqueue", "push"})
 """Functions whose results reveal nothing about the state. If a history has only these, keys do not affect the verdict."""
 KEYS_UNKNOWN = (
     "every value is a pair, which may be a key and a value: add --format edn-keyed if it is so, else --format edn"
@@ -101,7 +101,7 @@ def is_transaction(value: Any) -> bool:
         isinstance(part, list | tuple)
         and len(part) in (3, 4)
         and isinstance(part[0], str)
-        and part[0] in _PARTS_OF_TRANSACTION
+        and part[0] in _STEP_FUNCTIONS
         for part in parts
     )
 
@@ -255,11 +255,11 @@ def has_keys(events: Iterable[tuple[int, Event]]) -> bool | None:
                 continue
             if part is None and f in _CALLED_WITH_NIL:
                 return True
-            seems_keyed |= is_cas or (part is None and f not in _UNANSWERED)
+            seems_keyed |= is_cas or (part is None and f not in _WRITE_ONLY_FUNCTIONS)
             keys[process] = value
             functions.add(str(f))
             kinds.add(isinstance(key, list | dict))
-    if len(kinds) != 1 or functions <= _UNANSWERED:
+    if len(kinds) != 1 or functions <= _WRITE_ONLY_FUNCTIONS:
         return False
     return True if kinds == {False} and seems_keyed else None
 

@@ -60,7 +60,7 @@ _parse_plain = Decoder().decode
 
 def read_jsonl(path: Path, rows: Rows) -> Iterator[tuple[int, Event | HistoryOperation]]:
     """Yield each event or operation of a JSON history with its line number. An incomplete last line is ignored."""
-    open_values: dict[Any, Any] = {}
+    pending_values: dict[Any, Any] = {}
     """The argument of each process's pending operation."""
     results: ResultTracker | None = None
     has_intervals = keyed = may_have_gaps = False
@@ -83,7 +83,7 @@ def read_jsonl(path: Path, rows: Rows) -> Iterator[tuple[int, Event | HistoryOpe
         if keyed and event.get("process") != NEMESIS:
             take_key(number, event)
         if results is None and not rows.are_transactions:
-            refuse_changed_value(number, event, open_values)
+            refuse_changed_value(number, event, pending_values)
         yield number, event if results is None else add_result(event, results)
 
 
@@ -211,7 +211,7 @@ def read_operations(
     lines = _lines(path, report, line_numbers, limits_depth=collector is None)
     default_f = None if collector is None else TXN
     operations: list[HistoryOperation] = []
-    open_operations: dict[int | str, HistoryOperation] = {}
+    pending_operations: dict[int | str, HistoryOperation] = {}
     """The pending operation of each process."""
     has_times = False
     latest = 0
@@ -240,20 +240,20 @@ def read_operations(
             kind = event.type
             if kind == "invoke":
                 f = event.f or default_f
-                if process in open_operations or f is None:
+                if process in pending_operations or f is None:
                     return None
                 value = event.value
                 if type(value) is list and not operations and not event.key and collector is None:
                     return None  # it may be a key and a value, as in Jepsen's histories
                 replica = event.replica
                 # Interning saves memory, since there are few distinct functions, keys and replicas.
-                operation = open_operations[process] = HistoryOperation(
+                operation = pending_operations[process] = HistoryOperation(
                     process, intern(f), intern(event.key), None if value is UNSET else value, None, "info", time,
                     None, None if replica is None else intern(replica), position, position, None,
                 )  # fmt: skip
                 operations.append(operation)
             else:
-                operation = open_operations.pop(process)
+                operation = pending_operations.pop(process)
                 if event.f is not None and event.f != operation.f:
                     return None
                 value = event.value
@@ -270,7 +270,7 @@ def read_operations(
                     return None  # its value may be its result, as in Jepsen's histories
                 complete(operation, kind, event.result, event.replica, position, time, event.error)
         if collector is not None:
-            for operation in open_operations.values():
+            for operation in pending_operations.values():
                 collector.add(operation, operation.index)
     except (ValueError, KeyError, TypeError, AttributeError, MsgspecError, RecursionError):
         return None
@@ -306,11 +306,11 @@ def _lines(
         count += len(events)
 
 
-def _is_same(one: Any, other: Any) -> bool:
+def _is_same(first: Any, second: Any) -> bool:
     """Return whether two JSON values are equal. `repr` is tried first for speed, but depends on the order of object keys."""
-    if type(one) is int and type(other) is int:
-        return one == other
-    return repr(one) == repr(other) or canonical(one) == canonical(other)
+    if type(first) is int and type(second) is int:
+        return first == second
+    return repr(first) == repr(second) or canonical(first) == canonical(second)
 
 
 def _blocks(path: Path) -> Iterator[bytes]:

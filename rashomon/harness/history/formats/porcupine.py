@@ -33,7 +33,7 @@ _FUNCTIONS = ("get", "put", "append")
 _NEVER = 2**63 - 1
 """Go's largest integer, which is used as the `Return` time of an operation that never returned."""
 _MISSING_KEY = ("ErrNoKey", "key not found")
-_REMEDY = "write a table with the columns f, key, value, result, call and return instead"
+_USE_TABLE_HINT = "write a table with the columns f, key, value, result, call and return instead"
 
 
 def has_operations(head: str) -> bool:
@@ -101,7 +101,7 @@ def _read_json(path: Path) -> Iterator[tuple[int, HistoryOperation]]:
 
 def _read_input(given: Any, line: int) -> tuple[str, str, str | None]:
     """Return the function, key and value in the `Input` of a Porcupine operation. Raises `BadLine` if it has another form."""
-    fields = _by_small_name(given)
+    fields = _lowercase_fields(given)
     f = fields.pop("op", None)
     f = _FUNCTIONS[f] if type(f) is int and 0 <= f < len(_FUNCTIONS) else str(f).lower()
     key, value = fields.pop("key", None), fields.pop("value", None)
@@ -109,24 +109,26 @@ def _read_input(given: Any, line: int) -> tuple[str, str, str | None]:
         raise BadLine(
             line,
             f"the Input {show(given)} is not an Op (get, put or append) with a Key and a Value, both strings, and nothing "
-            f"else: {_REMEDY}",
+            f"else: {_USE_TABLE_HINT}",
         )
     return f, key, None if f == "get" else value
 
 
 def _read_output(given: Any, f: str, line: int) -> tuple[str, str | None]:
     """Return the outcome (`ok` or `info`) in the `Output` of a Porcupine operation, and the value that a `get` returned."""
-    fields = {"value": given} if isinstance(given, str) else _by_small_name(given)
+    fields = {"value": given} if isinstance(given, str) else _lowercase_fields(given)
     value, error = fields.pop("value", None), fields.pop("err", fields.pop("error", None))
     if error in _MISSING_KEY and f == "get":
         return "ok", ""
     if error and error != "OK":
         return "info", None
     if fields or (f == "get" and not isinstance(value, str)):
-        raise BadLine(line, f"the Output {show(given)} is not a Value, a string, perhaps with an Err: {_REMEDY}")
+        raise BadLine(
+            line, f"the Output {show(given)} is not a Value, a string, perhaps with an Err: {_USE_TABLE_HINT}"
+        )
     return "ok", value if f == "get" else None
 
 
-def _by_small_name(given: Any) -> dict[str, Any]:
+def _lowercase_fields(given: Any) -> dict[str, Any]:
     """Return the fields of a Go struct, keyed by their lowercase names."""
     return {name.lower(): value for name, value in given.items()} if isinstance(given, dict) else {}

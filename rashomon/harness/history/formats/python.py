@@ -27,7 +27,7 @@ from rashomon.harness.history.operations import HistoryOperation, PairedOperatio
 from rashomon.harness.history.values import PLAIN_TYPES
 
 _EVENT_KEYS = ("process", "f", "key", "value", "result", "type", "time", "replica")
-_KEYS_BESIDES_STEPS = ("process", "f", "type", "time", "replica")
+_NON_STEP_KEYS = ("process", "f", "type", "time", "replica")
 
 
 def record_from(
@@ -103,9 +103,9 @@ def _pair_transactions(
     """Pair the events of transactions as a stream. The collector converts their steps to plain values."""
 
     def copy(item: Any, number: int) -> Event:
-        if type(item) is dict and PLAIN_TYPES.issuperset(map(type, map(item.get, _KEYS_BESIDES_STEPS))):
+        if type(item) is dict and PLAIN_TYPES.issuperset(map(type, map(item.get, _NON_STEP_KEYS))):
             return item.copy()
-        return dict(with_plain_values(_mapping(item, number), _KEYS_BESIDES_STEPS, number))
+        return dict(with_plain_values(_mapping(item, number), _NON_STEP_KEYS, number))
 
     def collect(operation: HistoryOperation, number: int) -> None:
         try:
@@ -131,10 +131,10 @@ def _events(items: Iterable[Mapping[str, Any] | HistoryOperation]) -> Iterator[E
     events = [dict(with_plain_values(_mapping(item, number), _EVENT_KEYS, number)) for number, item in enumerate(items)]
     keyed = has_keys(enumerate(events)) is True
     results = ResultTracker() if keyed or has_results_as_values(events) else None
-    open_values: dict[Any, Any] = {}
+    pending_values: dict[Any, Any] = {}
     for number, event in enumerate(events):
         if keyed and event.get("process") != NEMESIS:
             take_key(number, event)
         if results is None:
-            refuse_changed_value(number, event, open_values)
+            refuse_changed_value(number, event, pending_values)
         yield event if results is None else add_result(event, results)

@@ -82,7 +82,7 @@ _HEAD_CHARACTERS = 65536
 _ITEMS_PER_REPORT = 4096
 _UNPACK = "this file is compressed: unpack it, as in `zcat history.csv.gz | rashomon check -`"
 _SAVE_AS_CSV = "this is a spreadsheet or an archive: save the sheet as CSV, or unpack the archive"
-_PACKED = {
+_HINT_BY_MAGIC_BYTES = {
     b"\x1f\x8b": _UNPACK,
     b"BZh": _UNPACK,
     b"\xfd7zXZ": _UNPACK,
@@ -302,7 +302,7 @@ class HistoryReader:
 
     def locate(self, operation: HistoryOperation) -> str:
         """Return the location, as `file:line`, of an operation that `read` returned."""
-        numbers = (number for number, one in enumerate(self._operations) if one is operation)
+        numbers = (number for number, candidate in enumerate(self._operations) if candidate is operation)
         return f"{self.path}:{self._lines[next(numbers, operation.index)]}"
 
     def _items(self) -> Iterator[Any]:
@@ -358,11 +358,13 @@ def _return_late(operation: HistoryOperation, operations: list[HistoryOperation]
     invoked.
     """
     if operation.return_ns is not None:
-        calls = [one.call_ns for one in operations]
-        own = [
-            one.call_ns for one in operations if one.process == operation.process and one.call_ns > operation.call_ns
+        calls = [other.call_ns for other in operations]
+        later_calls = [
+            other.call_ns
+            for other in operations
+            if other.process == operation.process and other.call_ns > operation.call_ns
         ]
-        operation.return_ns = max(operation.return_ns, min(own, default=max(calls)))
+        operation.return_ns = max(operation.return_ns, min(later_calls, default=max(calls)))
 
 
 def record_from_intervals(operations: list[HistoryOperation], line_of: Callable[[int], int]) -> PairedOperations:
@@ -436,21 +438,23 @@ def open_history(path: Path, format: str = "auto", report: Callable[[int], None]
         file_path = path if copy is None else Path(copy.name)
         with file_path.open("rb") as file:
             beginning = file.read(_HEAD_CHARACTERS)
-        if remedy := next((one for magic, one in _PACKED.items() if beginning.startswith(magic)), None):
-            raise BadInput(f"{path}: {remedy}")
+        if hint := next(
+            (message for magic, message in _HINT_BY_MAGIC_BYTES.items() if beginning.startswith(magic)), None
+        ):
+            raise BadInput(f"{path}: {hint}")
         is_binary = b"\0" in beginning and not beginning.startswith(UTF_16_MARKS)
         with open_text(file_path) as text:
             head = text.read(_HEAD_CHARACTERS)
     except OSError as error:
         raise BadInput(f"{path}: can't be read ({error.strerror})") from error
-    found = None if is_binary and not head.startswith(JEPSEN_MAGIC) else recognize(path, head, file_path)
-    if found is None:
+    detected = None if is_binary and not head.startswith(JEPSEN_MAGIC) else recognize(path, head, file_path)
+    if detected is None:
         first = next((line for line in head.splitlines() if line.strip()), "")
         raise BadInput(
             f"{path}: not a history in any known format (it begins with {first[:40]!r}): the formats are "
             f"{', '.join(FORMATS)}; name one with --format if this is one"
         )
-    return HistoryReader(path, found, copy)
+    return HistoryReader(path, detected, copy)
 
 
 def _is_pipe(path: Path) -> bool:

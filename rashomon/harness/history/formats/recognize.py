@@ -29,11 +29,11 @@ def recognize(path: Path, head: str, file: Path) -> str | None:
     if head.startswith(JEPSEN_MAGIC):
         raise BadInput(f"{path}: this is Jepsen's binary file: check the history.edn beside it")
     lines = [line for line in head.splitlines() if line.strip() and not line.lstrip().startswith(";")]
-    found = _by_text(lines) or _SUFFIXES.get(path.suffix.lower())
-    if found is None and (not lines or lines[0].lstrip().startswith("{")):
-        found = "jsonl"
-    if found != "edn":
-        return found
+    detected = _format_from_lines(lines) or _SUFFIXES.get(path.suffix.lower())
+    if detected is None and (not lines or lines[0].lstrip().startswith("{")):
+        detected = "jsonl"
+    if detected != "edn":
+        return detected
     if is_results_file(file):
         history = jepsen_history_in(path.parent) or "the history.edn of the same run"
         raise BadInput(f"{path}: this is Jepsen's verdict, not a history: check {history}")
@@ -43,7 +43,7 @@ def recognize(path: Path, head: str, file: Path) -> str | None:
     return "edn-keyed" if keyed else "edn"
 
 
-def _by_text(lines: list[str]) -> str | None:
+def _format_from_lines(lines: list[str]) -> str | None:
     """Return the format that the first lines of a file indicate, or None if they are inconclusive."""
     if not lines:
         return None

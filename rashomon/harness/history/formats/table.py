@@ -76,7 +76,7 @@ def _has_names(line: str) -> bool:
 
 def read_csv(path: Path, rows: Rows) -> Iterator[tuple[int, Event | HistoryOperation]]:
     """Yield each event or operation of a CSV history, paired with its line number."""
-    above, delimiter, has_blanks = _find_names(path)
+    above, delimiter, has_blanks = _find_header(path)
     table = csv.reader(
         (line for _, line in islice(numbered_lines(path), above, None)),
         delimiter=delimiter,
@@ -96,7 +96,7 @@ def read_csv(path: Path, rows: Rows) -> Iterator[tuple[int, Event | HistoryOpera
             is_complete = len(row) == len(names)
             if cells is None or not is_complete or not row[cells.f_position].isalpha() or row == names:
                 # This row may be a header, a blank line or a decorative line.
-                if not any(map(str.strip, row)) or row == names or _is_drawn(row):
+                if not any(map(str.strip, row)) or row == names or _is_decoration(row):
                     continue
                 if cells is None:
                     names, cells = row, _Cells(_columns(row, rows, line), rows, delimiter)
@@ -123,15 +123,15 @@ def read_csv(path: Path, rows: Rows) -> Iterator[tuple[int, Event | HistoryOpera
         cells.refuse_ambiguous()
 
 
-def _find_names(path: Path) -> tuple[int, str, bool]:
+def _find_header(path: Path) -> tuple[int, str, bool]:
     """Return the number of lines above the header, the delimiter, and whether spaces follow the delimiter."""
     first = [(number, line) for number, line in islice(numbered_lines(path), _MAX_LINES_ABOVE) if line.strip()]
-    number, names = next((one for one in first if _has_names(one[1])), first[0] if first else (1, ""))
+    number, names = next((candidate for candidate in first if _has_names(candidate[1])), first[0] if first else (1, ""))
     delimiter = max(_DELIMITERS, key=names.count)
     return number - 1, delimiter, delimiter == "|" or f"{delimiter} " in names
 
 
-def _is_drawn(row: list[str]) -> bool:
+def _is_decoration(row: list[str]) -> bool:
     return row[0][:1] in ("-", "+", "(", "", ":") and _NO_ROW.fullmatch("".join(row)) is not None
 
 

@@ -26,8 +26,8 @@ NOTHING = frozenset(("none", "nil", "<nil>", "null", "(null)", "nan", "<na>", "u
 class BadLine(BadHistory):
     """Raised for a line of a history that cannot be parsed. The message says why, and `line` is counted from 1."""
 
-    def __init__(self, line: int, what: str) -> None:
-        super().__init__(what)
+    def __init__(self, line: int, message: str) -> None:
+        super().__init__(message)
         self.line = line
 
 
@@ -43,7 +43,7 @@ def open_text(path: Path) -> TextIO:
     with path.open("rb") as file:
         is_utf_16 = file.read(2) in UTF_16_MARKS
     return path.open(
-        encoding="utf-16" if is_utf_16 else "utf-8-sig", errors="replace" if is_utf_16 else _ONE_LETTER_EACH
+        encoding="utf-16" if is_utf_16 else "utf-8-sig", errors="replace" if is_utf_16 else _WINDOWS_FALLBACK
     )
 
 
@@ -51,11 +51,11 @@ def _read_as_windows(error: UnicodeError) -> tuple[str, int]:
     if not isinstance(error, UnicodeDecodeError):
         raise error
     letters = (bytes((byte,)) for byte in error.object[error.start : error.end])
-    return "".join(one.decode("cp1252", "ignore") or one.decode("latin-1") for one in letters), error.end
+    return "".join(byte.decode("cp1252", "ignore") or byte.decode("latin-1") for byte in letters), error.end
 
 
-_ONE_LETTER_EACH = "rashomon-windows"
-codecs.register_error(_ONE_LETTER_EACH, _read_as_windows)
+_WINDOWS_FALLBACK = "rashomon-windows"
+codecs.register_error(_WINDOWS_FALLBACK, _read_as_windows)
 
 
 def numbered_lines(path: Path) -> Iterator[tuple[int, str]]:

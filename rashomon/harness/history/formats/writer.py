@@ -30,7 +30,7 @@ from rashomon.harness.history.formats.table import write_csv
 from rashomon.harness.history.values import canonical, show
 from rashomon.node.registry import unknown_name
 
-_REFUSED_RESULTS = {"cas": False, "acquire": False, "release": False, "dequeue": None, "pop": None}
+_FAILING_RESULTS = {"cas": False, "acquire": False, "release": False, "dequeue": None, "pop": None}
 
 
 def write_history(events: Iterable[Event], path: Path, format: str) -> None:
@@ -109,14 +109,14 @@ def _completion(event: Event) -> tuple[str, Any]:
     if kind != "ok" or event["process"] == NEMESIS:
         return "info" if event["process"] == NEMESIS else kind, value
     result = event.get("result")
-    if f in _REFUSED_RESULTS and result is _REFUSED_RESULTS[f]:
+    if f in _FAILING_RESULTS and result is _FAILING_RESULTS[f]:
         return "fail", value
     if f in RETURNING or (f != "cas" and result is not None):
         return "ok", result
     return "ok", value
 
 
-def _tells_result(event: Event, kind: str) -> bool:
+def _implies_result(event: Event, kind: str) -> bool:
     """Return whether an event's result can be recovered from its Jepsen type and value alone, without an extra entry."""
     result = event.get("result")
     if kind != "ok" or event["f"] in RETURNING or event["f"] == "cas":
@@ -156,7 +156,7 @@ def _has_several_keys(events: Iterable[Event], waiting: TextIO) -> tuple[bool, I
 
 
 def _write_maps(events: Iterable[Event], keyed: bool, file: TextIO) -> None:
-    says_keyed = False
+    has_declared_keys = False
     processes = _ProcessNames(_is_number)
     for event in events:
         if event["process"] == HARNESS:
@@ -175,10 +175,10 @@ def _write_maps(events: Iterable[Event], keyed: bool, file: TextIO) -> None:
         ]
         names = ("time", "index", "error") if keyed else ("key", "time", "index", "error")
         parts += [f":{name} {edn.dumps(event[name])}" for name in names if name in event]
-        if event["type"] == "ok" and not nemesis and not _tells_result(event, kind):
+        if event["type"] == "ok" and not nemesis and not _implies_result(event, kind):
             parts.append(f":{OWN_RESULT} {edn.dumps(event.get('result'))}")
-        if not nemesis and not says_keyed:
-            says_keyed = True
+        if not nemesis and not has_declared_keys:
+            has_declared_keys = True
             if isinstance(value, list) and not has_steps:
                 parts.append(f":{KEYED} {edn.dumps(keyed)}")
         file.write(f"{{{', '.join(parts)}}}\n")

@@ -110,7 +110,7 @@ def compare(
     """Simulate one period twice, once skipping the steady time between failures and once in full. Raises `RunFailed`."""
     spans = failures.draw_period(seconds)
     added_up, whole = (
-        sum(sum(one.lost.values()) for one in measure(variant, failures, spans, replay_seconds, whole))
+        sum(sum(measurement.lost.values()) for measurement in measure(variant, failures, spans, replay_seconds, whole))
         for whole in (False, True)
     )
     return PeriodComparison(variant.title, added_up, whole)
@@ -136,14 +136,14 @@ def _nines(shares: Lost) -> float | None:
 
 
 def _shares_of_time(
-    drawn: Failures, wanted: Failures, episodes: Sequence[Episode], measured: Sequence[Measured]
+    sampled: Failures, wanted: Failures, episodes: Sequence[Episode], measured: Sequence[Measured]
 ) -> tuple[Lost, float]:
     """Return the fraction of time lost to each cause under the failure rates `wanted`, and the relative standard error.
 
     `sampled` holds the failure rates with which the episodes were generated.
     """
     remaining = iter(measured)
-    losses = [_weigh(drawn, wanted, episode, remaining) for episode in episodes]
+    losses = [_weigh(sampled, wanted, episode, remaining) for episode in episodes]
     totals = [sum(lost.values()) for lost in losses]
     mean = statistics.fmean(totals)
     if not mean:
@@ -154,23 +154,23 @@ def _shares_of_time(
     return shares, statistics.stdev(totals) / math.sqrt(len(totals)) / mean
 
 
-def _weigh(drawn: Failures, wanted: Failures, episode: Episode, measured: Iterator[Measured]) -> Lost:
+def _weigh(sampled: Failures, wanted: Failures, episode: Episode, measured: Iterator[Measured]) -> Lost:
     """Return an episode's importance-weighted downtime by cause. Consumes one item of `measured` for each of its spans."""
     lost, weight = dict.fromkeys(CAUSES, 0.0), 1.0
-    for span, one in zip(episode, measured, strict=False):
+    for span, measurement in zip(episode, measured, strict=False):
         kill_rate, restart_rate = wanted.rates(span.down + (-1 if span.is_kill else 1))
         weight *= (kill_rate if span.is_kill else restart_rate) / (kill_rate + restart_rate) / span.drawn_share
-        rate, drawn_rate = sum(wanted.rates(span.down)), sum(drawn.rates(span.down))
-        seconds = one.lost
-        if one.steady_after_seconds is None:
-            weight *= rate / drawn_rate * math.exp((drawn_rate - rate) * span.seconds)
+        rate, sampled_rate = sum(wanted.rates(span.down)), sum(sampled.rates(span.down))
+        seconds = measurement.lost
+        if measurement.steady_after_seconds is None:
+            weight *= rate / sampled_rate * math.exp((sampled_rate - rate) * span.seconds)
         else:
             # Only the fact that the span lasted until the cluster became steady matters. Its duration is memoryless, so
             # the expected remainder is 1 / rate.
-            weight *= math.exp((drawn_rate - rate) * one.steady_after_seconds)
-            if one.is_blocked:
+            weight *= math.exp((sampled_rate - rate) * measurement.steady_after_seconds)
+            if measurement.is_blocked:
                 cause = "repair" if span.down else "other"
-                rest = span.seconds - one.steady_after_seconds
+                rest = span.seconds - measurement.steady_after_seconds
                 seconds = {**seconds, cause: seconds.get(cause, 0.0) - rest + 1 / rate}
         for cause, value in seconds.items():
             lost[cause] += weight * value

@@ -23,7 +23,7 @@ from typing import NamedTuple
 
 from rashomon.faults.randomness import rng_for
 
-_DRAWN_SHARE_OF_OVERLAPS = 0.4  # the probability that another replica fails before the first repair of an episode
+_MIN_OVERLAP_PROBABILITY = 0.4  # the probability that another replica fails before the first repair of an episode
 
 
 class Span(NamedTuple):
@@ -65,7 +65,7 @@ class Failures:
         """
         episodes: list[Episode] = []
         while kills > 0 or len(episodes) < 2:
-            episodes.append(list(self._draw_episode(len(episodes), _DRAWN_SHARE_OF_OVERLAPS)))
+            episodes.append(list(self._draw_episode(len(episodes), _MIN_OVERLAP_PROBABILITY)))
             kills -= sum(span.is_kill for span in episodes[-1])
         return episodes
 
@@ -79,19 +79,19 @@ class Failures:
                 break
         return spans
 
-    def _draw_episode(self, number: int, least_share_of_kills: float) -> Iterator[Span]:
+    def _draw_episode(self, number: int, min_kill_probability: float) -> Iterator[Span]:
         rng = rng_for(self.seed, "failures", number)
         up, down = [f"n{index + 1}" for index in range(self.replicas)], list[str]()
-        is_kill, drawn_share = True, 1.0
+        is_kill, probability = True, 1.0
         while True:
             source, target = (up, down) if is_kill else (down, up)
             target.append(source.pop(rng.randrange(len(source))))
             kill_rate, restart_rate = self.rates(len(down))
-            yield Span(target[-1], is_kill, rng.expovariate(kill_rate + restart_rate), len(down), drawn_share)
+            yield Span(target[-1], is_kill, rng.expovariate(kill_rate + restart_rate), len(down), probability)
             if not down:
                 return
             if not is_kill or not up:
-                least_share_of_kills = 0.0
-            share_of_kills = max(kill_rate / (kill_rate + restart_rate), least_share_of_kills)
-            is_kill = rng.random() < share_of_kills
-            drawn_share = share_of_kills if is_kill else 1 - share_of_kills
+                min_kill_probability = 0.0
+            kill_probability = max(kill_rate / (kill_rate + restart_rate), min_kill_probability)
+            is_kill = rng.random() < kill_probability
+            probability = kill_probability if is_kill else 1 - kill_probability

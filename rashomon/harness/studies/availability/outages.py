@@ -50,9 +50,7 @@ _WRITES = {  # for each state machine: the write function, and a workload that u
     "transactions": (TRANSACTION, "rw-register"),
     "write-once": ("write", "write-once"),
 }
-_SHORTEST_OUTAGE_NS = (
-    150 * MILLISECOND
-)  # time for several writes: `quorum` leaves some unanswered while it answers others
+_MIN_OUTAGE_NS = 150 * MILLISECOND  # time for several writes: `quorum` leaves some unanswered while it answers others
 _STEADY_NS = 2 * SECOND  # after so long with answers, or
 _BLOCKED_NS = 10 * SECOND  # so long without any, nothing changes until the next kill or restart
 _RETRY_NS = 20 * MILLISECOND  # after a refusal
@@ -180,7 +178,7 @@ class _Cluster:
         while loop.now < self._end:
             loop.events = 0  # reset the counter, because the limit on events is meant for short runs
             outage = self._write(after_kill)
-            if sum(outage.values()) >= _SHORTEST_OUTAGE_NS:
+            if sum(outage.values()) >= _MIN_OUTAGE_NS:
                 for cause, nanoseconds in outage.items():
                     lost[cause] += nanoseconds / SECOND
                 if is_blocked := self._answered_at is None and sum(outage.values()) >= _BLOCKED_NS:
@@ -201,9 +199,9 @@ class _Cluster:
         """Shorten the current span because the cluster is in a steady state. Return the number of nanoseconds skipped."""
         if self._cycle_ns is None:
             return 0
-        left_out = (self._end - self._loop.now) // self._cycle_ns * self._cycle_ns
-        self._end -= left_out
-        return left_out
+        skipped = (self._end - self._loop.now) // self._cycle_ns * self._cycle_ns
+        self._end -= skipped
+        return skipped
 
     def _write(self, after_kill: bool) -> dict[str, int]:
         """Send writes until one is acknowledged or the span ends. Return the time spent waiting in nanoseconds, by cause."""
@@ -219,7 +217,7 @@ class _Cluster:
                     return waited
                 continue
             backoff = max(1.0, (before - began) / _BACKOFF_AFTER_NS) ** 2
-            patience = min(SECOND, _PATIENCE_NS * backoff) if before - began >= _SHORTEST_OUTAGE_NS else 0
+            patience = min(SECOND, _PATIENCE_NS * backoff) if before - began >= _MIN_OUTAGE_NS else 0
             for replica in self._statuses if before > began else [self._asked]:
                 if replica not in self._open or before - self._open[replica][1] >= patience:
                     self._send(replica)

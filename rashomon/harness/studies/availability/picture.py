@@ -58,17 +58,17 @@ def _legend() -> Iterator[str]:
         x += 30 + 7 * len(cause)
 
 
-def _row(estimate: Estimate, y: float, pixels_a_nine: float) -> Iterator[str]:
+def _row(estimate: Estimate, y: float, pixels_per_nine: float) -> Iterator[str]:
     name = estimate.title if len(estimate.title) <= 22 else f"…{estimate.title[-21:]}"
     yield _text(_NINES_X - 8, y + 11, name, 'text-anchor="end"')
     if estimate.nines is None:
         yield _text(_NINES_X + 4, y + 11, "no outage seen")
         return
-    yield _rectangle(_NINES_X, y, estimate.nines * pixels_a_nine, _BAR, "#c5d3df")
+    yield _rectangle(_NINES_X, y, estimate.nines * pixels_per_nine, _BAR, "#c5d3df")
     yield _text(_NINES_X + 4, y + 11, f"{estimate.nines:.1f}")
     for mark, nines, offset in zip((_half_mttr, _double_mttf), _all_nines(estimate)[1:], (2, _BAR - 2), strict=True):
         if nines is not None:
-            yield mark(_NINES_X + nines * pixels_a_nine, y + offset)
+            yield mark(_NINES_X + nines * pixels_per_nine, y + offset)
     x = float(_CAUSES_X)
     for cause, seconds in estimate.seconds_a_year.items():
         width = _CAUSES_WIDTH * seconds / estimate.total_seconds
