@@ -1,9 +1,11 @@
-"""Rows that are operations: of a table, a list in a program, a JSON list, or lines of JSON.
+"""Interprets rows that each describe a whole operation. They come from a table, a Python list, a JSON list or JSON
+lines.
 
-Here is what people spell in several ways: the names of columns, units of time and dates, and the words for an outcome. What can
-be read in two ways is refused. `Rows.notes` says what was taken for what.
+This module accepts the common spellings of column names, time units, dates and outcomes. Ambiguous input is rejected.
+`Rows.notes` reports how nonstandard names were interpreted.
 
-An operation is `ok` only if nothing speaks against it. With an error, or a result such as `timeout`, its outcome is unknown.
+An operation counts as `ok` only if nothing suggests otherwise. If it has an error, or a result such as `timeout`, its
+outcome is unknown.
 """
 
 from __future__ import annotations
@@ -47,7 +49,7 @@ FIELDS = {
     "return": ("end", "finish", "stop", "complete", "return_time", "end_time", "finish_time", "stop_time", "ended_at"),
     "time": ("timestamp", "ts"),
 }
-"""The documented name of each column, and others that mean the same."""
+"""The documented name of each column, mapped to the synonyms that are also accepted."""
 STEPS = "transaction"
 """The column that holds the steps of a transaction, in place of `f`, `key`, `value` and `result`."""
 _FIELD_OF = {name: field for field, others in FIELDS.items() for name in (field, *others)}
@@ -67,7 +69,7 @@ _HARMLESS = _REMARKS | {
     "duration",
     "attempts",
 }
-"""Columns that don't change what an operation means. They are ignored."""
+"""The names of columns that are ignored, because they do not affect the meaning of an operation."""
 _UNITS = {
     10**9: ("s", "sec", "secs", "seconds"),
     10**6: ("ms", "msec", "millis", "milliseconds"),
@@ -83,46 +85,50 @@ _OUTCOMES = {
     "invoke": (),
 }
 OUTCOME_OF = {word: outcome for outcome, others in _OUTCOMES.items() for word in (outcome, *others)}
-"""By word in the column `type`, in small letters and without a colon."""
+"""The outcome that each word in the `type` column stands for. The keys are lowercase and have no leading colon."""
 _ROLLED_BACK = frozenset(("abort", "aborted", "rollback", "rolled back", "rolled_back", "rolledback"))
-"""Words for a transaction that did not happen. A single operation that was aborted may have taken effect all the same."""
+"""Outcome words that mean a transaction had no effect. They do not apply to single operations, which may still take
+effect.
+"""
 _NO_ERROR = frozenset(("", "ok", "success", "false", "no", "0", *NOTHING))
 
 RETURNS_VALUE = frozenset(("read", "get", "dequeue", "pop"))
-"""Functions that return a value which somebody wrote."""
+"""The functions that return a previously written value."""
 TAKES_NO_VALUE = RETURNS_VALUE | {"delete", "acquire", "release"}
 RETURNS_NO_TEXT = frozenset(
     ("write", "put", "append", "cas", "delete", "add", "remove", "contains", "enqueue", "push", "acquire", "release")
 )
 _NEVER_REFUSED = frozenset(("put", "append", "enqueue", "push"))
-"""Functions that no model refuses with the result false."""
+"""The functions that never return false in any built-in model, so that a result of false indicates an error."""
 _ACKNOWLEDGED = frozenset(("ok", "success", "done"))
 _ERROR = re.compile(
     r"time[sd]?[ _-]?out|error|exception|fail|refused|reset|unavailable|unreachable|abort|cancel|broken pipe|closed|lost",
     re.IGNORECASE,
 )
-"""Found in what a function returned that returns no text."""
+"""Matches an error word anywhere in a result. It is used only for functions that do not return strings."""
 _ERROR_OF_READ = re.compile(
     r"time[sd]?[ _-]?out|error|failed|\w*(error|exception)\b.*|connection (refused|reset|closed).*",
     re.IGNORECASE | re.DOTALL,
 )
-"""All of what a function returned that may return text."""
+"""Matches a whole result that looks like an error message. It is stricter, because a read may legitimately return a
+string.
+"""
 
 NUMBER = "a number"
-"""A form of time."""
+"""The value of `Rows.form` when times are written as numbers. It also appears in error messages."""
 _UNTIMED = "missing"
 _DATE = re.compile(r"(\d{4}-\d\d-\d\d[T ]\d\d:\d\d(?::\d\d)?)(?:[.,](\d+))? ?(Z|UTC|[+-]\d\d:?\d\d)?")
 _LATEST = 10**10
-"""Later times are not measured in seconds: it is the year 2286."""
+"""A timestamp at or above this value (the year 2286) is assumed to be in a smaller unit than seconds."""
 _LONGEST = 10**8
-"""Longer histories are not measured in seconds: it is three years."""
+"""If a history's times span this much (three years in seconds), they are assumed to be in a smaller unit than seconds."""
 _LONGEST_MILLISECONDS = 10**10
-"""A third of a year."""
+"""If a history's times span this much (four months in milliseconds), they are assumed to be nanoseconds."""
 _MILLISECONDS_SINCE_1970 = range(1_260_000_000_000, 2_050_000_000_000)
-"""From 2010 to 2034."""
+"""The range of Unix timestamps in milliseconds that are considered plausible: the years 2010 to 2034."""
 _LONGEST_NOTES = 200
 _EARLIEST_OF_CLOCK = 10**5
-"""In seconds. A history that begins later has the times of a clock: they are counted from its first operation."""
+"""A history that starts at or after this time is assumed to use clock readings, and is shifted to start at 0."""
 _SHARED_TIMES = (
     "most operations share their times with others, so hardly any order can be wrong: if a spreadsheet has rounded them, "
     "format these cells as numbers with all digits, and save the table again"
@@ -130,36 +136,36 @@ _SHARED_TIMES = (
 
 
 class Columns(NamedTuple):
-    """The columns of a table, or the names in a mapping."""
+    """The interpretation of a table's column names, or of a mapping's keys, as the fields of an operation or event."""
 
     positions: Mapping[str, int]
-    """By field, the number of its column."""
+    """The column index of each field."""
     units: Mapping[str, int]
-    """By time, the nanoseconds in its unit."""
+    """The unit of each time field, in nanoseconds."""
     nameless: Sequence[int]
     are_documented: bool
 
 
 def are_of_operation(fields: Container[str | None]) -> bool:
-    """Whether these are the fields of an operation, and of no event. It may lack its `call`: the error will say so."""
+    """Return whether these fields describe a whole operation rather than an event. A missing `call` is reported later."""
     return "call" in fields or "return" in fields or "type" not in fields or has_steps_column(fields)
 
 
 def has_steps_column(fields: Container[str | None]) -> bool:
-    """Whether these are the fields of a table of transactions. Next to `f` or `value`, `txn` is rather an identifier."""
+    """Return whether these fields belong to a table of transactions. Next to `f` or `value`, a `txn` column is just an ID."""
     return STEPS in fields and "f" not in fields and "value" not in fields
 
 
 def is_operation(item: Mapping[str, Any]) -> bool:
-    """Whether a mapping, the first one of a history, is an operation, and no event."""
+    """Return whether the first mapping of a history is a whole operation rather than an event."""
     return are_of_operation([find_field(str(name))[0] for name in item])
 
 
 @lru_cache(maxsize=1024)
 def find_field(name: str) -> tuple[str | None, int | None]:
-    """Return the field that a column holds, and the nanoseconds in the unit that its name ends with.
+    """Return the field that a column name stands for, and the time unit in nanoseconds if the name ends with a unit.
 
-    The field is "" if the column can be ignored, and None if it is unknown.
+    The field is "" if the column can be ignored, and None if the name is unknown.
     """
     plain = re.sub(r"(?<=[a-z])(?=[A-Z])", "_", name)
     plain = re.sub(r"[\W_]+", "_", plain).strip("_").lower()
@@ -172,7 +178,7 @@ def find_field(name: str) -> tuple[str | None, int | None]:
 
 
 class Rows:
-    """Makes operations of the rows of one history, and remembers how it understood them."""
+    """Converts the rows of one history into operations, and records how it interpreted their names and times."""
 
     def __init__(self, are_transactions: bool = False) -> None:
         self.are_transactions = are_transactions
@@ -183,19 +189,21 @@ class Rows:
         """The number of rows without times so far. Only transactions may lack them."""
         self._columns: dict[tuple[str, ...], Columns] = {}
         self._taken: dict[str, str] = {}
-        """By foreign name, the field."""
+        """The field that each nonstandard column name was interpreted as."""
         self._ignored: dict[str, None] = {}
         self._has_units = False
         self.form = ""
-        """How times are written."""
+        """How the history writes its times, such as `a number` or `a date with a time zone`. Empty before the first row."""
         self._written_nan: int | None = None
-        """The number of an operation that wrote NaN."""
+        """The row number of an operation that wrote NaN, or None if there is none."""
         self._has_read_nan = False
         self.ends_with_time = False
-        """Whether the last row of a table is complete, but for further digits of its last time."""
+        """Whether the table's last row has all of its cells, so that at most the final digits of its last time are
+        missing.
+        """
 
     def columns(self, names: tuple[str, ...], line: int) -> Columns:
-        """Return what the names stand for. Raises `BadLine` if that isn't certain."""
+        """Map column names to fields. Raises `BadLine` if a name is unknown, or if two names stand for the same field."""
         if names in self._columns:
             return self._columns[names]
         positions: dict[str, int] = {}
@@ -236,14 +244,19 @@ class Rows:
         return columns
 
     def notes(self) -> str:
-        """Return what was taken for what, such as `start = call; ignored: node`. Empty if all names are the documented ones."""
+        """Describe how nonstandard names were interpreted, as in `start = call; ignored: node`. Return "" if there were
+        none.
+        """
         parts = [", ".join(f"{name} = {field}" for name, field in self._taken.items())]
         parts += ["`r KEY` without a value = read of null"] if self.steps.has_implicit_null else []
         parts += [f"ignored: {', '.join(self._ignored)}"] if self._ignored else []
         return "; ".join(filter(None, parts))
 
     def operation(self, item: Mapping[str, Any], number: int) -> HistoryOperation:
-        """Return the operation that a mapping describes, as `record_from` says. Raises `BadLine` with this number."""
+        """Convert a mapping, in the format that `record_from` documents, into an operation.
+
+        Raises `BadLine`, with `number` as the line, if the mapping is invalid.
+        """
         names = tuple(item)
         columns = self.columns(names, number)
         is_timed = self.is_timed(columns.positions)
@@ -288,11 +301,13 @@ class Rows:
         return self.form != _UNTIMED
 
     def is_timed(self, fields: Container[str | None]) -> bool:
-        """Whether rows with these fields must have the time of their call."""
+        """Return whether rows with these fields must have a call time. Only transactions may omit their times."""
         return not self.are_transactions or any(name in fields for name in _TIMES)
 
     def time_of_untimed_row(self, line: int) -> int:
-        """Return the number of a row without times, as seconds. Raises `BadLine` if other rows have times."""
+        """Return a synthetic time for a row without times, one second after the last. Raises `BadLine` if other rows
+        have times.
+        """
         if self.form not in ("", _UNTIMED):
             raise BadLine(
                 line, "it has no `call` and `return`, unlike the rows before it: give times to all or to none"
@@ -302,17 +317,19 @@ class Rows:
         return (self._untimed_count - 1) * SECOND
 
     def function(self, f: Any) -> Any:
-        """Return the function of a row. A transaction needs none."""
+        """Return the function of a row. In a history of transactions it defaults to `txn`."""
         return f or TXN if self.are_transactions else f
 
     def outcome(self, word: object, has_returned: bool, has_error: bool, line: int) -> Literal["ok", "info", "fail"]:
-        """Return the outcome of a row as `find_outcome` does, which a transaction may also have as `aborted` or `rollback`."""
+        """Return a row's outcome like `find_outcome`, but also accept words such as `aborted` as `fail` for a transaction."""
         if self.are_transactions and str(word).strip().lstrip(":").casefold() in _ROLLED_BACK:
             return "fail"
         return find_outcome(word, has_returned, has_error, line)
 
     def _without_nan(self, row: Mapping[str, Any], number: int) -> dict[str, Any]:
-        """Return the row without NaN, which pandas has where nothing is. Only a value that was written may be one."""
+        """Remove the fields that are NaN, which pandas uses for missing values. A NaN is kept only as a written value
+        or `call`.
+        """
         plain = dict(row)
         for name, value in row.items():
             if value != value and name != "call":
@@ -324,7 +341,9 @@ class Rows:
         return plain
 
     def nanoseconds(self, time: Any, unit: int, name: str, number: int) -> int:
-        """Return a number of `unit` nanoseconds, or a date, in nanoseconds. Raises `BadLine` if the time is neither."""
+        """Convert a time, given as a date or as a multiple of `unit` nanoseconds, to nanoseconds. Raises `BadLine` if
+        invalid.
+        """
         if type(time) is not int and (type(time) is not float or not math.isfinite(time * unit)):
             if isinstance(time, str) and _DATE.fullmatch(time):
                 return self.nanoseconds_of_date(time, name, number)
@@ -335,7 +354,7 @@ class Rows:
         return nanoseconds
 
     def nanoseconds_of_date(self, text: str, name: str, line: int) -> int:
-        """Return the nanoseconds from 1970 to a date with its time. Raises `BadLine` if the text is none."""
+        """Convert a date and time to nanoseconds since 1970. Raises `BadLine` if the string is not a valid date and time."""
         match = _DATE.fullmatch(text)
         try:
             if match is None:
@@ -348,7 +367,9 @@ class Rows:
         return timegm(moment.utctimetuple()) * SECOND + int((decimals or "").ljust(9, "0")[:9])
 
     def expect_form(self, form: str, line: int, time: object) -> None:
-        """Raise `BadLine` if a time is written in another form than the first one: then their order isn't certain."""
+        """Raise `BadLine` if a time is written in a different form than the first time, because they could not be
+        compared.
+        """
         if form != self.form:
             if self.form:
                 raise BadLine(
@@ -357,9 +378,10 @@ class Rows:
             self.form = form
 
     def finish(self, record: PairedOperations) -> PairedOperations:
-        """Complete a record of these operations: count times from the first one if they are those of a clock, and add notes.
+        """Finalize the operations after all rows have been read: normalize their times, and add notes and warnings.
 
-        Numbers without a unit that can't be seconds become milliseconds since 1970, or else nanoseconds.
+        Clock readings are shifted so that the history starts at 0. Numbers without a unit that are too large for
+        seconds are interpreted as milliseconds since 1970 if that is plausible, and otherwise as nanoseconds.
         """
         if self._written_nan is not None and self._has_read_nan:
             raise BadLine(self._written_nan, "it wrote NaN, which may be a number or nothing: use None for nothing")
@@ -385,7 +407,9 @@ class Rows:
         return record
 
     def steps_in_cell(self, cell: Any, outcome: str, line: int) -> Any:
-        """Return the steps in the column `transaction`, which has them as text or as a list. Raises `BadLine`."""
+        """Return the steps in a cell of the `transaction` column, which holds a string or a list. Raises `BadLine` if
+        invalid.
+        """
         try:
             steps = self.steps.parse(cell, outcome == "ok", line) if isinstance(cell, str) else cell
         except BadHistory as error:
@@ -398,13 +422,18 @@ class Rows:
 
 
 def _position_of_steps(names: Sequence[str]) -> int:
-    """Return the column with the steps. Of several candidates it is `steps`, or else the last; the others are identifiers."""
+    """Return the index of the column that holds a transaction's steps, or -1 if there is none.
+
+    If several columns qualify, prefer one named `steps`, and then the last. The others are taken to be IDs.
+    """
     candidates = [number for number, name in enumerate(names) if find_field(name)[0] == STEPS]
     return max(candidates, key=lambda number: ("steps" in names[number].lower(), number), default=-1)
 
 
 def unit_divisor(earliest_ns: int, latest_ns: int) -> int:
-    """Return the divisor for times that were read as seconds: more than 1 if they must be milliseconds or nanoseconds."""
+    """Return the divisor that corrects times which were read as seconds but must be milliseconds or nanoseconds, or
+    else 1.
+    """
     first, last = earliest_ns // SECOND, latest_ns // SECOND
     if last < _LATEST and last - first < _LONGEST:
         return 1
@@ -412,7 +441,7 @@ def unit_divisor(earliest_ns: int, latest_ns: int) -> int:
 
 
 def origin_of_times(earliest_ns: int, divisor: int) -> int:
-    """Return the time from which the others are counted: the earliest one if they are those of a clock, else 0."""
+    """Return the time that should become 0: the earliest time if the times are clock readings, and otherwise 0."""
     return earliest_ns if divisor > 1 or earliest_ns >= _EARLIEST_OF_CLOCK * SECOND else 0
 
 
@@ -427,15 +456,15 @@ def _remedy(text: str) -> str:
 
 
 def is_no_error(text: str) -> bool:
-    """Whether the text in the column `error` says that there was none."""
+    """Return whether a cell in the `error` column means "no error", as an empty cell, `ok` and `none` do."""
     return text.strip().casefold() in _NO_ERROR
 
 
 def find_outcome(word: object, has_returned: bool, has_error: bool, line: int) -> Literal["ok", "info", "fail"]:
-    """Return ok, info or fail. `word` is the type of the operation, or empty.
+    """Determine the outcome of a row: `ok`, `info` or `fail`. `word` is the row's `type`, which may be empty.
 
-    An operation with an error has an unknown outcome unless its type is `fail`. Raises `BadLine` for other words, and if an
-    operation that is ok didn't return.
+    An operation with an error has an unknown outcome unless its type is `fail`. Raises `BadLine` if the word is
+    unknown, or if an `ok` operation has no return time.
     """
     if word == "ok" or not word:
         outcome: str | None = "ok" if word or has_returned else "info"
@@ -453,7 +482,9 @@ def find_outcome(word: object, has_returned: bool, has_error: bool, line: int) -
 
 
 def with_plain_values(item: Mapping[str, Any], names: Iterable[str], number: int) -> Mapping[str, Any]:
-    """Return the item with plain JSON values in these fields. Raises `BadLine` if one of them has none."""
+    """Return the item with the named fields converted to plain JSON values. Raises `BadLine` if a field cannot be
+    converted.
+    """
     others = [name for name, value in item.items() if type(value) not in PLAIN_TYPES and name in names]
     if not others:
         return item
@@ -490,9 +521,9 @@ def make_operation(
     replica: str | None,
     error: str | None = None,
 ) -> HistoryOperation:
-    """Return an operation of which only the times (nanoseconds) are known. Raises `BadLine` if something is wrong with it."""
+    """Validate a row's fields and create an operation that has times in nanoseconds but no position yet. Raises `BadLine`."""
     if isinstance(process, float) and process.is_integer():
-        process = int(process)  # pandas writes whole numbers so
+        process = int(process)  # pandas stores integers as floats
     if not isinstance(process, int | str) or isinstance(process, bool):
         raise BadLine(line, f"process {process!r} is neither a number nor a name")
     if not isinstance(f, str) or not f:
@@ -511,11 +542,11 @@ def make_operation(
 
 
 def interpret_results(record: PairedOperations, initial: Any = None, write_may_be_refused: bool = True) -> None:
-    """Interpret what the operations of rows returned, for the functions of the built-in models.
+    """Normalize the results of operations that were read from rows, for the functions of the built-in models.
 
-    The outcome is unknown if the result is an error, such as `timeout`, or false where nothing can be refused. A read may have
-    returned such a text if somebody wrote a part of it, or if the `initial` value has it. If no read has a result, their values
-    are the results.
+    An operation's outcome becomes unknown if its result is an error such as `timeout`, or is false for a function that
+    cannot return false. A read's result is not treated as an error if it contains a string that was written, or that is
+    part of the `initial` value. If no read has a result, the `value` of each read is used as its result.
     """
     reads = [one for one in record.operations if one.f.lower() in RETURNS_VALUE]
     if any(one.value is not None for one in reads) and all(one.result is None for one in reads):
@@ -549,7 +580,10 @@ def interpret_results(record: PairedOperations, initial: Any = None, write_may_b
 
 
 def is_error_result(result: Any) -> bool:
-    """Whether what a function returned that returns no text is an error: `timeout`, or `{"ok": false, "error": "timeout"}`."""
+    """Return whether a result looks like an error, such as `timeout` or `{"ok": false, "error": "timeout"}`.
+
+    Use this only for functions that do not return strings.
+    """
     if isinstance(result, dict):
         return any(
             is_error_result(value)
@@ -560,7 +594,7 @@ def is_error_result(result: Any) -> bool:
 
 
 def _texts(value: Any) -> Iterator[str]:
-    """Yield the texts in a value that aren't empty."""
+    """Yield all nonempty strings in a possibly nested JSON value."""
     if isinstance(value, str) and value:
         yield value
     elif isinstance(value, list | tuple | dict):
@@ -569,7 +603,9 @@ def _texts(value: Any) -> Iterator[str]:
 
 
 def has_results_as_values(events: Iterable[Event]) -> bool:
-    """Whether the `value` of a completion is its result, as in Jepsen's histories: then no event has a `result`."""
+    """Return whether the events follow Jepsen's convention, in which a completion's `value` is the result and `result`
+    is unused.
+    """
     open_values: dict[Any, Any] = {}
     found = False
     for event in events:
@@ -589,14 +625,14 @@ def has_results_as_values(events: Iterable[Event]) -> bool:
 
 
 def add_result(event: Event, results: ResultTracker) -> Event:
-    """Return an event whose `value` is the result if it is a completion, in the form of Rashomon."""
+    """Convert a Jepsen-style event to Rashomon's form, with separate `value` and `result`. Only client events are changed."""
     if event.get("process") in (NEMESIS, HARNESS):
         return event
     return results.add_result({"process": None, "type": None, "f": None, "value": None, **event})
 
 
 def refuse_changed_value(line: int, event: Event, open_values: dict[Any, Any]) -> None:
-    """Refuse a history in which `value` is the result, as in other tools: it would be misunderstood."""
+    """Raise `BadLine` if a completion's `value` differs from its invocation's, since a result there would be misread."""
     process = event.get("process")
     if process in (NEMESIS, HARNESS) or not isinstance(process, int | str):
         return
