@@ -52,11 +52,11 @@ FIELDS = {
 """The documented name of each column, mapped to the synonyms that are also accepted."""
 STEPS = "transaction"
 """The column that holds the steps of a transaction, in place of `f`, `key`, `value` and `result`."""
-_FIELD_OF = {name: field for field, others in FIELDS.items() for name in (field, *others)}
-_FIELD_OF |= dict.fromkeys((STEPS, "txn", "steps"), STEPS)
+_FIELD_BY_NAME = {name: field for field, others in FIELDS.items() for name in (field, *others)}
+_FIELD_BY_NAME |= dict.fromkeys((STEPS, "txn", "steps"), STEPS)
 _TIMES = ("call", "return", "time")
 _REMARKS = {"comment", "comments", "note", "notes", "remark", "remarks"}
-_HARMLESS = _REMARKS | {
+_IGNORED_COLUMNS = _REMARKS | {
     "index",
     "id",
     "row",
@@ -76,7 +76,7 @@ _UNITS = {
     10**3: ("us", "usec", "micros", "microseconds"),
     1: ("ns", "nsec", "nanos", "nanoseconds"),
 }
-_UNIT_OF = {name: unit for unit, names in _UNITS.items() for name in names}
+_UNIT_BY_NAME = {name: unit for unit, names in _UNITS.items() for name in names}
 _OUTCOMES = {
     "ok": ("success", "succeeded", "successful", "commit", "committed"),
     "info": ("unknown", "indeterminate", "error", "timeout", "timed out", "timed_out", "timedout"),
@@ -98,7 +98,7 @@ TAKES_NO_VALUE = RETURNS_VALUE | {"delete", "acquire", "release"}
 RETURNS_NO_TEXT = frozenset(
     ("write", "put", "append", "cas", "delete", "add", "remove", "contains", "enqueue", "push", "acquire", "release")
 )
-_NEVER_REFUSED = frozenset(("put", "append", "enqueue", "push"))
+_NEVER_RETURN_FALSE = frozenset(("put", "append", "enqueue", "push"))
 """The functions that never return false in any built-in model, so that a result of false indicates an error."""
 _ACKNOWLEDGED = frozenset(("ok", "success", "done"))
 _ERROR = re.compile(
@@ -118,16 +118,16 @@ NUMBER = "a number"
 """The value of `Rows.form` when times are written as numbers. It also appears in error messages."""
 _UNTIMED = "missing"
 _DATE = re.compile(r"(\d{4}-\d\d-\d\d[T ]\d\d:\d\d(?::\d\d)?)(?:[.,](\d+))? ?(Z|UTC|[+-]\d\d:?\d\d)?")
-_LATEST = 10**10
+_MAX_TIME_SECONDS = 10**10
 """A timestamp at or above this value (the year 2286) is assumed to be in a smaller unit than seconds."""
-_LONGEST = 10**8
+_MAX_SPAN_SECONDS = 10**8
 """If a history's times span this much (three years in seconds), they are assumed to be in a smaller unit than seconds."""
-_LONGEST_MILLISECONDS = 10**10
+_MAX_SPAN_MILLISECONDS = 10**10
 """If a history's times span this much (four months in milliseconds), they are assumed to be nanoseconds."""
 _MILLISECONDS_SINCE_1970 = range(1_260_000_000_000, 2_050_000_000_000)
 """The range of Unix timestamps in milliseconds that are considered plausible: the years 2010 to 2034."""
-_LONGEST_NOTES = 200
-_EARLIEST_OF_CLOCK = 10**5
+_MAX_NOTES_LENGTH = 200
+_MIN_CLOCK_SECONDS = 10**5
 """A history that starts at or after this time is assumed to use clock readings, and is shifted to start at 0."""
 _SHARED_TIMES = (
     "most operations share their times with others, so hardly any order can be wrong: if a spreadsheet has rounded them, "
@@ -169,12 +169,14 @@ def find_field(name: str) -> tuple[str | None, int | None]:
     """
     plain = re.sub(r"(?<=[a-z])(?=[A-Z])", "_", name)
     plain = re.sub(r"[\W_]+", "_", plain).strip("_").lower()
-    if plain in _FIELD_OF:
-        return _FIELD_OF[plain], None
+    if plain in _FIELD_BY_NAME:
+        return _FIELD_BY_NAME[plain], None
     base, _, unit = plain.rpartition("_")
-    if unit in _UNIT_OF and _FIELD_OF.get(base) in _TIMES:
-        return _FIELD_OF[base], _UNIT_OF[unit]
-    return "" if not plain or plain in _HARMLESS or (unit in _UNIT_OF and base in _HARMLESS) else None, None
+    if unit in _UNIT_BY_NAME and _FIELD_BY_NAME.get(base) in _TIMES:
+        return _FIELD_BY_NAME[base], _UNIT_BY_NAME[unit]
+    return "" if not plain or plain in _IGNORED_COLUMNS or (
+        unit in _UNIT_BY_NAME and base in _IGNORED_COLUMNS
+    ) else None, None
 
 
 class Rows:
@@ -269,7 +271,7 @@ class Rows:
         if not columns.are_documented:
             row = {field: item[names[position]] for field, position in columns.positions.items()}
         if [value for value in row.values() if type(value) not in PLAIN_TYPES or value != value]:
-            row = self._without_nan(with_plain_values(row, _FIELD_OF, number), number)
+            row = self._without_nan(with_plain_values(row, _FIELD_BY_NAME, number), number)
         process, key, returned, error = row.get("process"), row.get("key", ""), row.get("return"), row.get("error")
         if error is not None and is_no_error(str(error)):
             error = None
@@ -360,11 +362,11 @@ class Rows:
             if match is None:
                 raise ValueError
             minute, decimals, zone = match.groups()
-            moment = datetime.fromisoformat(minute + ("+00:00" if zone in ("Z", "UTC", None) else zone))
+            parsed = datetime.fromisoformat(minute + ("+00:00" if zone in ("Z", "UTC", None) else zone))
         except ValueError:
-            raise BadLine(line, f"{name} {text[:40]!r} is not a time{_remedy(text)}") from None
+            raise BadLine(line, f"{name} {text[:40]!r} is not a time{_time_format_hint(text)}") from None
         self.expect_form("a date with a time zone" if zone else "a date without a time zone", line, text)
-        return timegm(moment.utctimetuple()) * SECOND + int((decimals or "").ljust(9, "0")[:9])
+        return timegm(parsed.utctimetuple()) * SECOND + int((decimals or "").ljust(9, "0")[:9])
 
     def expect_form(self, form: str, line: int, time: object) -> None:
         """Raise `BadLine` if a time is written in a different form than the first time, because they could not be
@@ -435,17 +437,17 @@ def unit_divisor(earliest_ns: int, latest_ns: int) -> int:
     else 1.
     """
     first, last = earliest_ns // SECOND, latest_ns // SECOND
-    if last < _LATEST and last - first < _LONGEST:
+    if last < _MAX_TIME_SECONDS and last - first < _MAX_SPAN_SECONDS:
         return 1
-    return 1000 if first in _MILLISECONDS_SINCE_1970 and last - first < _LONGEST_MILLISECONDS else SECOND
+    return 1000 if first in _MILLISECONDS_SINCE_1970 and last - first < _MAX_SPAN_MILLISECONDS else SECOND
 
 
 def origin_of_times(earliest_ns: int, divisor: int) -> int:
     """Return the time that should become 0: the earliest time if the times are clock readings, and otherwise 0."""
-    return earliest_ns if divisor > 1 or earliest_ns >= _EARLIEST_OF_CLOCK * SECOND else 0
+    return earliest_ns if divisor > 1 or earliest_ns >= _MIN_CLOCK_SECONDS * SECOND else 0
 
 
-def _remedy(text: str) -> str:
+def _time_format_hint(text: str) -> str:
     if re.match(r"\d+[./-]\d+[./-]\d+", text):
         return ": day and month may be swapped, so write dates like 2026-03-02T10:00:00.250Z"
     if re.match(r"\d+:\d+", text):
@@ -541,7 +543,7 @@ def make_operation(
     )
 
 
-def interpret_results(record: PairedOperations, initial: Any = None, write_may_be_refused: bool = True) -> None:
+def interpret_results(record: PairedOperations, initial: Any = None, write_may_return_false: bool = True) -> None:
     """Normalize the results of operations that were read from rows, for the functions of the built-in models.
 
     An operation's outcome becomes unknown if its result is an error such as `timeout`, or is false for a function that
@@ -559,15 +561,15 @@ def interpret_results(record: PairedOperations, initial: Any = None, write_may_b
             continue
         f = operation.f.lower()
         if result is False:
-            is_error = f in _NEVER_REFUSED or (f == "write" and not write_may_be_refused)
+            is_error = f in _NEVER_RETURN_FALSE or (f == "write" and not write_may_return_false)
         elif f in RETURNS_NO_TEXT:
             is_error = is_error_result(result)
             if f not in ("cas", "contains") and str(result).strip().casefold() in _ACKNOWLEDGED:
                 operation.result = None
         elif f in RETURNS_VALUE and type(result) is str and _ERROR_OF_READ.fullmatch(result):
             if written is None:
-                written = {text for one in (*record.operations, *record.failed) for text in _texts(one.value)}
-                written.update(_texts(initial))
+                written = {text for other in (*record.operations, *record.failed) for text in _strings_in(other.value)}
+                written.update(_strings_in(initial))
             is_error = not any(text in result for text in written)
         else:
             continue
@@ -575,7 +577,7 @@ def interpret_results(record: PairedOperations, initial: Any = None, write_may_b
             operation.type, operation.result, operation.error = "info", None, str(result)
             operation.return_ns = operation.ended = None
             note = f"result {show(result)} = unknown outcome"
-            if note not in record.notes and len(record.notes) < _LONGEST_NOTES:
+            if note not in record.notes and len(record.notes) < _MAX_NOTES_LENGTH:
                 record.notes += f"{'; ' if record.notes else ''}{note}"
 
 
@@ -593,21 +595,21 @@ def is_error_result(result: Any) -> bool:
     return isinstance(result, str) and _ERROR.search(result) is not None
 
 
-def _texts(value: Any) -> Iterator[str]:
+def _strings_in(value: Any) -> Iterator[str]:
     """Yield all nonempty strings in a possibly nested JSON value."""
     if isinstance(value, str) and value:
         yield value
     elif isinstance(value, list | tuple | dict):
         for part in value.values() if isinstance(value, dict) else value:
-            yield from _texts(part)
+            yield from _strings_in(part)
 
 
 def has_results_as_values(events: Iterable[Event]) -> bool:
     """Return whether the events follow Jepsen's convention, in which a completion's `value` is the result and `result`
     is unused.
     """
-    open_values: dict[Any, Any] = {}
-    found = False
+    pending_values: dict[Any, Any] = {}
+    has_result_as_value = False
     for event in events:
         process = event.get("process")
         if process in (NEMESIS, HARNESS) or not isinstance(process, int | str):
@@ -615,13 +617,13 @@ def has_results_as_values(events: Iterable[Event]) -> bool:
         if "result" in event:
             return False
         if event.get("type") == "invoke":
-            open_values[process] = event.get("value")
-        elif process in open_values:
-            value = open_values.pop(process)
+            pending_values[process] = event.get("value")
+        elif process in pending_values:
+            value = pending_values.pop(process)
             is_cas = event.get("type") == "ok" and event.get("f") == "cas"
             if is_cas or ("value" in event and canonical(event["value"]) != canonical(value)):
-                found = True
-    return found
+                has_result_as_value = True
+    return has_result_as_value
 
 
 def add_result(event: Event, results: ResultTracker) -> Event:
@@ -631,15 +633,15 @@ def add_result(event: Event, results: ResultTracker) -> Event:
     return results.add_result({"process": None, "type": None, "f": None, "value": None, **event})
 
 
-def refuse_changed_value(line: int, event: Event, open_values: dict[Any, Any]) -> None:
+def refuse_changed_value(line: int, event: Event, pending_values: dict[Any, Any]) -> None:
     """Raise `BadLine` if a completion's `value` differs from its invocation's, since a result there would be misread."""
     process = event.get("process")
     if process in (NEMESIS, HARNESS) or not isinstance(process, int | str):
         return
     if event.get("type") == "invoke":
-        open_values[process] = event.get("value")
-    elif process in open_values:
-        value = open_values.pop(process)
+        pending_values[process] = event.get("value")
+    elif process in pending_values:
+        value = pending_values.pop(process)
         if "value" in event and canonical(event["value"]) != canonical(value):
             raise BadLine(
                 line,
