@@ -325,7 +325,7 @@ def test_tuples_are_arrays() -> None:
         (("put", None, 2), snapshot("null can't be put")),
         (("put", 5, None), snapshot("a put returns the revision of the store")),
         (("get", None, 5), snapshot(r"a get returns \[value, revision of its last change")),
-        (("get", "a", [None, 0, 1]), snapshot("a get has no value of its own")),
+        (("get", "a", [None, 0, 1]), snapshot("a get takes no value")),
         (("range", 5, [{}, 1]), snapshot("the value of a range is the first key that doesn't belong to it")),
         (("range", None, [["a"], 1]), "a range returns"),
         (("delete", None, 2), "a delete returns"),

@@ -191,7 +191,7 @@ def test_a_scheduler_that_is_lost_ends_the_exploration_with_a_sentence(tmp_path:
 
 def test_what_cannot_be_used_is_refused(scheduler: str, tmp_path: Path) -> None:
     with pytest.raises(
-        BadInput, check=message_matches(snapshot(r"no Dask scheduler answers at tcp://127\.0\.0\.1:9: start one with"))
+        BadInput, check=message_matches(snapshot(r"no Dask scheduler responds at tcp://127\.0\.0\.1:9: start one with"))
     ):
         DaskExecutor("tcp://127.0.0.1:9")
     # A worker with other code: the same, and one comment more.

@@ -270,7 +270,10 @@ def test_a_size_that_makes_a_run_endless_is_named(monkeypatch: pytest.MonkeyPatc
     exploration.run(threading.Event(), lambda case, seed, new: None, lambda: None)
     (result,) = exploration.cases
     assert result.verdict == "unknown"
-    assert snapshot("it did not end within 2 s; drawn for") in wording(result.reason) and "most 1000" in result.reason
+    assert (
+        snapshot("it did not end within 2 s; randomized options of") in wording(result.reason)
+        and "most 1000" in result.reason
+    )
 
 
 class FullTable(Raft):

@@ -146,7 +146,9 @@ def test_a_case_that_expects_a_violation_needs_one() -> None:
 def test_runs_with_hardly_any_successful_operation_prove_nothing() -> None:
     exploration, _ = explore(fake_runs.few_operations_succeed, runs=7)
     assert exploration.cases[0].verdict == "unknown"
-    assert exploration.cases[0].reason == snapshot("none of 7 runs had 10 successful operations: fewer prove nothing")
+    assert exploration.cases[0].reason == snapshot(
+        "none of 7 runs had the 10 successful operations that a verdict requires"
+    )
     assert exit_code(exploration) == 2
 
 

@@ -247,12 +247,14 @@ def time_runs_backwards(case: Case) -> None:
         first, second, last = rows_of(case.kind, is_valid)
         for unit in (SECOND, 1):
             if case.layout.has_events:
-                with pytest.raises(BadInput, check=message_matches(snapshot(r"history:\d+: .*time must not run back"))):
+                with pytest.raises(
+                    BadInput, check=message_matches(snapshot(r"history:\d+: .*time must not go backward"))
+                ):
                     case.check([last, first, second], unit)
             else:
                 assert case.check([last, first, second], unit).verdict == verdict
         with pytest.raises(
-            BadInput, check=message_matches(snapshot(r"history:\d+: .*(time must not run back|before its call)"))
+            BadInput, check=message_matches(snapshot(r"history:\d+: .*(time must not go backward|before its call)"))
         ):
             case.check([first, second, replace(last, returned=last.call - 5)])
 
@@ -286,7 +288,7 @@ def rounded_times(case: Case) -> None:
         assert case.verdicts(rounded) == ["valid", "violation"]
     else:
         result = case.check(list(map(rounded, rows_of(case.kind, False))))
-        assert snapshot("most operations share their times") in wording(result.statistics["warning"])
+        assert snapshot("most operations have the same times") in wording(result.statistics["warning"])
 
 
 def epoch_milliseconds(case: Case) -> None:
@@ -306,7 +308,7 @@ def overlapping_calls(case: Case) -> None:
     else:
         case.layout.write([replace(first, returned=35), replace(second, process=0), last], SECOND, case.file)
     with pytest.raises(
-        BadInput, check=message_matches(snapshot(r"history:\d+: .*a process has one operation open at a time"))
+        BadInput, check=message_matches(snapshot(r"history:\d+: .*a process can have only one pending operation"))
     ):
         case.check_file()
 

@@ -61,7 +61,7 @@ def test_times_may_be_floats_or_dates(tmp_path: Path, model: str, kind: str, clo
     (finding,) = check(history(0, 1, 1.5, 2), model).findings
     calls = sorted(operation["call"] for operation in finding.operations)
     assert calls == pytest.approx([0, 1_500_000_000], abs=1000)  # a float holds a time since 1970 to a microsecond
-    with pytest.raises(BadInput, check=message_contains(snapshot("time must not run back"))):
+    with pytest.raises(BadInput, check=message_contains(snapshot("time must not go backward"))):
         check(history(0.5, 0.75, 0, 0.25), model)
 
 
@@ -93,5 +93,5 @@ def test_only_clients_need_times(tmp_path: Path, model: str, kind: str, process:
 def test_completions_are_sorted_only_within_a_process(tmp_path: Path, kind: str) -> None:
     completions = timed(events("x:1 | x~1")[2:], (50 * 10**9, 10 * 10**9))
     assert check(source(tmp_path, kind, completions), "serializable")
-    with pytest.raises(BadInput, check=message_contains(snapshot("time must not run back"))):
+    with pytest.raises(BadInput, check=message_contains(snapshot("time must not go backward"))):
         check(source(tmp_path, kind, [{**event, "process": 0} for event in completions]), "serializable")

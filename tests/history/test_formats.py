@@ -174,7 +174,7 @@ def test_log_lines_aligned_with_blanks(tmp_path: Path) -> None:
     assert snapshot("/history:13: the value is the file ends") in wording(
         refused(tmp_path, f"{text}INFO  jepsen.util - 0 :invoke :cas [3\n")
     )
-    assert snapshot("/history:13: not process, type, f and value") in wording(
+    assert snapshot("/history:13: expected process, type, f and value") in wording(
         refused(tmp_path, f"{text}INFO  jepsen.util - 0   :ok\n")
     )
 
@@ -344,7 +344,7 @@ def test_what_can_not_be_converted_leaves_no_file(tmp_path: Path) -> None:
     (tmp_path / "in.edn").write_text(EDN)
     told = CliRunner().invoke(main, ["convert", str(tmp_path / "in.edn"), str(tmp_path / "out"), "--to", "porcupine"])
     assert told.exit_code == 3
-    assert snapshot("knows get, put and append, not 'write'") in wording(told.stderr)
+    assert snapshot("supports get, put and append, not 'write'") in wording(told.stderr)
     assert [path.name for path in tmp_path.iterdir()] == ["in.edn"]
     (tmp_path / "in.edn").write_text("{:process")
     told = CliRunner().invoke(main, ["convert", str(tmp_path / "in.edn"), str(tmp_path / "out"), "--to", "csv"])
@@ -427,7 +427,10 @@ def test_numbers_that_are_given_to_processes_are_nobody_elses(tmp_path: Path) ->
     found = open_history(tmp_path / "out", "jepsen-log").read().operations
     assert [one.process for one in found] == [0, "p-1", 1, 2, 3]
     with pytest.raises(
-        BadInput, check=message_contains(snapshot("event None is of process 0, but that number went to one whose name"))
+        BadInput,
+        check=message_contains(
+            snapshot("event None belongs to process 0, but that number was assigned to a process whose")
+        ),
     ):
         write_history([event("a b"), event(0)], tmp_path / "out", "jepsen-log")
 
@@ -462,9 +465,13 @@ def test_porcupine_is_written_as_it_was_read(tmp_path: Path) -> None:
         (
             {"process": 0, "type": "invoke", "f": "put it", "value": 1},
             "jepsen-log",
-            snapshot("can't say the function 'put it'"),
+            snapshot("can't express the function 'put it'"),
         ),
-        ({"process": 0, "type": "invoke", "f": ":put", "value": 1}, "edn", snapshot("can't say the function ':put'")),
+        (
+            {"process": 0, "type": "invoke", "f": ":put", "value": 1},
+            "edn",
+            snapshot("can't express the function ':put'"),
+        ),
         ({}, "xml", snapshot("unknown format 'xml'")),
     ],
 )
@@ -484,32 +491,32 @@ OK_LINE = '{"type":"ok","process":0,"f":"read","result":1}\n'
         ("[" * 100_000 + "\n", "jsonl", "/history:1: not JSON"),
         ('{"value":' + "[" * 500 + "]" * 500 + "}\n", "jsonl", snapshot("/history:1: not JSON (it is nested too deeply)")),
         ('{"value":NaN}\n', "jsonl", snapshot("/history:1: not JSON (NaN is not JSON)")),
-        (OK_LINE, "jsonl", snapshot("/history:1: not a history that can be judged: event 0: process 0 completes 'read', which")),
+        (OK_LINE, "jsonl", snapshot("/history:1: not a valid history: event 0: process 0 completes 'read', which")),
         (JSONL.replace('"index":2', '"index":3'), "jsonl", snapshot("/history:3: event 3 is number 2 in the file")),
         (JSONL.replace('"time":7', '"time":-7'), "jsonl", snapshot("time -7 is negative")),
-        (JSONL.replace('"time":7', '"time":4.5'), "jsonl", snapshot("/history:3: not a history that can be judged: event 2: time 4.5")),
-        (JSONL.replace('"time":9', '"time":1'), "jsonl", snapshot("time must not run back")),
-        (JSONL.replace('"time":9,', ""), "jsonl", snapshot("/history:6: not a history that can be judged: event 5 has no time")),
-        (JSONL.replace('"process":1', '"process":[1]'), "jsonl", snapshot("/history:5: not a history that can be judged: process")),
+        (JSONL.replace('"time":7', '"time":4.5'), "jsonl", snapshot("/history:3: not a valid history: event 2: time 4.5")),
+        (JSONL.replace('"time":9', '"time":1'), "jsonl", snapshot("time must not go backward")),
+        (JSONL.replace('"time":9,', ""), "jsonl", snapshot("/history:6: not a valid history: event 5 has no time")),
+        (JSONL.replace('"process":1', '"process":[1]'), "jsonl", snapshot("/history:5: not a valid history: process")),
         (JSONL.replace('"process":1', '"process":true'), "jsonl", snapshot("process true is neither a number nor a name")),
-        (JSONL.replace('null,"result":1', '1,"result":1'), "jsonl", snapshot("what came back belongs into `result`")),
-        (JSONL.replace('"type":"ok"', '"type":"fine"'), "jsonl", snapshot("type 'fine' is none of invoke, ok, fail, info")),
+        (JSONL.replace('null,"result":1', '1,"result":1'), "jsonl", snapshot("put the returned value in `result`")),
+        (JSONL.replace('"type":"ok"', '"type":"fine"'), "jsonl", snapshot("type 'fine' is not one of invoke, ok, fail, info")),
         (JSONL.replace('"f":"write"', '"f":7'), "jsonl", snapshot("f 7 is not the name of a function")),
-        (EDN.replace(":process 2 :type :ok", ":process 1 :type :ok"), "edn", snapshot("/history:9: not a history that can be")),
-        (EDN.replace(":process 2 :type :invoke", ":process 1 :type :invoke"), "edn", snapshot("has one operation open at a time")),
+        (EDN.replace(":process 2 :type :ok", ":process 1 :type :ok"), "edn", snapshot("/history:9: not a valid history")),
+        (EDN.replace(":process 2 :type :invoke", ":process 1 :type :invoke"), "edn", snapshot("can have only one pending operation")),
         ("{:process 0 :type :invoke}", "edn", "/history:1: the operation"),
         ("{:process 0\n :type", "edn", snapshot("/history:2: the file ends in the middle of a value")),
-        ("\n\n{:process 0 :type}", "edn", snapshot("/history:3: a map lacks the value of its last key")),
-        ("{:process 0]", "edn", "/history:1: ']' closes nothing"),
+        ("\n\n{:process 0 :type}", "edn", snapshot("/history:3: the last key of a map has no value")),
+        ("{:process 0]", "edn", "/history:1: ']' has no matching opening bracket"),
         ("[1 2]", "edn", snapshot("/history:1: 1 is not an operation map")),
         ("(" * 1000, "edn", snapshot("/history:1: more than 100 brackets are open")),
         ('{:f "abc', "edn", "/history:1: not EDN"),
         ("{:f " + "1" * 5000, "edn", snapshot("/history:1: the number 11111111111111111111... is too long")),
-        (LOG + "INFO  jepsen.util - 3\t:ok\n", "jepsen-log", snapshot("/history:13: not process, type, f and value between tabs")),
+        (LOG + "INFO  jepsen.util - 3\t:ok\n", "jepsen-log", snapshot("/history:13: expected process, type, f and value, separated by tabs")),
         (LOG + "INFO  jepsen.util - 3\t:invoke\t:cas\t[1\n", "jepsen-log", snapshot("/history:13: the value is")),
         (PORCUPINE + "{:process 0}\n", "porcupine", snapshot("/history:5: not an operation of a key-value log")),
         ("a,b\n1,2\n", "csv", snapshot("/history:1: no column f and no column call and no column return")),
-        ("f,call,return,ret\n", "csv", snapshot("/history:1: it has 'ret', which is none of")),
+        ("f,call,return,ret\n", "csv", snapshot("/history:1: the field 'ret' is not one of")),
         ("f,call,call_ms,return\n", "csv", snapshot("two columns are called call")),
         (CSV_OPERATIONS + "1,read,x\n", "csv", snapshot("/history:5: 3 cells, but the table has 7 columns")),
         (CSV_OPERATIONS.replace("0.25", "soon"), "csv", snapshot("/history:2: return 'soon' is not a time")),
@@ -518,8 +525,8 @@ OK_LINE = '{"type":"ok","process":0,"f":"read","result":1}\n'
         (CSV_OPERATIONS.replace(",0,0.1", ",-1,0.1"), "csv", snapshot("/history:3: the time of the call, -1 s, is negative")),
         (CSV_OPERATIONS.replace(",1,\n", ",0.05,0.2\n"), "csv", snapshot("/history:4: process 1 calls cas at 0.05 s, while")),
         (CSV_OPERATIONS.replace('"[1, ""a""]",0.2', '"[1,0.2'), "csv", "not CSV"),
-        ("f,type,call,return\nread,ok,1,\n", "csv", snapshot("/history:2: an operation that is ok returned, but the time")),
-        (CSV_EVENTS.replace("ok;deq", "done;deq"), "csv", snapshot("type 'done' is none of")),
+        ("f,type,call,return\nread,ok,1,\n", "csv", snapshot("/history:2: the operation is ok, but its return time")),
+        (CSV_EVENTS.replace("ok;deq", "done;deq"), "csv", snapshot("type 'done' is not one of")),
     ],
 )  # fmt: skip
 def test_what_is_wrong_is_told_with_file_and_line(tmp_path: Path, text: str, format: str, said: str) -> None:
@@ -675,7 +682,7 @@ def test_readers_stream(tmp_path: Path) -> None:
     items = edn.read_items(file)
     next(items)
     assert file.tell() < len(endless)
-    with pytest.raises(BadLine, match="closes nothing"):
+    with pytest.raises(BadLine, match="has no matching opening bracket"):
         list(items)
 
 
@@ -701,16 +708,16 @@ def test_plain_lists() -> None:
 @pytest.mark.parametrize(
     ("items", "said"),
     [
-        ([{"f": "read", "call": 1, "ret": 2}], snapshot("operation 0 of the history: it has 'ret', which is none of")),
+        ([{"f": "read", "call": 1, "ret": 2}], snapshot("operation 0 of the history: the field 'ret' is not one of")),
         ([{"f": "read", "call": "1"}], snapshot("its call is '1', not a number of seconds")),
         ([{"f": "read", "call": float("nan")}], snapshot("its call is nan")),
         ([{"call": 1}], snapshot("f None is not the name of a function")),
-        ([{"f": "read", "call": 1, "type": "ok"}], snapshot("is ok returned, but the time of its return is missing")),
+        ([{"f": "read", "call": 1, "type": "ok"}], snapshot("is ok, but its return time is missing")),
         ([{"f": "write", "value": {1, 2}, "call": 1}], snapshot("is not a JSON value")),
         ([{"f": "read", "call": 2, "return": 1}], snapshot("before its call")),
         (
             [{"f": "r", "call": 1, "return": 3, "process": 1}, {"f": "r", "call": 2, "process": 1}],
-            snapshot("one operation open"),
+            snapshot("only one pending operation"),
         ),
         ([("read", 1)], snapshot("is not a mapping")),
         ([{"f": "read", "type": "ok", "process": 1}], snapshot("which it did not invoke")),

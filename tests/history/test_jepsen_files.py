@@ -195,7 +195,7 @@ def test_the_binary_file_of_jepsen_is_named(tmp_path: Path) -> None:
     (tmp_path / "test.jepsen").write_bytes(b"JEPSEN\x00\x00\x00\x01" + bytes(range(256)))
     told = CliRunner().invoke(main, ["check", str(tmp_path / "test.jepsen")])
     assert told.exit_code == 3
-    assert snapshot("check the history.edn beside it") in wording(told.stderr)
+    assert snapshot("check the history.edn next to it") in wording(told.stderr)
 
 
 @pytest.mark.parametrize(
@@ -313,9 +313,9 @@ def test_operations_of_porcupine_as_json(tmp_path: Path, history: list[object], 
         ({**PUT, "Input": {}}, "the Input {} is not an Op"),
         ({**PUT, "Input": {"Op": "put", "Key": "x", "Value": "1", "Version": 0}}, "and nothing else: write a table"),
         (go(0, "put", 1, 0, 10, None), "both strings"),
-        (go(0, "get", "", 0, 10, {}), "the Output {} is not a Value"),
-        (go(0, "get", "", 0, 10, {"Value": "1", "Exists": False}), "the Output .* is not a Value"),
-        ({**PUT, "Return": None}, "whole numbers"),
+        (go(0, "get", "", 0, 10, {}), "the Output {} is not a string Value"),
+        (go(0, "get", "", 0, 10, {"Value": "1", "Exists": False}), "the Output .* is not a string Value"),
+        ({**PUT, "Return": None}, "must be integers"),
         ({**PUT, "Call": 11}, "before its call"),
     ],
 )

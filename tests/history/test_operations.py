@@ -71,12 +71,12 @@ def test_events_of_nemesis_and_harness_are_passed_over() -> None:
     [
         (
             [("invoke", 1, WRITE), ("invoke", 1, WRITE)],
-            snapshot("event 1: process 1 invokes while its operation of event 0"),
+            snapshot("event 1: process 1 invokes an operation while its operation from event 0"),
         ),
         ([("ok", 1, WRITE)], snapshot("event 0: process 1 completes 'write', which it did not invoke")),
         ([("invoke", 1, WRITE), ("ok", 1, READ)], snapshot("completes 'read', which it did not invoke")),
         ([("invoke", 1, WRITE | {"time": -5})], "time -5"),
-        ([("invoke", 1, WRITE | {"time": 9}), ("ok", 1, WRITE | {"time": 8})], snapshot("time must not run back")),
+        ([("invoke", 1, WRITE | {"time": 9}), ("ok", 1, WRITE | {"time": 8})], snapshot("time must not go backward")),
         ([("done", 1, WRITE)], "type 'done'"),
         ([("invoke", None, WRITE)], "process None"),
         ([("invoke", 1, {"f": 7})], "f 7"),

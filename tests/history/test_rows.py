@@ -109,7 +109,7 @@ def test_a_word_for_nothing_that_was_written_is_refused_if_it_matters(tmp_path):
     code, _, told = judge(tmp_path, table.format("None"))
     assert (
         code,
-        snapshot("history.csv:2: 'None' may be a text or nothing: write null for nothing") in wording(told),
+        snapshot("history.csv:2: 'None' could be a string or null: write null") in wording(told),
     ) == (3, True)
     assert judge(tmp_path, table.format(""))[0] == 3
     assert judge(tmp_path, table.format("7"))[0] == 1
@@ -187,12 +187,12 @@ def test_times_are_recognized_and_count_from_the_first(tmp_path, spell, notes):
     [
         (times(lambda time: f"01/02/2024 10:00:0{time}"), snapshot(":2: call '01/02/2024 10:00:00' is not a time: day and month may")),
         (times(lambda time: f"10:00:0{time}"), snapshot(":2: call '10:00:00' is not a time: it lacks its date")),
-        (times(lambda time: "1.234" if time == 1 else time), snapshot(":2: the time 1.234 may have thousands or decimals")),
-        (times(lambda time: "1.234" if time == 1 else f"{time},5"), snapshot("may have thousands or decimals")),
+        (times(lambda time: "1.234" if time == 1 else time), snapshot(":2: the time 1.234 is ambiguous")),
+        (times(lambda time: "1.234" if time == 1 else f"{time},5"), snapshot("is ambiguous: write all times without thousands separators")),
         (times(lambda time: "2026-03-02T10:00:00Z" if time > 3 else time), snapshot("the time 2026-03-02T10:00:00Z is a date with")),
         (times(lambda time: f"2026-03-02T10:00:0{time}{'' if time else 'Z'}"), snapshot("a date without a time zone, but the first")),
         (STALE.replace("4,5", '"4,0","5,0"'), snapshot(":4: call '4,0' is not a time: write numbers without thousands")),
-        (STALE.replace("process", "txn"), snapshot(":1: it has 'txn', which is none of process, type, f, key, value, result,")),
+        (STALE.replace("process", "txn"), snapshot(":1: the field 'txn' is not one of process, type, f, key, value, result,")),
         (STALE.replace("process,", "process,client,").replace("c1,", "c1,c1,"), snapshot("two columns are called process: process and")),
         ("," + STALE.replace("\nc", "\nx,c"), snapshot(":2: 'x' is in a column without a name")),
         (STALE.replace("c2,read", "c2,read,read"), snapshot(":4: 7 cells, but the table has 6 columns")),
@@ -207,7 +207,7 @@ def test_times_that_most_operations_share_are_a_warning(tmp_path):
     code, _, told = judge(tmp_path, times(lambda time: "1.76648E+12").replace("call;return", "call_ms;return_ms"))
     assert (
         code,
-        snapshot("warning: most operations share their times") in wording(told),
+        snapshot("warning: most operations have the same times") in wording(told),
         snapshot("format these cells") in wording(told),
     ) == (0, True, True)
 
@@ -234,7 +234,7 @@ def test_lists_in_json(tmp_path, monkeypatch, size):
         judge(tmp_path, broken, "history.json")[2]
     )
     code, _, told = judge(tmp_path, json.dumps({"meta": {}, "ops": items}, indent=1), "history.json")
-    assert (code, snapshot("an object with the list 'ops'") in wording(told)) == (3, True)
+    assert (code, snapshot("this object contains the list 'ops'") in wording(told)) == (3, True)
 
 
 def test_events_in_json_whose_value_is_the_result(tmp_path):
@@ -250,7 +250,7 @@ def test_events_in_json_whose_value_is_the_result(tmp_path):
             (tmp_path / "history.json").write_text(text)
             assert check(tmp_path / "history.json").verdict == verdict
     events[1]["result"] = None
-    with pytest.raises(BadInput, check=message_contains(snapshot("what came back belongs into `result`"))):
+    with pytest.raises(BadInput, check=message_contains(snapshot("put the returned value in `result`"))):
         check(events)
 
 

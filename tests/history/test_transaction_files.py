@@ -91,7 +91,7 @@ def test_nothing_strong_is_said_without_times(tmp_path: Path) -> None:
 BAD = {
     "unknown step": ([["add", "x", 1]], snapshot("has the step .* but only append, w and r are known")),
     "half a step": ([["append", "x"]], snapshot("is no step such as")),
-    "no steps": (7, snapshot("is no transaction: its value is a list of steps")),
+    "no steps": (7, snapshot("is not a transaction: expected a list of steps")),
     "written twice": ([["append", "x", 1]], snapshot(r"1 is written to .x. twice \(line 2 and line 4\)")),
     "two kinds": ([["w", "x", 2]], snapshot(r"\(line 2\).*\(line 4\): a key is either a list")),
 }
@@ -113,7 +113,7 @@ def test_bad_input_is_one_sentence_with_its_line(tmp_path: Path, name: str) -> N
         ("ann,append x", snapshot("csv:2: .* lacks the value that it writes")),
         ("ann,r x 1 2", snapshot("csv:2: .* a list needs brackets")),
         ("ann,r x [1,2]", snapshot("csv:2: 3 cells, but the table has 2 columns")),
-        ("ann,nonsense", snapshot("csv:2: .* is no step")),
+        ("ann,nonsense", snapshot("csv:2: .* is not a step")),
     ],
 )
 def test_a_bad_row_of_a_table_is_named(tmp_path: Path, row: str, problem: str) -> None:
@@ -142,7 +142,9 @@ def test_a_process_has_one_transaction_at_a_time(tmp_path: Path) -> None:
     file = write(tmp_path, "jsonl", [begun, {**begun, "value": [["append", "x", 2]]}])
     with pytest.raises(
         BadInput,
-        check=message_matches(snapshot(r"jsonl:2: .* process 0 invokes while its operation of event 0 is open")),
+        check=message_matches(
+            snapshot(r"jsonl:2: .* process 0 invokes an operation while its operation from event 0 is pending")
+        ),
     ):
         check(file)
 
@@ -209,5 +211,5 @@ def test_transactions_keep_their_replicas(tmp_path: Path) -> None:
 def test_joined_logs_of_transactions_that_overlap_are_rejected() -> None:
     """In the order of the lines, the read would begin after the append had returned."""
     history = [{**event, "time": time} for event, time in zip(events("+x1 | x=", False), (10, 35, 20, 40), strict=True)]
-    with pytest.raises(BadInput, check=message_contains(snapshot("time must not run back"))):
+    with pytest.raises(BadInput, check=message_contains(snapshot("time must not go backward"))):
         check(history, "strict-serializable")

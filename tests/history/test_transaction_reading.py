@@ -367,7 +367,7 @@ def test_outcomes_may_be_the_words_of_databases(tmp_path: Path, word: str) -> No
 
 
 def test_an_aborted_single_operation_is_not_taken_for_a_failure(tmp_path: Path) -> None:
-    with pytest.raises(BadInput, check=message_contains(snapshot("'aborted' is none of"))):
+    with pytest.raises(BadInput, check=message_contains(snapshot("'aborted' is not one of"))):
         check_text(tmp_path, "f,value,status,call,return\nwrite,1,aborted,0,1\n", "register")
 
 
@@ -399,7 +399,7 @@ def test_rows_have_the_times_and_errors_of_other_tables(tmp_path: Path, table: s
         ("client,transaction,call,return\nann,w x 1,0,1\nTotal,,0,1\n", snapshot("history:3: .*row of totals")),
         ("client,transaction\nann,\nbob,\n", snapshot("history:2: the transaction has no steps")),
         ("client,transaction,call\nann,w x 1,0\n", snapshot("history:1: no column return")),
-        ("client,transaction,result\nann,w x 1,5\n", snapshot("history:1: it has 'result'")),
+        ("client,transaction,result\nann,w x 1,5\n", snapshot("history:1: the field 'result' is not one of")),
         ("transaction,call,return\nw x 1,0,1e999999999\n", snapshot("history:2: return '1e999999999' is not a time")),
         (
             '{"transaction": "w x 1", "call": 0, "return": 1}\n{"transaction": "r x 1"}\n',

@@ -61,7 +61,7 @@ def with_more(*more: Event) -> Callable[[list[Event]], list[Event]]:
 
 
 BREACHES = {
-    "time runs back": (change(3, time=19), snapshot("time runs back, from 20 to 19")),
+    "time runs back": (change(3, time=19), snapshot("time goes backward, from 20 to 19")),
     "time is no number": (change(3, time="soon"), snapshot("its time is 'soon'")),
     "an index is skipped": (change(11, index=12), snapshot("it is number 11 in the file")),
     "an index is repeated": (change(5, index=4), snapshot("it is number 5 in the file")),
@@ -71,13 +71,13 @@ BREACHES = {
     "a function is missing": (change(11, f=None), snapshot("its f is None")),
     "two operations of a process are open": (
         change(2, process=0),
-        snapshot("begins an operation while its operation 0 is open"),
+        snapshot("begins an operation while its operation 0 is pending"),
     ),
     "a completion without invocation": (without(0), snapshot("completes an operation that it didn't begin")),
-    "a completion of another function": (change(3, f="read"), snapshot("completes another operation")),
-    "a completion of another key": (change(3, key="y"), snapshot("completes another operation")),
-    "a completion of another value": (change(3, value=True), snapshot("completes another operation")),
-    "a process goes on after info": (with_more(client(12, "invoke", 1)), snapshot("process 1 goes on although")),
+    "a completion of another function": (change(3, f="read"), snapshot("completes a different operation")),
+    "a completion of another key": (change(3, key="y"), snapshot("completes a different operation")),
+    "a completion of another value": (change(3, value=True), snapshot("completes a different operation")),
+    "a process goes on after info": (with_more(client(12, "invoke", 1)), snapshot("process 1 continues although")),
     "a completion twice": (
         with_more(client(12, "ok"), client(13, "ok")),
         snapshot("completes an operation that it didn't begin"),
@@ -93,7 +93,7 @@ BREACHES = {
     ),
     "the nemesis completes twice": (
         with_more(nemesis(12, "ok", "inject")),
-        snapshot("completes to inject number 1 twice"),
+        snapshot("completes `inject` number 1 twice"),
     ),
     "the nemesis completes the unbegun": (
         with_more(nemesis(12, "ok", "inject", 2)),

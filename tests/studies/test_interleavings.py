@@ -132,11 +132,16 @@ def test_without_the_option_there_is_one_level(start: Start) -> None:
 @pytest.mark.parametrize(
     ("level", "right", "wrong", "sentence"),
     [
-        ("read uncommitted", "in steps:", "in list(steps):", snapshot("takes all steps before it executes the first")),
+        (
+            "read uncommitted",
+            "in steps:",
+            "in list(steps):",
+            snapshot("consumes all steps before it executes the first"),
+        ),
         ("snapshot", "return done", "return None", snapshot("returns null, not the list of its steps")),
         ("snapshot", "return done", "return done[0]", snapshot("not the list of its steps")),
-        ("snapshot", "[f, key, value])", "[f, key, None])", snapshot("has written 10 to x, and then read [null]")),
-        ("snapshot", "return done", "return []", snapshot("has written 10 to x, and then read []")),
+        ("snapshot", "[f, key, value])", "[f, key, None])", snapshot("wrote 10 to x, and then read [null]")),
+        ("snapshot", "return done", "return []", snapshot("wrote 10 to x, and then read []")),
         ("snapshot", "  raise\n", "  committed.update(data)\n", snapshot("keeps what it wrote before an error")),
     ],
 )

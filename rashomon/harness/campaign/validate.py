@@ -365,7 +365,7 @@ def _check_fault(case: RunSpec, system: System, choice: FaultChoice | ScenarioFa
 
 
 def _check_trigger(case: RunSpec, system: System, trigger: Trigger | None, *key_path: str | int) -> None:
-    """Refuse a trigger whose log or file can't be watched."""
+    """Reject a trigger whose log or file can't be watched."""
     if trigger is None or not trigger.is_of_real_replicas:
         return
     name = short_name(case.system.name)

@@ -76,7 +76,7 @@ class DaskExecutor(RemoteExecutor):
         try:
             self._client = Client(address, timeout=CONNECT_SECONDS, set_as_default=False)
         except (OSError, ValueError) as error:
-            raise BadInput(f"no Dask scheduler answers at {address}: start one with `dask scheduler`") from error
+            raise BadInput(f"no Dask scheduler responds at {address}: start one with `dask scheduler`") from error
         try:
             self._client.wait_for_workers(1, timeout=WORKER_SECONDS)
             digests = self._client.run(code_digest, on_error="return")
@@ -174,8 +174,8 @@ class DaskExecutor(RemoteExecutor):
 def _batch_error(error: BaseException) -> Exception:
     """Convert the Dask error of a failed batch into the exception that each of its futures raises."""
     if type(error).__name__ == "KilledWorker":
-        return CallFailed("the workers that tried it died")
-    return WorkersLost(f"a Dask worker can't carry out runs: {error}")
+        return CallFailed("every worker that tried to execute it died")
+    return WorkersLost(f"a Dask worker cannot execute runs: {error}")
 
 
 def _version_mismatch_message(worker: str) -> str:
@@ -266,7 +266,7 @@ _lock = threading.Lock()
 def carry_out(session: ExecutorSession, calls: Sequence[Call]) -> tuple[float, Results]:
     """Execute a batch of calls on this worker. Return the average seconds per call, and the result or error of each call."""
     if session.code != code_digest():  # a worker that joined later
-        raise RuntimeError("its version of Rashomon is another one")
+        raise RuntimeError("it has a different version of Rashomon")
     key = session.token, session.timeout_seconds
     with _lock:
         if key not in _processes:

@@ -85,10 +85,8 @@ _BURST_TIMEOUT = (0.1, 0.5)
 # The fraction of runs in which only faults lose or delay messages, so that their effect is visible.
 _RELIABLE_NETWORK_SHARE = 0.33
 _MESSAGE_PROBLEMS = ("lost", "duplicated", "late", "overtaking", "old_copies")
-_NETWORK_SHARES = (
-    0.2,
-    0.55,
-)  # of the runs, for each problem of the network: some runs have few of them, some have many
+# The probability of enabling each network problem. Some runs have few problems, and some have many.
+_NETWORK_SHARES = (0.2, 0.55)
 _DRIFT_SHARE_WITH_TWO_LEADERS = 0.75
 _OLD_ANSWERS_SHARE = 0.5  # the fraction of runs with `old_copies` that also get `old_answers`
 _OLD_OPTION_NAMES = {"replication_interval_seconds": "ship_seconds", "failure_timeout_seconds": "suspect_seconds"}
@@ -226,7 +224,7 @@ def describe_contradictions(case: RunSpec, seeds: Sequence[int]) -> str | None:
         return None
     first = contradictory[0]
     return (
-        f"{case.system.name}: in {len(contradictory)} of {len(seeds)} runs, options that were drawn contradicted each other, "
+        f"{case.system.name}: in {len(contradictory)} of {len(seeds)} runs, randomized options contradicted each other "
         f"and were left out; seed {first}: {problems[first]}"
     )
 

@@ -15,6 +15,7 @@ from dataclasses import dataclass, field
 from pebble import ProcessExpired
 
 from rashomon.harness.campaign.expectation import Expectation, anomaly_name
+from rashomon.harness.checkers.finding_text import first_line
 from rashomon.harness.checkers.result import Verdict
 from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.explore.coverage import Coverage
@@ -121,17 +122,18 @@ class CaseResult:
             )
             first = next(expected, next(iter(self.findings.values())))
             mismatch = f"{self.mismatch}; " if self.mismatch else ""
-            return f"{mismatch}seed {first.seed}: {first.sentence}"
+            return f"{mismatch}seed {first.seed}: {first_line(first.sentence)}"
         if self.failed_total:
             seed, why = self.failed[0]
             return f"{self.failed_total} of {self.runs} runs failed; seed {seed}: {why.strip().splitlines()[-1]}"
         if self.undecided_total:
             seed, why = self.undecided[0]
-            return f"{self.undecided_total} of {self.runs} runs could not be judged; seed {seed}: {why}"
+            return f"{self.undecided_total} of {self.runs} runs could not be checked; seed {seed}: {first_line(why)}"
         if not self.runs:
-            return "no run was done"
+            return "no run was completed"
         if not self.proving:
-            return f"none of {self.runs} runs had {self.spec.minimum_operations} successful operations: fewer prove nothing"
+            minimum = self.spec.minimum_operations
+            return f"none of {self.runs} runs had the {minimum} successful operations that a verdict requires"
         return f"no finding in {self.runs:,} runs, {self.virtual_seconds:,.0f} simulated seconds"
 
     def add(self, seed: int, result: ExploredRun | BaseException) -> list[DistinctFinding]:
@@ -164,7 +166,7 @@ class CaseResult:
         randomized = [
             f"{option} {value}" for option, value in system.options.items() if case_options.get(option) != value
         ]
-        return f"{describe_error(error)}; drawn for {system.name}: {', '.join(randomized) or 'no option'}"
+        return f"{describe_error(error)}; randomized options of {system.name}: {', '.join(randomized) or 'none'}"
 
     def _add_findings(self, seed: int, findings: Sequence[RunFinding]) -> list[DistinctFinding]:
         new = []

@@ -56,7 +56,7 @@ def describe_undrawn(protocol: str) -> str | None:
         return None
     return (
         f"{protocol}: {', '.join(unrandomized)} had the same value in every run; set `promise_depends_on` in "
-        f"{model.__name__} to the options that the promise depends on, and the others are drawn"
+        f"{model.__name__} to the options that the protocol's guarantees depend on, and the others will be randomized"
     )
 
 

@@ -20,8 +20,8 @@ from rashomon.harness.runs.run import NoProgress, run
 SAVE_SECONDS = 10.0
 """The interval at which an exploration saves its intermediate results, in seconds."""
 NOT_REPRODUCED = (
-    "the same run did not show it again: something in it doesn't follow from its seed, such as a protocol that reads the "
-    "clock or iterates over a set"
+    "repeating the run did not reproduce the finding: the run is not deterministic, for example because the protocol reads "
+    "the real clock or iterates over a set"
 )
 
 
@@ -35,13 +35,13 @@ def save_run(
         outcome = run(spec, directory, NoProgress(), interrupt)
     except RashomonError as error:
         for finding in findings:
-            finding.problem = f"it could not be saved: {error}"
+            finding.problem = f"the run could not be saved: {error}"
         return
     repeated = {FindingKind(finding.checker, finding.anomaly) for finding in outcome.findings}
     for finding in findings:
         finding.folder = str(directory)
         if finding.kind not in repeated:
-            finding.problem = "it was interrupted while it was saved" if outcome.interrupted else NOT_REPRODUCED
+            finding.problem = "saving the run was interrupted" if outcome.interrupted else NOT_REPRODUCED
 
 
 def at_most_every(seconds: float, save: Callable[[], object]) -> Callable[[], None]:

@@ -129,4 +129,6 @@ def write(folder: Path, summary: dict[str, Any]) -> Path:
         folder.mkdir(parents=True, exist_ok=True)
         return write_atomically(path, json.dumps(summary, indent=1, ensure_ascii=False) + "\n")
     except OSError as error:
-        raise RunFailed(f"cannot write {path} ({error.strerror}): free some space, or choose another folder") from error
+        raise RunFailed(
+            f"cannot write {path} ({error.strerror}): free some space, or choose another directory"
+        ) from error

@@ -46,9 +46,7 @@ _STAGGER_SECONDS = (1.0, 3.0)
 _MIN_TRIGGER_DELAY_MS = 0.001  # from the event to the fault
 _MAX_TRIGGER_DELAY_MS = 30.0
 _COOLDOWN_SECONDS = (0.02, 3.0)
-_SHARE_WITH_COOLDOWN = (
-    0.67  # of the triggered faults: without, they may hit every new leader before it has done anything
-)
+_SHARE_WITH_COOLDOWN = 0.67  # without a cooldown, a triggered fault may hit every new leader before it does anything
 _REQUESTED_SHARE_WITH_COOLDOWN = 0.25
 _EVENT_SHARES = (0.02, 1.0)  # the range of probabilities that a matching event triggers the fault
 _REQUESTED_EVENT_SHARES = (0.1, 1.0)  # the corresponding range for triggers that the campaign lists

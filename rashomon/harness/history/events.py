@@ -1,34 +1,34 @@
-"""The history of a run: what every client saw, and what the nemesis did.
+"""Writes and reads the history of a run: every client operation and every action of the nemesis.
 
-`history.jsonl` has one event a line, in the order in which they happened. Each event is written as it happens, so that a
-crash of the harness loses nothing. An operation of a client has two events::
+`history.jsonl` has one event per line, in the order in which the events happened. Each event is written immediately, so a crash
+of the harness loses nothing. A client operation consists of two events, an invocation and a completion::
 
     {"index": 0, "time": 123456789, "type": "invoke", "process": 3, "f": "write", "key": "k0.0", "value": 17, "replica": "n2"}
     {"index": 1, "time": 125456789, "type": "ok", "process": 3, "f": "write", "key": "k0.0", "value": 17, "replica": "n2"}
 
-| field | |
+| field | meaning |
 |---|---|
-| `time` | monotonic nanoseconds since the run began |
-| `type` | `invoke`, then `ok` (it happened), `fail` (it certainly did not) or `info` (unknown: it may yet happen) |
-| `f`, `key`, `value` | what the workload asks for; the same in both events |
-| `result` | of an `ok`: what a read returned, whether a cas (its value is `[from, to]`) was carried out |
-| `error` | of a `fail` or an `info` |
-| `replica` | the replica that was asked; if there were several, the last one |
-| `attempts` | how often the operation was sent, if more than once |
+| `time` | monotonic time in nanoseconds since the start of the run |
+| `type` | `invoke`, then `ok` (it took effect), `fail` (it certainly did not) or `info` (unknown; it may still take effect) |
+| `f`, `key`, `value` | the function and its arguments, which are the same in both events |
+| `result` | in an `ok` event: the value that a read returned, or whether a `cas` (whose value is `[from, to]`) succeeded |
+| `error` | in a `fail` or `info` event: what went wrong |
+| `replica` | the replica that received the request, or the last one if the operation was retried |
+| `attempts` | how many times the operation was sent, if more than once |
 
-An event of the nemesis has the process `nemesis`, and `f` is `inject` or `heal`. All events of one fault have the same
-`number`::
+A nemesis event has the process `nemesis`, and its `f` is `inject` or `heal`. All events of one fault have the same `number`::
 
     {"index": 7, "time": 1, "type": "invoke", "process": "nemesis", "f": "inject", "fault": "partition", "number": 2}
     {"index": 8, "time": 2, "type": "ok", "process": "nemesis", "f": "inject", "fault": "partition", "number": 2,
      "targets": ["n1", "n4"], "roles": {"n1": "leader"}, "description": "halves: n1 n4 | n2 n3 n5, drop",
      "links": ["n1->n2"], "evidence": {"effective": true, "detail": "...", "measurements": []}}
 
-`applied`, in the completion, is the time at which the fault was in effect, before that was measured. The completion is `ok` if
-the evidence proves the effect, `info` if it doesn't, and `fail`, with an `error`, if the fault couldn't be injected or healed.
+The completion's `applied` field is the time at which the fault took effect, before its effect was measured. The completion is
+`ok` if the evidence proves the effect, and `info` if it does not. It is `fail`, with an `error`, if the fault could not be
+injected or healed.
 
-Other events are notes of the harness: `{"process": "harness", "f": "note", "value": "n2 died on its own"}`, perhaps with the
-`replica` that they are about. Notes also mark the end of the clients' work and the beginning of the final reads.
+All other events are notes by the harness, such as `{"process": "harness", "f": "note", "value": "n2 died on its own"}`. A note
+can name the `replica` that it concerns. Notes also mark the end of the workload and the start of the final reads.
 """
 
 from __future__ import annotations
@@ -191,12 +191,12 @@ class SavedHistory(Sequence[Event]):
             try:
                 event = _parse_by_json(line)
             except ValueError as error:
-                raise BadHistory(f"not JSON ({error}): mend or remove the line") from error
+                raise BadHistory(f"not JSON ({error}): fix or remove the line") from error
             except RecursionError as error:
-                raise BadHistory("nested too deeply: mend or remove the line") from error
+                raise BadHistory("nested too deeply: fix or remove the line") from error
             self._parse = _parse_by_json
         if not isinstance(event, dict):
-            raise BadHistory("not a JSON object: every line is one event")
+            raise BadHistory("not a JSON object: each line must be one event")
         return event
 
     def __len__(self) -> int:
@@ -206,18 +206,18 @@ class SavedHistory(Sequence[Event]):
         return self._read(0, len(self)) if self._kept is None else iter(self._kept)
 
     @overload
-    def __getitem__(self, place: int) -> Event: ...
+    def __getitem__(self, index: int) -> Event: ...
 
     @overload
-    def __getitem__(self, place: slice) -> list[Event]: ...
+    def __getitem__(self, index: slice) -> list[Event]: ...
 
-    def __getitem__(self, place: int | slice) -> Event | list[Event]:
+    def __getitem__(self, index: int | slice) -> Event | list[Event]:
         if self._kept is not None:
-            return self._kept[place]
-        if isinstance(place, slice):
-            first, end, step = place.indices(len(self))
-            return list(self._read(first, end))[::step] if step > 0 else [self[one] for one in range(first, end, step)]
-        first = range(len(self))[place]
+            return self._kept[index]
+        if isinstance(index, slice):
+            first, end, step = index.indices(len(self))
+            return list(self._read(first, end))[::step] if step > 0 else [self[i] for i in range(first, end, step)]
+        first = range(len(self))[index]
         return next(self._read(first, first + 1))
 
     def _read(self, first: int, end: int) -> Iterator[Event]:

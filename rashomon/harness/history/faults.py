@@ -81,14 +81,14 @@ class RecordedInjection:
         if self.packets is None:
             return ""
         parts = []
-        for what in dict.fromkeys(what for counts in self.packets.values() for what in counts):
+        for effect in dict.fromkeys(effect for counts in self.packets.values() for effect in counts):
             links = sorted(
-                ((counts[what], link) for link, counts in self.packets.items() if what in counts), reverse=True
+                ((counts[effect], link) for link, counts in self.packets.items() if effect in counts), reverse=True
             )
             names = ", ".join(f"{link} {count:,}" for count, link in links[:_MAX_LINKS_LISTED])
             more = f" and {len(links) - _MAX_LINKS_LISTED} more" if len(links) > _MAX_LINKS_LISTED else ""
             total = sum(count for count, _ in links)
-            parts.append(f"{total:,} packet{'s' * (total != 1)} {what} ({names}{more})")
+            parts.append(f"{total:,} packet{'s' * (total != 1)} {effect} ({names}{more})")
         return ", ".join(parts) or "it hit no packet of the system"
 
     @property

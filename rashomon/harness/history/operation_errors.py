@@ -1,21 +1,21 @@
-"""The stored format of the `error` of an operation: this module writes it, and parses it into an `OperationError`.
+"""Defines the stored format of an operation's `error`. This module writes that string, and parses it into an `OperationError`.
 
 A history records an error as one string. **That string is a file format. Do not reword the phrases in this module**: stored
 runs contain them, and must keep their verdicts when they are checked again. Other code uses `OperationError` and never searches
 the string itself.
 
-| string                                                          | meaning                                          |
-|-----------------------------------------------------------------|--------------------------------------------------|
-| `TimeoutError: timed out`                                       | an exception and its message                     |
-| `RuntimeError (client.py:45): no leader`                        | raised on purpose at this line of the client     |
-| `IndexError (mistake in client.py:14): list index out of range` | a bug in the client                              |
-| `RuntimeError: status 500: no leader`                           | an HTTP status that the system's file leaves out |
-| `cannot connect: TimeoutError: timed out`                       | the operation was never sent                     |
+| string                                                          | meaning                                            |
+|-----------------------------------------------------------------|----------------------------------------------------|
+| `TimeoutError: timed out`                                       | an exception and its message                       |
+| `RuntimeError (client.py:45): no leader`                        | raised on purpose at this line of the client       |
+| `IndexError (mistake in client.py:14): list index out of range` | a bug in the client                                |
+| `RuntimeError: status 500: no leader`                           | an HTTP status that the description does not list  |
+| `cannot connect: TimeoutError: timed out`                       | the operation was never sent                       |
 
 Any other string is valid too, and becomes the `name` of an error that has no other fields.
 
-The process that runs a user's client loads this file by its path, in the user's Python. So it imports only the standard
-library, and must work in older versions of Python.
+The process that runs a user's client loads this file by its path, in the user's Python interpreter. It must therefore import
+only the standard library, and work in older versions of Python.
 """
 
 from __future__ import annotations

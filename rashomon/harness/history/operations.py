@@ -148,8 +148,8 @@ def pair_events(
             has_invocations = True
             if process in pending_operations:
                 raise BadHistory(
-                    f"{_event_name(event, position)}: process {process} invokes while its operation of event "
-                    f"{pending_operations[process].index} is open: a process has one operation open at a time"
+                    f"{_event_name(event, position)}: process {process} invokes an operation while its operation from event "
+                    f"{pending_operations[process].index} is pending: a process can have only one pending operation"
                 )
             operation = _start_operation(event, position, time)
             pending_operations[process] = operation
@@ -167,7 +167,7 @@ def pair_events(
             if finished is not None:
                 finished(completed, event.get("index", position))
         else:
-            raise BadHistory(f"{_event_name(event, position)}: type {kind!r} is none of invoke, ok, fail, info")
+            raise BadHistory(f"{_event_name(event, position)}: type {kind!r} is not one of invoke, ok, fail, info")
     if finished is not None:
         for operation in pending_operations.values():
             finished(operation, operation.index)
@@ -178,7 +178,9 @@ def pair_events(
 
 def describe_decreasing_time(time: object, previous: object) -> str:
     """Return the error message for a time that is earlier than a previous one."""
-    return f"time {time!r} after {previous!r}: time must not run back (if logs were joined, sort their events by time)"
+    return (
+        f"time {time!r} after {previous!r}: time must not go backward (if logs were merged, sort their events by time)"
+    )
 
 
 def _describe_uninvoked(event: Event, position: int) -> str:

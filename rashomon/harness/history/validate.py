@@ -26,7 +26,7 @@ def validate(events: Iterable[Event]) -> list[str]:
         validator.add(position, event)
     problems = validator.problems
     if len(problems) > _MAX_SENTENCES:
-        return [*problems[:_MAX_SENTENCES], f"and {len(problems) - _MAX_SENTENCES} more breaches like these"]
+        return [*problems[:_MAX_SENTENCES], f"and {len(problems) - _MAX_SENTENCES} more problems like these"]
     return problems
 
 
@@ -71,7 +71,7 @@ class _Validator:
         if isinstance(time, bool) or not isinstance(time, int) or time < 0:
             self._add_problem(event, f"its time is {time!r}, not a number of nanoseconds")
         elif time < self._time:
-            self._add_problem(event, f"time runs back, from {self._time} to {time} ns")
+            self._add_problem(event, f"time goes backward, from {self._time} to {time} ns")
         else:
             self._time = time
 
@@ -79,11 +79,11 @@ class _Validator:
         if process in self._retired:
             self._add_problem(
                 event,
-                f"process {process} goes on although the outcome of its operation {self._retired[process]!r} is unknown",
+                f"process {process} continues although the outcome of its operation {self._retired[process]!r} is unknown",
             )
         if process in self._open:
             first = self._open[process].get("index")
-            self._add_problem(event, f"process {process} begins an operation while its operation {first!r} is open")
+            self._add_problem(event, f"process {process} begins an operation while its operation {first!r} is pending")
         self._open[process] = event
 
     def _add_completion(self, process: int, event: Event) -> None:
@@ -93,7 +93,7 @@ class _Validator:
             return
         if any(not _is_same(invocation.get(name), event.get(name)) for name in _SAME_FIELDS):
             completed = " ".join(repr(event.get(name)) for name in _SAME_FIELDS)
-            self._add_problem(event, f"process {process} completes another operation ({completed}) than it began")
+            self._add_problem(event, f"process {process} completes a different operation ({completed}) than it began")
         if event["type"] == "info":
             self._retired[process] = invocation.get("index")
 
@@ -113,7 +113,7 @@ class _Validator:
         else:
             if state != "begun":
                 how = "twice" if state == "completed" else "without having begun"
-                self._add_problem(event, f"the nemesis completes to {f} number {number} {how}")
+                self._add_problem(event, f"the nemesis completes `{f}` number {number} {how}")
             self._nemesis[f, number] = "completed"
 
 

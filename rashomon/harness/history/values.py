@@ -117,7 +117,7 @@ def is_boolean_or_null(value: Any) -> bool:
 
 def describe_unexpected_value(f: str, value: Any) -> str:
     """Return the error message for an operation that has an argument although it takes none. It is probably the result."""
-    return f"a {f} has no value of its own, but here it is {show(value)}: what came back belongs into the result"
+    return f"a {f} takes no value, but this one has {show(value)}: put the returned value in the result"
 
 
 # Control characters, and characters that hide or reorder the text around them.

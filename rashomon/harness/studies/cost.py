@@ -211,5 +211,7 @@ def _milliseconds(simulated: SimulationResult, name: str) -> float:
         operation.return_ns - operation.call_ns for operation in record.operations if operation.return_ns is not None
     ]
     if record.failed or len(durations) < max(2, len(record.operations)):
-        raise RunFailed(f"{name} did not succeed, though nothing failed: see whether `rashomon run` works with it")
+        raise RunFailed(
+            f"{name} did not succeed, although there was no fault: check whether `rashomon run` works with it"
+        )
     return median(durations[1:]) / 1e6

@@ -173,10 +173,10 @@ class Interleavings:
         """Run all interleavings at one isolation level, and return how the database handled each anomaly."""
         options = {"isolation": level} if level else {}
         try:
-            if (found := self._stage(options).run_alone("w x 10, r x")) != [10]:
+            if (reads := self._stage(options).run_alone("w x 10, r x")) != [10]:
                 raise BadInput(
-                    f"`transaction` of {self._system.client_name} has written 10 to x, and then read {json.dumps(found)}: it "
-                    "returns `[f, key, value]` for each step, with the value that was read"
+                    f"`transaction` of {self._system.client_name} wrote 10 to x, and then read {json.dumps(reads)}: it must "
+                    "return `[f, key, value]` for each step, with the value that was read"
                 )
             if not self._is_examined:
                 self._examine_client(options)
@@ -218,22 +218,22 @@ class Interleavings:
         execution = self._stage(options).interleave("1 r x, 2 w x 11, 2 commit, 1 commit", _PATIENCE_SECONDS[-1])
         if execution.reads.get(1) == [11]:
             raise BadInput(
-                f"{name} takes all steps before it executes the first one: let it execute each step before it takes the next, "
+                f"{name} consumes all steps before it executes the first: it must execute each step before it takes the next, "
                 "as in `for f, key, value in steps`"
             )
         key_space = self._stage(options)
         key_space.interleave("1 w x 11, 1 rollback", _CLIENT_SECONDS)
         if key_space.run_alone("r x") == [11]:
             raise BadInput(
-                f"{name} keeps what it wrote before an error: let it send ROLLBACK then, never COMMIT, also if the error comes "
+                f"{name} keeps what it wrote before an error: it must send ROLLBACK instead of COMMIT, even if the error comes "
                 "from `steps`"
             )
         for f, steps in (("find", "w x 10, find 10"), ("append", "append x 10, append x 11, r x")):
             key_space = self._stage(options)
             expected = [self._system.key_prefix + key_space.name("x")] if f == "find" else [10, 11]
             try:
-                if (found := key_space.run_alone(steps)) != [expected]:
-                    self.not_possible[f] = f"it returns {json.dumps(found)} where {json.dumps([expected])} is right"
+                if (reads := key_space.run_alone(steps)) != [expected]:
+                    self.not_possible[f] = f"it returns {json.dumps(reads)} instead of {json.dumps([expected])}"
             except _Failed as error:
                 self.not_possible[f] = str(error)
 

@@ -61,7 +61,7 @@ class MomentCounter:
                             if name := file_pattern(path):
                                 self._count((("file", name), ("is", change)))
         except (ClusterError, OSError) as error:
-            _log.info("no moments are learned: %s", error)
+            _log.info("cannot learn trigger events: %s", error)
 
     def _count(self, key: MomentKey) -> None:
         if key in self.counts or len(self.counts) < MOST_MOMENTS:

@@ -1,7 +1,8 @@
-# What an exploration of real replicas tries, in order. Faults are written as in a campaign. `plan.py` reads this file.
+# The faults that an exploration of real replicas tries, in order. They use the syntax of campaigns. `plan.py` reads this file.
+# The names are stored in explore-real.json, so they must not change.
 
-# A fault with `for_seconds` is injected halfway through the others. In a system without a leader, `target: leader` hits any
-# replica.
+# A fault with `for_seconds` is injected halfway through the other faults of its pattern. In a system without a leader,
+# `target: leader` hits a random replica.
 shapes:
   the leader is isolated:
     partition: {shape: isolate, target: leader}

@@ -19,12 +19,12 @@ from rashomon.harness.spec import RunSpec, ScenarioSpec, SimulationSpec
 
 MAX_OTHER_RUNS = 30  # how many of the following seeds are tried if the run itself cannot be shrunk
 
-_DELIVERY_WORDS = {"lost": "lost messages", "late": "late messages", "duplicated": "repeated messages"}
+_DELIVERY_WORDS = {"lost": "lost messages", "late": "late messages", "duplicated": "duplicated messages"}
 _NETWORK_WORDS = {
     **_DELIVERY_WORDS,
-    "overtaking": "overtaking messages",
-    "clock_offset_seconds": "clocks apart",
-    "clock_drift": "drifting clocks",
+    "overtaking": "reordered messages",
+    "clock_offset_seconds": "clock skew",
+    "clock_drift": "clock drift",
 }
 
 

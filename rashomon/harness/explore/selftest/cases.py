@@ -128,7 +128,9 @@ def cases(protocols: Sequence[str] = (), bugs: Sequence[str] = (), sorts: Sequen
     if bugs:
         chosen = [case for case in chosen if case.name in bugs and case.sort in ("bug", "harmless")]
     if sorts and not (chosen := [case for case in chosen if case.sort in sorts]):
-        raise BadInput(f"--only {', '.join(sorts)}: no case is left: `--dry-run` without `--only` lists the cases")
+        raise BadInput(
+            f"--only {', '.join(sorts)}: no case matches. Use `--dry-run` without `--only` to list the cases"
+        )
     return sorted(chosen, key=lambda case: SORTS.index(case.sort))
 
 

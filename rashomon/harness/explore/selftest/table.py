@@ -18,6 +18,7 @@ from typing import Any, NamedTuple
 from pydantic import TypeAdapter, ValidationError
 from pydantic.dataclasses import dataclass as checked_dataclass
 
+from rashomon.harness.checkers.finding_text import first_line
 from rashomon.harness.checkers.result import Verdict
 from rashomon.harness.errors import (
     EXIT_AS_EXPECTED,
@@ -237,12 +238,12 @@ def _cells_with_finding(row: SelftestRow) -> Sequence[str]:
 
 def _cells_of_correct(row: SelftestRow) -> Sequence[str]:
     reason = row.problem or ("" if row.outcome == NO_FALSE_ALARM else row.sentence or "")
-    return row.title, row.outcome, f"{row.runs:,}", f"{row.seconds:.0f}", reason
+    return row.title, row.outcome, f"{row.runs:,}", f"{row.seconds:.0f}", first_line(reason)
 
 
 def as_markdown(summary: SelftestSummary) -> str:
     """Render the results of the self-test as a Markdown page."""
-    interrupted = " It was interrupted: the table has the results until then." if summary.interrupted else ""
+    interrupted = " It was interrupted, so the results are incomplete." if summary.interrupted else ""
     begin = f"Run on {summary.started[:10]} on the simulated cluster"
     lines = ["# Selftest", "", f"{begin}: {summarize(summary.rows)} in {summary.seconds:.0f} s.{interrupted}", ""]
     for table in tables(summary.rows):
@@ -267,7 +268,7 @@ def write(folder: Path, summary: SelftestSummary) -> tuple[Path, Path]:
         return data, write_atomically(folder / "selftest.md", as_markdown(summary))
     except OSError as error:
         raise RunFailed(
-            f"cannot write in {folder} ({error.strerror}): free some space, or choose another folder with --results"
+            f"cannot write in {folder} ({error.strerror}): free some space, or choose another directory with --results"
         ) from error
 
 

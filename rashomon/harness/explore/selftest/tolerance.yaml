@@ -1,8 +1,8 @@
 name: selftest
-description: The cases of `rashomon selftest`. What each protocol promises to survive, and where the promise ends.
+description: The cases of `rashomon selftest`. They list the faults that each protocol tolerates, and the faults that break it.
 
-# A case with `expect: valid` is a promise: no finding of the correct protocol, and findings of its seeded bugs. A case with
-# `expect: violation` shows where the promise ends; the name of its faults says how.
+# A case with `expect: valid` states a guarantee: the correct protocol must have no finding, and its seeded bugs must be found.
+# A case with `expect: violation` shows a known limit of a protocol. The name of its faults describes what goes wrong.
 
 cluster: simulated
 replicas: 5
@@ -30,15 +30,16 @@ cases:
   - systems: paxos
     workloads: write-once
 
-  # No compare-and-set: it would need consensus.
+  # Compare-and-set is disabled, because it requires consensus.
   - systems: quorum
     workloads: {register: {cas: 0}}
 
-  # Ranges of keys move all the time.
+  # Key ranges move between groups constantly.
   - systems: [{partitioned: {move_seconds: 0.5}}, {partitioned: {move_seconds: 0.5, groups: multi-paxos}}]
     workloads: list-append
 
-  # Primaries have leases, so clocks may only drift. After many failures a group may have one member left, which has to return.
+  # Primaries hold leases, so clocks may drift but not jump. After many failures a group may have only one member left, and
+  # must wait for that member to return.
   - systems: {partitioned: {move_seconds: 0.5, groups: primary-backup}}
     workloads: list-append
     simulation: {liveness_seconds: 0}
@@ -57,7 +58,7 @@ cases:
         - disk-full
         - sync-fails
 
-  # A single coordinator blocks while it is dead, so progress of a majority isn't expected.
+  # Transactions block while a single coordinator is down, so a majority is not expected to make progress.
   - systems: [{partitioned: {coordinator: single}}, {partitioned: {coordinator: single, groups: multi-paxos}}]
     workloads: list-append
     replicas: 3
@@ -71,7 +72,8 @@ cases:
     simulation: {liveness_seconds: 0}
     faults: *without_clocks
 
-  # Leases, so clocks may only drift. A request is not sent again, since the next cache wouldn't recognize it.
+  # This protocol uses leases, so clocks may drift but not jump. Requests are not retried, because another cache could not
+  # deduplicate them.
   - systems:
       - cached
       - cached: {cache: none}
@@ -84,7 +86,7 @@ cases:
     workloads: list-append
     faults: *without_clocks
 
-  # A single server has no leases. Everybody waits while it is down, or a cache.
+  # A single server needs no leases. All clients wait while the server or a cache is down.
   - systems:
       - cached: {server: single}
       - cached: {server: single, cache: none}
@@ -95,7 +97,7 @@ cases:
     duration_seconds: 6
     workloads: list-append
 
-  # No clocks that jump: they may only drift, and less than `max_drift`.
+  # Clocks must not jump. They may drift by less than `max_drift`.
   - systems: {leased-primary: {max_drift: 0.3}}
     faults:
       everything but clocks:
@@ -112,13 +114,13 @@ cases:
         - disk-full
         - sync-fails
 
-  # Reads are stale. Only changes have one order, which the observations of the replicas show.
+  # Reads can be stale. Only updates are totally ordered, which the replicas' observations verify.
   - systems: read-only-replicas
     workloads: {register: {cas: 0}}
     checks: {checkers: [staleness, invariants, liveness]}
     simulation: {liveness_seconds: 0}
 
-  # With a time to live no answer is older than that, under any fault but clocks that jump.
+  # With a time to live, no read is staler than that time under any fault except clock jumps.
   - systems: {read-only-replicas: {spread: pull}}
     workloads: {register: {cas: 0}}
     checks: {checkers: [staleness, invariants, liveness], staleness_limit_ms: 1000}
@@ -139,7 +141,7 @@ cases:
     simulation: {liveness_seconds: 0}
     explore: {timeouts: false}
 
-  # Promised to clients that stay with their replica.
+  # Causal consistency is guaranteed only to clients that always use the same replica.
   - systems: causal
     workloads: causal
     clients: {concurrency: 6, rate_per_second: 60, mode: pinned}
@@ -153,8 +155,8 @@ cases:
   - systems: two-phase-commit
     simulation: {liveness_seconds: 0}
 
-  # Correct as long as no live replica is believed dead: so links are fast, and timeouts are the defaults. After a crash of all
-  # replicas they wait for more than a majority, so progress of a majority isn't expected.
+  # These protocols are correct only if no live replica is suspected to be dead, so links are fast and timeouts keep their
+  # defaults. After all replicas crash, recovery needs more than a majority, so the liveness check is disabled.
   - systems: [primary-backup, log-shipping]
     faults:
       crashes:
@@ -205,7 +207,7 @@ cases:
     simulation: {liveness_seconds: 0, old_copies: 0.3}
     explore: {network: false, timeouts: false}
 
-  # Without clocks that jump, as above.
+  # Clocks must not jump, because this protocol uses leases.
   - systems: {leased-primary: {max_drift: 0.3}}
     replicas: {server: 3, spare: 2}
     faults:
@@ -226,7 +228,7 @@ cases:
         - disk-full
         - sync-fails
 
-  # Where the promises end.
+  # Known limits: faults and options under which a protocol is expected to fail.
   - systems: {primary-backup: {replication: async}}
     faults: {the primary dies: [kill: {target: primary}]}
     simulation: {liveness_seconds: 0}
@@ -273,7 +275,7 @@ cases:
     faults: {quorums that don't overlap: [latency, partition]}
     expect: violation
 
-  # The triggers are a hint, without which 200 runs miss it: no trigger that is drawn changes a clock.
+  # These triggers guide the search. Without them 200 runs miss the violation, because randomized triggers never change a clock.
   - systems: {leased-primary: {max_drift: 0.0}}
     faults: {clocks beyond the bound: [partition, clock]}
     explore: {triggers: {partition: [isolate-leader], clock: [send heartbeat]}}

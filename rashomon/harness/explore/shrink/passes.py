@@ -111,9 +111,7 @@ class ShrinkBudget:
         self._began = min(time.monotonic(), self._began + EXTRA_SECONDS)
 
     def interrupt(self, share: float = 1.0, extra_seconds: float = 0.0) -> threading.Event:
-        """Return an event that is set `extra_seconds` after cancellation, or after the fraction `share` of the time has
-        passed.
-        """
+        """Return an event that is set `extra_seconds` after either cancellation or the fraction `share` of the time."""
         return _Interrupt(lambda: self._is_over(share, extra_seconds))
 
     def _is_over(self, share: float, extra_seconds: float) -> bool:

@@ -105,8 +105,8 @@ def shrink(
         if not was_in_time:
             raise time_is_up(cancelled(), "before a smaller run with this finding was found")
         raise NotReproduced(
-            f"written down operation by operation the run does not show {str(finding.kind)!r} any more: "
-            "shrink another run with this finding"
+            f"the run no longer shows {str(finding.kind)!r} after it is converted to a scenario: "
+            "shrink another run that has this finding"
         )
     final_deadline = ShrinkBudget(EXTRA_SECONDS, None, lambda: False).interrupt()
     simulated, findings = simulate_and_check(best.smallest, final_deadline)

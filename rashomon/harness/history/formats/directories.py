@@ -52,7 +52,7 @@ def find_history(path: Path) -> Path:
     except OSError as error:
         raise BadInput(f"{path}: can't be read ({error.strerror})") from error
     raise BadInput(
-        f"{run}: there is no such history as {RUN_HISTORY}, {' or '.join(_JEPSEN_HISTORIES)} in this directory: name a "
+        f"{run}: this directory has no {RUN_HISTORY}, {' or '.join(_JEPSEN_HISTORIES)}: name a "
         "file, the directory of a run, or a store directory of Jepsen or Maelstrom"
     )
 

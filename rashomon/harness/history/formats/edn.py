@@ -205,7 +205,9 @@ class _Reader:
 
     def _read_chunk(self) -> None:
         if len(self._text) - self._at > MAX_LINE_LENGTH:
-            raise self._error(f"one word or string is longer than {MAX_LINE_LENGTH // 2**20} MB: this is no history")
+            raise self._error(
+                f"a word or string is longer than {MAX_LINE_LENGTH // 2**20} MB, so this is not a history"
+            )
         line = self._current_line()
         # Read at least as much as is already buffered, so that a long string is not rescanned too often.
         chunk = self._file.read(max(_CHUNK, len(self._text) - self._at))
@@ -242,12 +244,12 @@ class _Reader:
         opened, values = self._stack.pop() if self._stack else ("", [])
         bracket = _OUTER.get(opened, opened)
         if bracket != _CLOSES.get(text) and not (text == "}" and bracket in ("{", "#{")):
-            raise self._error(f"{text!r} closes nothing")
+            raise self._error(f"{text!r} has no matching opening bracket")
         if bracket == "#{":
             return opened, sorted(values, key=lambda value: (type(value).__name__, repr(value)))
         if bracket == "{":
             if len(values) % 2:
-                raise self._error("a map lacks the value of its last key")
+                raise self._error("the last key of a map has no value")
             return opened, {_name(key): value for key, value in zip(values[::2], values[1::2], strict=True)}
         return opened, values
 

@@ -41,7 +41,7 @@ OWN_RESULT = "rashomon/result"
 KEYED = "rashomon/keyed"
 """The key of an extra entry in the first operation map, which states whether values are `[key value]` pairs.
 
-The entry is omitted if the first value is not a vector, since the answer is then obvious.
+The entry is omitted if the first value is not a vector, since such a value cannot be a pair.
 """
 JEPSEN_FORMATS = ("edn", "edn-keyed", "jepsen-log")
 """The formats in which a read's value is its result, and in which `nil` may mean that the result is unknown."""
@@ -68,7 +68,7 @@ _CALLED_WITH_NIL = frozenset({"read", "get", "dequeue", "pop", "acquire", "relea
 _WRITE_ONLY_FUNCTIONS = frozenset({"write", "put", "append", "add", "enqueue", "push"})
 """Functions whose results reveal nothing about the state. If a history has only these, keys do not affect the verdict."""
 KEYS_UNKNOWN = (
-    "every value is a pair, which may be a key and a value: add --format edn-keyed if it is so, else --format edn"
+    "every value is a pair, which may be a key and a value: add --format edn-keyed if so, or --format edn if not"
 )
 
 
@@ -205,8 +205,8 @@ def take_key(line: int, event: Event) -> None:
     else:
         raise BadLine(
             line,
-            f"the value {show(value)} is not a pair of a key and a value, as others are: mend it, or add --format edn if none "
-            "has a key",
+            f"the value {show(value)} is not a pair of a key and a value, unlike other values: fix it, or add --format edn if "
+            "no value has a key",
         )
 
 
@@ -221,13 +221,13 @@ def has_keys(events: Iterable[tuple[int, Event]]) -> bool | None:
         cas [7 [3 4]], cas [7 3 4]        keys, because otherwise the cas would expect a value that is not a pair
         cas [[7 3] [7 4]], write [7 3]    no keys, because the first element is a pair in some values but not in others
 
-    Events are consumed only until the answer is clear, which usually takes just a few.
+    Events are consumed only until this is decided, which usually takes just a few.
     """
     keys: dict[Any, Any] = {}
     """The pair with which each process invoked its pending operation."""
     functions: set[str] = set()
     kinds: set[bool] = set()
-    """The answers seen so far to the question of whether a pair's first element is a vector or map."""
+    """Contains True if some pair starts with a vector or map, and False if some pair starts with anything else."""
     seems_keyed = False
     with suppress(BadLine):  # the error is reported later, when the file is read
         for _, event in events:
@@ -312,7 +312,7 @@ def log_events(path: Path) -> Iterator[tuple[int, Event]]:
         match = _LOG_LINE.match(line.rstrip("\r\n"))
         if match is None:
             if _LIKE_A_LOG_LINE.match(line):
-                raise BadLine(number, "not process, type, f and value between tabs")
+                raise BadLine(number, "expected process, type, f and value, separated by tabs")
             others += bool(line.strip())
             continue
         operations += 1
@@ -339,7 +339,7 @@ def log_events(path: Path) -> Iterator[tuple[int, Event]]:
         yield number, event
     if others and not operations:
         raise BadLine(
-            1, "neither this line nor any other is an operation as Jepsen logs it: check the history.edn of that test"
+            1, "no line of this file is an operation in Jepsen's log format: check the history.edn of that test instead"
         )
 
 

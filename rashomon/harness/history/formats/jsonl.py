@@ -99,9 +99,11 @@ def json_objects(path: Path) -> Iterator[tuple[int, dict[str, Any]]]:
     items = _items_in_lines(path) if _has_item_per_line(path) else _items_in_any_lines(path)
     for count, (number, item) in enumerate(items):
         if not isinstance(item, dict):
-            raise BadLine(number, "not a JSON object: every line, or every item of a list, is one event or operation")
+            raise BadLine(
+                number, "not a JSON object: each line, or each item of a list, must be one event or operation"
+            )
         if not count and (name := _list_in(item)):
-            raise BadLine(number, f"an object with the list {name!r}: if that is the history, save the list by itself")
+            raise BadLine(number, f"this object contains the list {name!r}: if that is the history, save only the list")
         yield number, item
 
 
@@ -135,7 +137,7 @@ def _items_in_lines(path: Path) -> Iterator[tuple[int, Any]]:
         except ValueError as error:
             if count and not line.endswith("\n"):
                 return
-            raise BadLine(number, f"not JSON ({error}): mend or remove the line") from error
+            raise BadLine(number, f"not JSON ({error}): fix or remove the line") from error
         yield number, item
         count += 1
 
@@ -156,7 +158,7 @@ def _items_in_any_lines(path: Path) -> Iterator[tuple[int, Any]]:
         position, line = text.index("[") + 1 if is_list else 0, 1
         line += text.count("\n", 0, position)
         while True:
-            start = next((place for place in range(position, len(text)) if text[place] not in ", \t\r\n"), len(text))
+            start = next((index for index in range(position, len(text)) if text[index] not in ", \t\r\n"), len(text))
             try:
                 _, end = _DECODER.raw_decode(text, start)
                 item = _parse_quickly(text[start:end])
@@ -168,11 +170,11 @@ def _items_in_any_lines(path: Path) -> Iterator[tuple[int, Any]]:
                 rest = text[start:].strip()
                 if rest == "]" * is_list:
                     return
-                place = min(getattr(error, "pos", start), len(text.rstrip()))
+                error_position = min(getattr(error, "pos", start), len(text.rstrip()))
                 problem = getattr(error, "msg", str(error)) if rest else "the list has no end"
                 if isinstance(error, RecursionError):
                     problem = "it is nested too deeply"
-                raise BadLine(line + text.count("\n", position, place), f"not JSON ({problem})") from error
+                raise BadLine(line + text.count("\n", position, error_position), f"not JSON ({problem})") from error
             line += text.count("\n", position, end)
             yield line, item
             position = end

@@ -78,7 +78,7 @@ def _read_json(path: Path) -> Iterator[tuple[int, HistoryOperation]]:
         outcome, result = _read_output(item.get("Output"), f, line)
         client, call, returned = item.get("ClientId", item.get("ClientID", 0)), item.get("Call"), item.get("Return")
         if type(client) is not int or type(call) is not int or type(returned) is not int:
-            raise BadLine(line, "ClientId, Call and Return must be whole numbers, the times in nanoseconds")
+            raise BadLine(line, "ClientId, Call and Return must be integers, with the times in nanoseconds")
         is_free = call >= busy_until.get(client, 0)
         busy_until[client] = max(returned, busy_until.get(client, 0))
         yield (
@@ -123,9 +123,7 @@ def _read_output(given: Any, f: str, line: int) -> tuple[str, str | None]:
     if error and error != "OK":
         return "info", None
     if fields or (f == "get" and not isinstance(value, str)):
-        raise BadLine(
-            line, f"the Output {show(given)} is not a Value, a string, perhaps with an Err: {_USE_TABLE_HINT}"
-        )
+        raise BadLine(line, f"the Output {show(given)} is not a string Value with an optional Err: {_USE_TABLE_HINT}")
     return "ok", value if f == "get" else None
 
 

@@ -73,7 +73,7 @@ def record_from(
     except BadLine as error:
         raise BadInput(f"operation {error.line} of the history: {error}") from error
     except BadHistory as error:
-        raise BadInput(f"not a history that can be judged: {error}") from error
+        raise BadInput(f"not a valid history: {error}") from error
 
 
 def _operations(

@@ -296,7 +296,7 @@ class HistoryReader:
         except BadLine as error:
             raise BadInput(f"{self.path}:{error.line}: {error}") from error
         except BadHistory as error:
-            raise BadInput(f"{self.path}:{self.line}: not a history that can be judged: {error}") from error
+            raise BadInput(f"{self.path}:{self.line}: not a valid history: {error}") from error
         except OSError as error:
             raise BadInput(f"{self.path}: can't be read ({error.strerror})") from error
 
@@ -381,8 +381,8 @@ def record_from_intervals(operations: list[HistoryOperation], line_of: Callable[
             raise BadLine(
                 line_of(numbers[id(operation)]),
                 f"process {operation.process} calls {operation.f} at {in_seconds(operation.call_ns)}, while its {before.f} was "
-                f"open (from {in_seconds(before.call_ns)} to {in_seconds(before.return_ns)}): a process has one operation open "
-                "at a time",
+                f"pending (from {in_seconds(before.call_ns)} to {in_seconds(before.return_ns)}): a process can have only one "
+                "pending operation",
             )
         last[operation.process] = operation
     ordered = set_positions_by_time(ordered)
@@ -452,7 +452,7 @@ def open_history(path: Path, format: str = "auto", report: Callable[[int], None]
         first = next((line for line in head.splitlines() if line.strip()), "")
         raise BadInput(
             f"{path}: not a history in any known format (it begins with {first[:40]!r}): the formats are "
-            f"{', '.join(FORMATS)}; name one with --format if this is one"
+            f"{', '.join(FORMATS)}; if the file has one of them, name it with --format"
         )
     return HistoryReader(path, detected, copy)
 

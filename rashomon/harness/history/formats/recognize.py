@@ -27,7 +27,7 @@ def recognize(path: Path, head: str, file: Path) -> str | None:
     `BadInput` if that remains unclear, or if the file is Jepsen's binary file or its results file.
     """
     if head.startswith(JEPSEN_MAGIC):
-        raise BadInput(f"{path}: this is Jepsen's binary file: check the history.edn beside it")
+        raise BadInput(f"{path}: this is Jepsen's binary file: check the history.edn next to it")
     lines = [line for line in head.splitlines() if line.strip() and not line.lstrip().startswith(";")]
     detected = _format_from_lines(lines) or _SUFFIXES.get(path.suffix.lower())
     if detected is None and (not lines or lines[0].lstrip().startswith("{")):

@@ -130,7 +130,7 @@ _MAX_NOTES_LENGTH = 200
 _MIN_CLOCK_SECONDS = 10**5
 """A history that starts at or after this time is assumed to use clock readings, and is shifted to start at 0."""
 _SHARED_TIMES = (
-    "most operations share their times with others, so hardly any order can be wrong: if a spreadsheet has rounded them, "
+    "most operations have the same times as others, so almost any order is allowed: if a spreadsheet has rounded the times, "
     "format these cells as numbers with all digits, and save the table again"
 )
 
@@ -225,7 +225,7 @@ class Rows:
                 known = ", ".join(allowed)
                 raise BadLine(
                     line,
-                    f"it has {name.strip()[:40]!r}, which is none of {known}: rename it, or remove it if it doesn't matter",
+                    f"the field {name.strip()[:40]!r} is not one of {known}: rename it, or remove it if it doesn't matter",
                 )
             if not field:
                 ignored.append(name.strip() or "a column without a name")
@@ -386,7 +386,9 @@ class Rows:
         seconds are interpreted as milliseconds since 1970 if that is plausible, and otherwise as nanoseconds.
         """
         if self._written_nan is not None and self._has_read_nan:
-            raise BadLine(self._written_nan, "it wrote NaN, which may be a number or nothing: use None for nothing")
+            raise BadLine(
+                self._written_nan, "it wrote NaN, which could be a number or a missing value: use None if missing"
+            )
         self.steps.reject_doubtful_keys()
         record.is_of_rows = True
         record.has_times = record.has_invocations = self.has_times
@@ -419,7 +421,8 @@ class Rows:
         if steps or outcome == "fail":
             return steps or []
         raise BadLine(
-            line, "the transaction has no steps: add them, or remove the row if it is none, such as a row of totals"
+            line,
+            "the transaction has no steps: add them, or remove the row if it is something else, such as a row of totals",
         )
 
 
@@ -453,7 +456,7 @@ def _time_format_hint(text: str) -> str:
     if re.match(r"\d+:\d+", text):
         return ": it lacks its date, as in 2026-03-02T10:00:00.250Z"
     if re.fullmatch(r"[\d.,'\s]+", text):
-        return ": write numbers without thousands, and with a point for decimals"
+        return ": write numbers without thousands separators, and with a decimal point"
     return ": write seconds, or dates like 2026-03-02T10:00:00.250Z"
 
 
@@ -473,13 +476,13 @@ def find_outcome(word: object, has_returned: bool, has_error: bool, line: int) -
     else:
         outcome = OUTCOME_OF.get(str(word).strip().lstrip(":").casefold())
     if outcome is None or outcome == "invoke":
-        raise BadLine(line, f"type {word!r} is none of ok, fail, info")
+        raise BadLine(line, f"type {word!r} is not one of ok, fail, info")
     if outcome == "fail" or (outcome == "failed" and not has_error):
         return "fail"
     if has_error or outcome == "failed":
         return "info"
     if outcome == "ok" and not has_returned:
-        raise BadLine(line, "an operation that is ok returned, but the time of its return is missing")
+        raise BadLine(line, "the operation is ok, but its return time is missing")
     return "ok" if outcome == "ok" else "info"
 
 
@@ -535,7 +538,7 @@ def make_operation(
     if returned is not None and returned < call:
         raise BadLine(line, f"the operation returns at {in_seconds(returned)}, before its call at {in_seconds(call)}")
     if max(call, returned or 0) > MAX_TIME_NS:
-        raise BadLine(line, f"the time {in_seconds(max(call, returned or 0))} is too late to be one")
+        raise BadLine(line, f"the time {in_seconds(max(call, returned or 0))} is too large")
     if type != "ok":
         result = None
     return HistoryOperation(
@@ -550,10 +553,10 @@ def interpret_results(record: PairedOperations, initial: Any = None, write_may_r
     cannot return false. A read's result is not treated as an error if it contains a string that was written, or that is
     part of the `initial` value. If no read has a result, the `value` of each read is used as its result.
     """
-    reads = [one for one in record.operations if one.f.lower() in RETURNS_VALUE]
-    if any(one.value is not None for one in reads) and all(one.result is None for one in reads):
-        for one in reads:
-            one.value, one.result = None, one.value if one.type == "ok" else None
+    reads = [operation for operation in record.operations if operation.f.lower() in RETURNS_VALUE]
+    if any(read.value is not None for read in reads) and all(read.result is None for read in reads):
+        for read in reads:
+            read.value, read.result = None, read.value if read.type == "ok" else None
     written: set[str] | None = None
     for operation in record.operations:
         result = operation.result
@@ -645,6 +648,6 @@ def refuse_changed_value(line: int, event: Event, pending_values: dict[Any, Any]
         if "value" in event and canonical(event["value"]) != canonical(value):
             raise BadLine(
                 line,
-                f"an operation with the value {show(value)} completes with the value {show(event['value'])}: what came "
-                "back belongs into `result`",
+                f"an operation with the value {show(value)} completes with the value {show(event['value'])}: put the "
+                "returned value in `result`",
             )

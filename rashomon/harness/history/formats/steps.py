@@ -168,7 +168,7 @@ def _compound_word(text: str, position: int, terms: list[_Term]) -> str | None:
 
 def _describe_sign(step: str) -> str:
     return (
-        f"the step {step!r} has a sign between its key and its value: separate them by a blank, as in `r x 1`, or put the "
+        f"the step {step!r} has a sign between its key and its value: separate them by a space, as in `r x 1`, or put the "
         "key and the value in quotes if the sign is part of them"
     )
 
@@ -176,14 +176,14 @@ def _describe_sign(step: str) -> str:
 def _make_step(terms: list[_Term], text: str) -> list[Any]:
     """Validate the terms of a step and return `[function, key, value]`. `text` is the step as typed, for error messages."""
     if len(terms) < 2 or not terms[0].word:
-        raise BadHistory(f"{text!r} is no step: {_EXAMPLES}")
+        raise BadHistory(f"{text!r} is not a step: {_EXAMPLES}")
     function, key, *values = terms
     name = function.word.lower()
     if _has_operator(key, values):
         raise BadHistory(_describe_sign(text))
     if len(values) > 1:
         raise BadHistory(
-            f"the step {text!r} has several values: a list needs brackets, as in `r x [1 2]`, and a string with blanks "
+            f"the step {text!r} has several values: a list needs brackets, as in `r x [1 2]`, and a string with spaces "
             "needs quotes"
         )
     if not values and name not in READ_FUNCTIONS:

@@ -140,9 +140,7 @@ def _columns(names: list[str], rows: Rows, line: int) -> Columns:
     wanted: tuple[str, ...] = ("f", "call", "return") if are_of_operation(fields) else ("process", "type", "f")
     if has_steps_column(fields):
         if not rows.are_transactions:
-            raise BadLine(
-                line, "this is a table of transactions: leave out --model, or name an isolation level with it"
-            )
+            raise BadLine(line, "this is a table of transactions: omit --model, or set it to an isolation level")
         rows.has_steps_column = True
         wanted = ("call", "return") if "call" in fields or "return" in fields else ()
     missing = [name for name in wanted if name not in fields]
@@ -296,13 +294,13 @@ class _Cells:
             line, text = max(self._first_with.values())
             raise BadLine(
                 line,
-                f"the time {text} may have thousands or decimals: write all without thousands, and with as many decimals",
+                f"the time {text} is ambiguous: write all times without thousands separators, and with the same decimals",
             )
         if self._written_word and self._has_read_nothing:
             line, word = self._written_word
             raise BadLine(
                 line,
-                f'{word!r} may be a text or nothing: write null for nothing, or "{word}" with its quotes for the text',
+                f'{word!r} could be a string or null: write null, or "{word}" with the quotes for the string',
             )
 
 

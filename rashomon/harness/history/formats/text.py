@@ -64,7 +64,9 @@ def numbered_lines(path: Path) -> Iterator[tuple[int, str]]:
         number = 1
         while line := file.readline(MAX_LINE_LENGTH + 1):
             if len(line) > MAX_LINE_LENGTH:
-                raise BadLine(number, f"the line is longer than {MAX_LINE_LENGTH // 2**20} MB: this is no history")
+                raise BadLine(
+                    number, f"the line is longer than {MAX_LINE_LENGTH // 2**20} MB, so this is not a history"
+                )
             yield number, line
             number += 1
 

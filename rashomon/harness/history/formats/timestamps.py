@@ -129,7 +129,7 @@ class Timestamps:
         if time < 0 and self._origin >= 0:
             raise BadHistory(f"event {position}: time {show(written)} is negative")
         if time > MAX_TIME_NS:
-            raise BadHistory(f"event {position}: the time {in_seconds(time)} is too late to be one")
+            raise BadHistory(f"event {position}: the time {in_seconds(time)} is too large")
         if self._has_only_completions:
             previous, previous_as_written = self._last_by_process.get(process, (time, written))
             if time < previous:

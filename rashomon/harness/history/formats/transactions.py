@@ -68,7 +68,7 @@ def look_for_transactions(items: Iterable[_Item]) -> tuple[bool, Iterable[_Item]
 def describe_missing_steps(value: Any) -> str:
     """Return the error message for a value that should be a list of steps."""
     return (
-        f'{show(value)} is no transaction: its value is a list of steps such as [["append", "x", 1], ["r", "y", null]]'
+        f'{show(value)} is not a transaction: expected a list of steps such as [["append", "x", 1], ["r", "y", null]]'
     )
 
 

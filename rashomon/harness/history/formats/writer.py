@@ -71,8 +71,8 @@ class _ProcessNames:
         if self._is_expressible(process):
             if process in self._new_numbers:
                 raise BadInput(
-                    f"event {event.get('index')} is of process {process}, but that number went to one whose name the format "
-                    "can't say: give all of them numbers, or all of them names without blanks"
+                    f"event {event.get('index')} belongs to process {process}, but that number was assigned to a process whose "
+                    "name the format can't express: give all processes numbers, or give all of them names without spaces"
                 )
             self._kept.add(process)
             return str(process)
@@ -98,7 +98,7 @@ def _keyword(event: Event) -> str:
     f = event["f"]
     if re.fullmatch(r"""[^\s,;:"()\[\]{}\\#^][^\s,;"()\[\]{}\\#^]*""", f) is None:
         raise BadInput(
-            f"event {event.get('index')}: Jepsen's formats can't say the function {f!r}, which is no keyword"
+            f"event {event.get('index')}: Jepsen's formats can't express the function {f!r}, which is not a valid keyword"
         )
     return f":{f}"
 
@@ -216,7 +216,7 @@ def _write_porcupine(events: Iterable[Event], file: TextIO) -> None:
     processes = _ProcessNames(_is_number)
     for event in _clients(events):
         kind, f, value, result = event["type"], event["f"], event.get("value"), event.get("result")
-        where = f"event {event.get('index')} can't be written to a key-value log of Porcupine: it knows"
+        where = f"event {event.get('index')} can't be written to a key-value log of Porcupine: it supports"
         if f not in ("get", "put", "append"):
             raise BadInput(f"{where} get, put and append, not {f!r}")
         if kind not in ("invoke", "ok"):

@@ -35,10 +35,10 @@ from rashomon.node.protocol import Outcome, Status
 from rashomon.node.protocols import PROTOCOLS
 
 CAUSES = {
-    "detection": "until the other replicas have noticed a failure, and go on without that replica",
-    "lease": "they have noticed it, and wait until its lease ends",
-    "replay": "a standby executes its log",
-    "repair": "nothing goes on until a replica is back",
+    "detection": "failover time: the other replicas detect the failure and continue without that replica",
+    "lease": "the other replicas have detected the failure, and wait for the failed replica's lease to expire",
+    "replay": "a standby replays its log",
+    "repair": "no progress is possible until a replica is back",
     "other": "a replica rejoins, or the client looks for the leader",
 }
 
@@ -50,12 +50,15 @@ _WRITES = {  # for each state machine: the write function, and a workload that u
     "transactions": (TRANSACTION, "rw-register"),
     "write-once": ("write", "write-once"),
 }
-_MIN_OUTAGE_NS = 150 * MILLISECOND  # time for several writes: `quorum` leaves some unanswered while it answers others
-_STEADY_NS = 2 * SECOND  # after so long with answers, or
-_BLOCKED_NS = 10 * SECOND  # so long without any, nothing changes until the next kill or restart
-_RETRY_NS = 20 * MILLISECOND  # after a refusal
-_PATIENCE_NS = 250 * MILLISECOND  # with a replica that doesn't answer
-_BACKOFF_AFTER_NS = 2 * SECOND  # in a longer outage these two grow: simulating a write takes time
+# An outage must span several writes, because `quorum` can leave some writes pending while it acknowledges others.
+_MIN_OUTAGE_NS = 150 * MILLISECOND
+_STEADY_NS = (
+    2 * SECOND
+)  # after serving writes for this long, the cluster is assumed to stay available until the next span
+_BLOCKED_NS = 10 * SECOND  # after an outage this long, the cluster is assumed to stay unavailable until the next span
+_RETRY_NS = 20 * MILLISECOND  # the delay before a rejected write is retried
+_PATIENCE_NS = 250 * MILLISECOND  # how long to wait for a replica's response before sending it another write
+_BACKOFF_AFTER_NS = 2 * SECOND  # in a longer outage the two delays above grow, because simulating a write takes time
 
 
 class Measured(NamedTuple):
@@ -105,7 +108,7 @@ def machine_for(protocol: str) -> str:
     for machine, (function, _) in _WRITES.items():
         if PROTOCOLS[protocol].unsupported_reason(MACHINES[machine], [function]) is None:
             return machine
-    raise BadInput(f"{protocol} takes no writes that can be timed: let it replicate one of {', '.join(_WRITES)}")
+    raise BadInput(f"{protocol} supports no writes that can be timed: it must replicate one of {', '.join(_WRITES)}")
 
 
 class _Cluster:
@@ -128,7 +131,7 @@ class _Cluster:
         )
         self._world = World.from_spec(spec)
         self._cluster = SimulatedCluster(self._world, spec.clients.timeout_seconds)
-        self._world.invariants.void_reason = "only the times of answers matter"
+        self._world.invariants.void_reason = "only response times matter"
         self._loop = self._world.loop
         self._cycle_ns = None if whole else variant.cycle_seconds * SECOND
         self._replay_ns = round(replay_seconds * SECOND)
@@ -157,7 +160,9 @@ class _Cluster:
             replica.start()
         self._world.begin()
         if self._pass(_BLOCKED_NS / SECOND, after_kill=False).is_blocked:
-            raise RunFailed(f"it answers no write although nothing has failed, with {len(self._statuses)} replicas")
+            raise RunFailed(
+                f"with {len(self._statuses)} replicas it acknowledges no write, although nothing has failed"
+            )
 
     def go_through(self, span: Span) -> Measured:
         replica = self._cluster.hosts[span.replica]

@@ -24,8 +24,8 @@ def format_seconds(seconds: float) -> str:
 def draw(title: str, estimates: Sequence[Estimate]) -> str:
     """Return the source of an SVG chart that shows the availability estimates."""
     bottom = _TOP + _ROW * len(estimates)
-    most = max((nines for one in estimates for nines in _all_nines(one) if nines is not None), default=0.0)
-    most = math.ceil(most) + 1
+    all_nines = (nines for estimate in estimates for nines in _all_nines(estimate) if nines is not None)
+    max_nines = math.ceil(max(all_nines, default=0.0)) + 1
     parts = [
         f'<svg xmlns="http://www.w3.org/2000/svg" width="{_WIDTH}" height="{bottom + 32}" '
         f'viewBox="0 0 {_WIDTH} {bottom + 32}" font-family="DejaVu Sans, Verdana, sans-serif" font-size="12">',
@@ -34,12 +34,12 @@ def draw(title: str, estimates: Sequence[Estimate]) -> str:
         _text(16, 26, title, 'font-size="15" font-weight="bold"'),
         *_legend(),
     ]
-    for nines in range(0, most + 1, math.ceil(most / 16)):
-        x = _NINES_X + _NINES_WIDTH * nines / most
+    for nines in range(0, max_nines + 1, math.ceil(max_nines / 16)):
+        x = _NINES_X + _NINES_WIDTH * nines / max_nines
         parts += [_rectangle(x, _TOP - 4, 1, bottom - _TOP + 4, "#e4e4e4")]
         parts += [_text(x, bottom + 16, str(nines), 'text-anchor="middle"')]
     for number, estimate in enumerate(estimates):
-        parts += _row(estimate, _TOP + _ROW * number + 4, _NINES_WIDTH / most)
+        parts += _row(estimate, _TOP + _ROW * number + 4, _NINES_WIDTH / max_nines)
     return "\n".join([*parts, "</svg>\n"])
 
 
@@ -51,7 +51,7 @@ def _legend() -> Iterator[str]:
     yield _text(_NINES_X, 58, "nines", 'font-weight="bold"')
     yield _half_mttr(_NINES_X + 4, 74) + _text(_NINES_X + 14, 78, "with half the MTTR")
     yield _double_mttf(_NINES_X + 154, 74) + _text(_NINES_X + 164, 78, "with twice the MTTF")
-    yield _text(_CAUSES_X, 58, "seconds a year without an answer, and their causes", 'font-weight="bold"')
+    yield _text(_CAUSES_X, 58, "downtime in seconds per year, by cause", 'font-weight="bold"')
     x = _CAUSES_X
     for cause, color in _COLORS.items():
         yield _rectangle(x, 68, 11, 11, color) + _text(x + 15, 78, cause)
