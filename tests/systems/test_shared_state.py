@@ -55,7 +55,7 @@ SHARED = {
         "    def write(self, key, value): memory.newest = value\nclass Memory: newest = 0\nmemory = Memory()"
     ),
     "`NEWEST` in helper_of_client.py": "    def write(self, key, value): helper_of_client.NEWEST[key] = value",
-    "`cache` around `Store.write`": "    @cached(cache={})\n    def write(self, key, value): return value",
+    "`cache` in the closure of `Store.write`": "    @cached(cache={})\n    def write(self, key, value): return value",
     "`Store.write.newest`": "    def write(self, key, value): Store.write.newest = {key: value}",
 }
 HARMLESS = {
