@@ -1,4 +1,4 @@
-"""`rashomon availability`: the nines of each protocol, if replicas fail and are repaired at random."""
+"""`rashomon availability`: estimates each protocol's availability when replicas fail and are repaired at random."""
 
 from __future__ import annotations
 
@@ -39,11 +39,11 @@ T = TypeVar("T")
 
 _UNITS = {"y": YEAR_SECONDS, "d": 86_400, "h": 3_600, "min": 60, "s": 1, "ms": 0.001}
 _TOLERANCE = 0.1
-_TIME_LIMIT_SECONDS = 6 * 3_600  # of one protocol
+_TIME_LIMIT_SECONDS = 6 * 3_600  # for simulating one protocol
 
 
 class _Time(click.types.FloatParamType):
-    """A number with a unit, converted to seconds."""
+    """A command-line duration with a unit, such as `30d` or `60s`. It is converted to seconds."""
 
     name = "time"
 
@@ -62,7 +62,7 @@ class _Time(click.types.FloatParamType):
 
 
 def _format_time(seconds: float) -> str:
-    """`30 d`, `90 min`, `60 s`: in the largest unit of which it is a whole number."""
+    """Format a duration in the largest unit that gives a whole number: `30 d`, `90 min`, `60 s`."""
     for unit, length in _UNITS.items():
         if seconds >= length and seconds % length == 0 and (unit != "min" or seconds > 60):
             return f"{seconds / length:.0f} {unit}"
@@ -159,7 +159,7 @@ def availability_command(
 
 
 def _prepare_picture(path: Path) -> None:
-    """Refuse a wrong place before minutes are spent."""
+    """Check that the chart can be written to `path`, before minutes are spent on the simulation."""
     if path.suffix != ".svg":
         raise BadInput(f"--picture {path}: the picture is an SVG file: end its name with .svg")
     try:
@@ -177,7 +177,9 @@ def _describe_unwritable(picture: Path, reason: str | None) -> str:
 def _simulate(
     out: Console, call: Callable[[AvailabilityVariant], T], variants: Sequence[AvailabilityVariant], jobs: int | None
 ) -> tuple[list[T], Mapping[str, str]]:
-    """Return the results of the calls, and by title why the others have none."""
+    """Run `call` for each variant in worker processes. Return the results, and the error of each failed variant by its
+    title.
+    """
     with LocalExecutor(min(jobs or usable_cores(), len(variants)), _TIME_LIMIT_SECONDS, estimate) as executor:
         futures = {variant.title: executor.submit(call, variant) for variant in variants}
 
@@ -230,7 +232,7 @@ def _print_estimates(
 
 
 def _print_comparisons(out: Console, comparisons: Sequence[PeriodComparison]) -> bool:
-    """Return whether all agree."""
+    """Print each estimate next to its full simulation. Return whether all of them agree within the tolerance."""
     table = plain_table()
     table.add_column("seconds without an answer", overflow="fold")
     for heading in ("added up", "simulated whole", "difference"):

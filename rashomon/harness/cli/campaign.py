@@ -31,17 +31,19 @@ from rashomon.harness.spec import RunSpec
 from rashomon.harness.systems.by_name import make_system
 
 _WIDE = 90
-"""From this width on the table keeps its figures on one line."""
+"""The terminal width from which the summary table no longer wraps the cells that contain counts."""
 
 
 def run_campaign(
     cases: Sequence[RunSpec], results: Path, interrupt: threading.Event, executor: RemoteExecutor | None = None
 ) -> int:
-    """Run every case, also after one that failed. With an `executor`, simulated ones run there. Returns the exit code."""
+    """Run every case, even after one has failed, and return the exit code. Simulated cases run on `executor` if it is
+    given.
+    """
     out = console()
     simulate = simulate_here if executor is None else SimulateAhead(executor, cases)
     for kind in {case.cluster for case in cases}:
-        check_packages(kind)  # a missing one is reported before anything starts
+        check_packages(kind)  # report a missing package before anything starts
     if any("isolation" in checker_names(case) for case in cases):
         isolation.check_packages()
     failed_clients: list[str] = []
@@ -98,9 +100,9 @@ def run_campaign(
 
 
 def _proof_seconds(result: RunResult) -> float:
-    """Return when the first finding could be known: when the last of its operations had ended, in seconds of the run.
+    """Return the earliest time at which all operations of some finding had completed, in seconds since the run began.
 
-    0 if no finding has operations, such as a standstill.
+    Returns 0 if no finding has operations, as with a stalled cluster.
     """
     findings = [finding.operations for finding in result.findings]
     ends = [max(operation["return"] or 0 for operation in operations) for operations in findings if operations]
@@ -108,7 +110,7 @@ def _proof_seconds(result: RunResult) -> float:
 
 
 def _print_table(out: Console, results: Sequence[RunResult]) -> None:
-    """A row for each case."""
+    """Print the summary table, which has one row for each case."""
     table = plain_table()
     table.add_column("case", overflow="fold", ratio=1, min_width=14)
     for column in ("verdict", "expected", "operations", "faults verified"):
@@ -127,7 +129,9 @@ def _print_table(out: Console, results: Sequence[RunResult]) -> None:
 
 
 def _verified(faults: FaultCounts | None) -> str:
-    """`7 of 7`; in capitals if no fault had an effect, since such a run proves nothing."""
+    """Format the number of verified faults, such as `7 of 7`. Warn in capitals if none had an effect: that run proves
+    nothing.
+    """
     if faults is None or not faults.injected:
         return "none injected"
     if not faults.verified:
@@ -137,12 +141,12 @@ def _verified(faults: FaultCounts | None) -> str:
 
 
 def _write_overview(out: Console, folders: Sequence[Path], results: Path) -> None:
-    """Write the list of all runs of the campaign, and the JUnit file of those that ran just now."""
+    """Write the campaign's index page, which lists all its runs, and add the runs that just finished to its JUnit file."""
     campaign = folders[0].parent
     try:
         write_junit(campaign, runs=folders)
         index = write_index(campaign)
         out.print(f"\nAll runs of this campaign: {index}", markup=False, soft_wrap=True)
-    except Exception as error:  # the verdicts are valid without the list
+    except Exception as error:  # the verdicts do not depend on the index page
         out.print(f"\nThe list of all runs could not be written: {type(error).__name__}: {error}", markup=False)
     out.print(f"In a browser: rashomon serve {results}", markup=False, soft_wrap=True)

@@ -38,16 +38,16 @@ _AWAITED = {
     "stopping": "the logs are saved and the cluster is down",
     "checking": "what was recorded is checked; a second Ctrl-C skips that",
 }
-"""What a run that was interrupted waits for, by phase."""
+"""For each phase of a run, the event that the run still has to wait for if the user interrupts it in that phase."""
 
 
 def print_network(out: Console, cases: Sequence[RunSpec]) -> None:
-    """Say whether local replicas have networks of their own, and what can't be tested without."""
+    """Print whether local replicas get separate network namespaces. If not, name the faults that are unavailable."""
     names = {case.system.name for case in cases if case.cluster_kind.runs_on_this_machine}
     if not any(make_system(name).network_namespaces == "optional" for name in names):
         return
     from rashomon.harness.clusters.networks import (
-        wire_process,  # not on Windows, where simulated runs work all the same
+        wire_process,  # unavailable on Windows, where simulated runs must still work
     )
 
     if reason := wire_process.why_no_networks():
@@ -67,7 +67,11 @@ def run_case(
     simulate: Simulate = simulate_here,
     show: Callable[[Console, RunResult], None] | None = None,
 ) -> tuple[RunResult | RashomonError, Path]:
-    """Run one case, and print its verdict, or what `show` prints. Returns its results, or why it failed, and its folder."""
+    """Run one case and print its verdict. Return its result, or the error that ended it, together with the run
+    directory.
+
+    If `show` is given, it prints the result instead of `print_verdict`.
+    """
     folder = make_run_folder(results, case)
     in_order = case.scenario is not None and case.scenario.order
     length = "steps in order" if in_order else f"{case.duration_seconds:g} s"
@@ -87,10 +91,11 @@ def run_case(
 
 
 def exit_code(finished: Sequence[RunResult], interrupted: bool = False) -> int:
-    """The exit code for these results: an unexpected verdict counts more than an unknown one.
+    """Return the exit code for these results. An unexpected `valid` or `violation` takes precedence over `unknown`.
 
-    After an interruption only an unexpected violation counts: a run that was cut short may lack the expected one, or
-    show it under another name, as a lost write does without the final reads.
+    After an interruption, only an unexpected violation counts. A run that was cut short may not have reached the
+    expected violation, or may report it under another name. For example, a lost write cannot be identified without the
+    final reads.
     """
     unexpected = [result for result in finished if not result.as_expected]
     if interrupted:
@@ -102,7 +107,10 @@ def exit_code(finished: Sequence[RunResult], interrupted: bool = False) -> int:
 
 
 class RunProgress:
-    """Shows the progress of one run. An observer for `rashomon.harness.runs.run.run`."""
+    """Shows the progress of one run. Pass it to `rashomon.harness.runs.run.run` as `progress`.
+
+    A terminal shows a live progress bar. Other output, such as a CI log, gets only one line a minute.
+    """
 
     def __init__(self, out: Console, work_seconds: float, interrupt: threading.Event | None = None) -> None:
         self._out = out
@@ -121,18 +129,22 @@ class RunProgress:
         self._display.__exit__(*error)
 
     def phase(self, name: str) -> None:
-        """A phase of the run begins."""
+        """Record that a phase of the run begins. Outside a terminal, print it only to explain a wait after an
+        interruption.
+        """
         self._phase = name
         if not self._out.is_terminal:
             self._out.print(f"  {name}{self._awaited()}", markup=False)
 
     def tick(self, outcomes: Mapping[str, int], faults: Sequence[str], seconds_left: float) -> None:
-        """The clients are at work: operations by outcome, descriptions of the active faults, and the time left."""
+        """Update the display with the operation counts by outcome, descriptions of the active faults, and the remaining
+        time.
+        """
         self._seconds_left, self._outcomes, self._faults = seconds_left, outcomes, faults
         self._display.update()
 
     def _awaited(self) -> str:
-        """What the run waits for, if it was interrupted."""
+        """Return a remark that says what an interrupted run is waiting for, or an empty string if there is nothing to say."""
         awaited = _AWAITED.get(self._phase) if self._interrupt.is_set() else None
         return f" (interrupted: waits until {awaited})" if awaited else ""
 

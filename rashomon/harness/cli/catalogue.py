@@ -1,4 +1,4 @@
-"""`rashomon list`: what there is to run, with a description and the options of each."""
+"""`rashomon list`: prints the available campaigns, systems, faults and other parts, with their descriptions and options."""
 
 from __future__ import annotations
 
@@ -27,11 +27,11 @@ from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.registry import Registry, UnknownName, unknown_name
 
 Entry = tuple[str, str, type[BaseModel] | None]
-"""A name, its description, and its options if it has any."""
+"""One item of a listing: its name, its description, and its options class (None if it has no options)."""
 
 
 def describe_protocol(name: str, protocol: type[Protocol]) -> str:
-    """What the protocol promises, which faults it tolerates, and which machines it can replicate."""
+    """Describe a protocol's guarantees, the faults that it tolerates, and the state machines that it can replicate."""
     from rashomon.harness.explore.selftest.cases import tolerated_faults  # slow to import
 
     lines = [protocol.promises, f"consistency: {protocol.consistency}", f"available without: {protocol.tolerates}"]
@@ -53,7 +53,11 @@ def _options(kind: Any) -> type[BaseModel] | None:
 
 
 def _entries(registry: Registry, describe: Callable[[str, Any], str]) -> Iterator[Entry]:
-    """The classes of a registry. Those of installed packages may be anything: then the first line of the docstring is shown."""
+    """Yield an entry for each class in a registry.
+
+    A class from another installed package may lack the attributes that `describe` needs. Its description is then the
+    first line of its docstring.
+    """
     for name in registry:
         try:
             kind = registry[name]

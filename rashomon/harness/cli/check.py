@@ -1,4 +1,4 @@
-"""`rashomon check` and `rashomon convert`: histories of runs, and of other tools."""
+"""`rashomon check` and `rashomon convert`: check or convert a history that Rashomon or another tool recorded."""
 
 from __future__ import annotations
 
@@ -32,11 +32,11 @@ from rashomon.harness.history.formats.reader import STANDARD_INPUT
 from rashomon.harness.history.values import parse_json, visible
 
 _MOST_SHOWN = 50
-"""Operations of a linearization that are printed; `--json` has all."""
+"""The maximum number of operations of a linearization that are printed. `--json` prints all of them."""
 
 
 _ESCAPED = "rashomon-escaped"
-"""Writes what the terminal's encoding lacks as escapes of JSON: values of a history may have letters that ASCII hasn't."""
+"""The name of a codec error handler that prints a JSON escape for each character that the terminal cannot encode."""
 
 
 def _escape(error: UnicodeError) -> tuple[str, int]:
@@ -124,7 +124,7 @@ def check_command(
         limits = Limits(time_limit, memory_limit, jobs=jobs, cancelled=interrupt.is_set, progress=progress)
         file = _history_file(history)
         if is_history_of_run(file) and (chosen, format, initial, nil_is_unknown) == (AUTO, AUTO, None, False):
-            from rashomon.harness.runs.recheck import check_run  # needs all parts of a run
+            from rashomon.harness.runs.recheck import check_run  # slow: it imports every part of a run
 
             results = check_run(file, limits, linearization, trust, verdict_only, consistency)
         else:
@@ -164,12 +164,12 @@ def _unknown_if_nothing_was_judged(result: CheckResult) -> CheckResult:
 
 
 def _json_text(value: Any) -> str:
-    """Return JSON for any terminal and any parser. `NaN` and `Infinity`, which are no JSON, become strings."""
+    """Return JSON that is safe to print and that every parser accepts. `NaN` and `Infinity` become strings."""
     try:
         text = json.dumps(value, indent=2, ensure_ascii=False, allow_nan=False)
     except ValueError:
         text = json.dumps(json.loads(json.dumps(value), parse_constant=str), indent=2, ensure_ascii=False)
-    return visible(text)  # its escapes are those of JSON
+    return visible(text)  # `visible` produces escapes that are valid in JSON
 
 
 @click.command("convert")
@@ -235,7 +235,10 @@ def _history_file(path: Path) -> Path:
 
 @contextmanager
 def show_progress(out: Console, delay_seconds: float = 0.5) -> Iterator[Callable[[CheckProgress], None]]:
-    """One line about the running check, in a terminal only and not before `delay_seconds`. Yields the function to call."""
+    """Show a live status line for a running check, and yield the callback that updates it.
+
+    The line appears only in a terminal, and only after `delay_seconds`.
+    """
     began, latest = time.monotonic(), CheckProgress("reading")
 
     def view() -> Text:
@@ -252,7 +255,7 @@ def show_progress(out: Console, delay_seconds: float = 0.5) -> Iterator[Callable
 
 
 def describe_status(status: CheckProgress, seconds: float) -> str:
-    """`judging: 12 of 300 keys, 1,200 of 40,000 operations, 1,234,567 configurations, 12 s`."""
+    """Format the progress of a check as its phase followed by counts: `12 of 300 keys, 1,200 of 40,000 operations, 12 s`."""
     if status.phase == "reading":
         return f"reading: {status.operations:,} events, {seconds:.0f} s"
     keys = f"{status.keys_done:,} of {status.keys:,} keys"
@@ -262,7 +265,7 @@ def describe_status(status: CheckProgress, seconds: float) -> str:
 
 
 def _print_result(out: Console, result: CheckResult, explain: bool) -> None:
-    """Print the verdict of one checker, and its findings; `explain` draws their operations as bars."""
+    """Print the verdict and the findings of one checker. With `explain`, show the operations as bars on a time axis."""
     if "strongest" in result.statistics:
         out.print(f"strongest: {' and '.join(result.statistics['strongest']) or 'none'}")
     verdict = f"[{VERDICT_STYLE[result.verdict]}]{result.verdict}[/]"
@@ -285,7 +288,11 @@ def _print_operations(out: Console, finding: Finding, explain: bool) -> None:
 
 
 def _describe_operation(operation: Mapping[str, Any]) -> str:
-    """`12.410 - 12.431 s  process 3  read k0.1 -> 17  (ok, n2)`. Transactions begin with their line, as sentences name them."""
+    """Format an operation as one line: `12.410 - 12.431 s  process 3  read k0.1 -> 17  (ok, n2)`.
+
+    If the operation has a position in the file, as transactions do, that replaces the times, because findings refer to
+    it.
+    """
     replica = f", {operation['replica']}" if operation.get("replica") else ""
     process = _process(operation["process"])
     when = operation.get("place") or time_span(operation)
@@ -297,7 +304,7 @@ def _process(name: Any) -> str:
 
 
 def _print_linearizations(out: Console, results: Sequence[CheckResult]) -> None:
-    """Print the order of the operations of each key, at most fifty operations of a result."""
+    """Print the linearization of each key, up to 50 operations for each result."""
     for result in results:
         orders = result.linearization or {}
         left = _MOST_SHOWN

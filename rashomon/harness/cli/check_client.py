@@ -1,4 +1,4 @@
-"""`rashomon check-client`: looks for mistakes in the client of a described system, before anybody blames the system."""
+"""`rashomon check-client`: looks for bugs in the client of an external system, so that they are not blamed on the system."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ from rashomon.harness.systems.by_name import make_system
 
 _CAMPAIGN = Path(__file__).with_name("check_client.yaml")
 _CANNOT_RUN = re.compile(r"exit code 12[67]\b")
-"""A shell could not find or run a program. More replicas would not help."""
+"""Matches the exit codes with which a shell reports that it cannot find or execute a program."""
 
 
 _ALONE = (
@@ -84,12 +84,14 @@ def check_client(
     workload: Named | None = None,
     timeout_seconds: float = 0.0,
 ) -> int:
-    """Check the client of one system, and print what to change.
+    """Check the client of one system, print advice on what to change, and return the exit code.
 
-    Returns the exit code: 0 if it has passed; 1 if it has a mistake; 3 if it can't carry out one of its operations at all,
-    or none succeeded; another one if the check could not decide. `workload` says what the operations mean; by default the one
-    that they fit best. If every operation times out and `timeout_seconds` is longer than the check's own timeout, the check is
-    repeated with it.
+    The exit code is 0 if the client passes, and 1 if it has a bug. It is 3 if one type of operation never works, or if
+    no operation succeeds. Any other code means that the check could not decide.
+
+    `workload` defines the meaning of the client's operations. By default, the workload that fits them best is used. If
+    every operation times out, and `timeout_seconds` is longer than the check's own timeout, the check is repeated with
+    `timeout_seconds`.
     """
     stated = None if workload is None else {name: workload.options[name] for name in workload.stated}
     workloads = None if workload is None else [{workload.name: stated}]
@@ -117,17 +119,18 @@ def check_client(
     if outcome.verdict == "valid":
         mark_passed(system)
         return EXIT_AS_EXPECTED
-    return EXIT_UNKNOWN  # the machine was too busy, the replica crashed, or the system itself is at fault
+    return EXIT_UNKNOWN  # the machine was overloaded, the replica crashed, or the system itself is at fault
 
 
 def _print_result(out: Console, result: RunResult) -> None:
     sentence = None if result.interrupted else useless_operation(result) or mistake(result)
     if sentence is None:
-        print_verdict(out, replace(result, caveats=[]))  # this check causes outages itself
+        # Omit warnings about outages, which this check causes on purpose.
+        print_verdict(out, replace(result, caveats=[]))
         return
     print_indented(out, f"  [bold red]the client has failed its check[/]: {escape(sentence)}", "    ")
     findings = result.findings
-    if not result.operations.ok:  # then a lack of progress is no news
+    if not result.operations.ok:  # the message above already reports the lack of progress
         findings = [finding for finding in findings if finding.anomaly != NO_PROGRESS]
     for finding in findings[:2]:
         print_indented(out, f"    [red]{escape(finding.anomaly)}[/]: {escape(finding.sentence)}", "      ")
@@ -135,7 +138,9 @@ def _print_result(out: Console, result: RunResult) -> None:
 
 
 def useless_operation(result: RunResult) -> str | None:
-    """Return a sentence if the client can't carry out one of its operations, whatever the system does; else None."""
+    """Return an explanation if the client cannot perform one of its operations at all, regardless of faults. Otherwise
+    None.
+    """
     if any(error.typical.lacks_rollback for error in result.client_errors):
         return NO_ROLLBACK
     for f, counts in result.operations.by_function.items():
@@ -157,7 +162,7 @@ def _has_timed_out(result: RunResult) -> bool:
 
 
 def _hint(result: RunResult, case: RunSpec) -> str | None:
-    """Return what to try if the replica has carried out no operation of some function, judging by the most frequent error."""
+    """If some type of operation never succeeded, return advice based on its most frequent error. Otherwise return None."""
     if not _is_refused(result):
         return None
     functions = result.operations.by_function
@@ -176,7 +181,7 @@ def _hint(result: RunResult, case: RunSpec) -> str | None:
 
 
 def _is_refused(result: RunResult) -> bool:
-    """Return whether the replica has carried out no operation of some function, and no mistake of the client explains that."""
+    """Return whether some type of operation never succeeded, although no exception in the client's own code explains that."""
     mistaken = {error.f for error in result.client_errors if error.is_mistake}
     functions = result.operations.by_function
     many = MANY if any(counts.ok for counts in functions.values()) else 1
@@ -184,7 +189,7 @@ def _is_refused(result: RunResult) -> bool:
 
 
 def mistake(result: RunResult) -> str | None:
-    """Return a sentence about the client's mistake that the check has found; None if it has found none."""
+    """Return a description of the client bug that the check found, or None if it found none."""
     for check in result.checks:
         if check.checker == ClientErrors.name and check.verdict != "valid" and "traceback" not in check.statistics:
             return check.sentence
@@ -221,7 +226,10 @@ def mistake(result: RunResult) -> str | None:
 
 
 def _stuck(result: RunResult) -> str | None:
-    """Return a sentence if the client goes on with connections that were torn; None if it doesn't, or the service may hang."""
+    """Return an explanation if the client keeps using connections after they were reset.
+
+    Returns None if the client reconnects, or if the service itself may have hung.
+    """
     found = [finding.anomaly for finding in result.findings]
     errors = result.client_errors
     if NO_PROGRESS not in found or CRASHED in found or not errors or errors[0].typical.suggests_unreachable_service:
@@ -241,12 +249,13 @@ def _stuck(result: RunResult) -> str | None:
 def check_new_clients(
     out: Console, cases: Sequence[RunSpec], results: Path, interrupt: threading.Event
 ) -> tuple[int, list[str]]:
-    """Check the client of each described system that has not been checked since its files were changed.
+    """Check the client of each external system that has not been checked since its files last changed.
 
-    One that can't carry out an operation is checked again: the reason may be elsewhere, as in a variable of the environment.
+    If an operation of a client never worked, the client is checked again every time. The cause may lie outside its
+    files, for example in an environment variable.
 
-    Returns 0 and the names of the systems whose clients have a mistake; or another exit code if no run may begin: because the
-    check was interrupted, a system could not be started, or a client can't carry out one of its operations.
+    Returns an exit code and the names of the systems whose clients have a bug. The code is 0 if the campaign may start.
+    It is nonzero if the check was interrupted, a system could not be started, or an operation of a client never works.
     """
     failed: list[str] = []
     for name, case in {case.system.name: case for case in reversed(cases)}.items():
@@ -272,5 +281,5 @@ def check_new_clients(
 
 
 def _can_be_alone(system: str) -> bool:
-    """Return whether a replica of the system can run without others: else what is found could be their fault."""
+    """Return whether the system can run with a single replica. With several, a violation could be caused by replication."""
     return make_system(system).replicas in (None, 1)

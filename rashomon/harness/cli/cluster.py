@@ -1,4 +1,4 @@
-"""`rashomon up`, `status`, `exec`, `logs` and `down`: a cluster that stays up, for requests by hand."""
+"""`rashomon up`, `status`, `exec`, `logs` and `down`: manage a cluster that keeps running, for manual experiments."""
 
 from __future__ import annotations
 
@@ -98,13 +98,16 @@ def down_command(cluster: str | None) -> None:
 
 
 def _say(sentence: str) -> None:
-    """Tell people something. Programs read the standard output."""
+    """Print a notice to standard error, so that standard output stays usable by scripts."""
     click.echo(f"rashomon: {visible(sentence)}", err=True)
 
 
 @contextmanager
 def _said_at_the_end() -> Iterator[detached.Say]:
-    """Say it below the output of the command: there people look, and programs that read both streams look above."""
+    """Collect notices, and print them after the command's output.
+
+    People look at the end of the output, whereas scripts that read both streams parse its beginning.
+    """
     sentences: list[str] = []
     try:
         yield sentences.append

@@ -1,4 +1,4 @@
-"""`rashomon compare`: two runs side by side, and the event at which they part."""
+"""`rashomon compare`: shows two runs side by side, and marks the event at which they diverge."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from rashomon.harness.runs.directories import make_run_folder
 from rashomon.harness.runs.run import NoProgress, run
 
 _NARROW = 80
-"""In a narrower terminal the two stories stand one below the other."""
+"""The minimum terminal width for two columns. A narrower terminal shows one run below the other."""
 
 
 @click.command("compare")
@@ -56,12 +56,12 @@ def compare_command(runs: tuple[Path, ...], systems: str | None, results: Path) 
 def compare_systems(
     out: Console, campaign: Path, systems: list[str] | None, results: Path, interrupt: threading.Event
 ) -> None:
-    """Play the scenario of a campaign on two systems, simulated, and print both stories.
+    """Simulate the scenario of a campaign on two systems, and print both traces.
 
-    Raises `BadInput` if the campaign has no scenario, or not one for each of two systems.
+    Raises `BadInput` unless the campaign expands to exactly two cases, both with a scenario.
     """
     cases = load_campaign(campaign, Overrides(cluster="simulated", systems=systems))
-    if systems is not None:  # each case of the file is played on these systems: the first one is meant
+    if systems is not None:  # every case in the file is expanded for these systems; use only the first case
         cases = [case.model_copy(update=Expectation().as_spec_fields()) for case in cases[: len(systems)]]
     if all(case.scenario is None for case in cases):
         raise BadInput(f"{campaign}: has no `scenario`: only operations with times of their own can be played twice")
@@ -87,7 +87,7 @@ def _compare(out: Console, folders: tuple[Path, Path], page: Path, title: str = 
 
 
 def print_comparison(out: Console, lanes: tuple[ComparedRun, ComparedRun]) -> None:
-    """Print both stories, side by side where there is room."""
+    """Print the traces of both runs, side by side if the terminal is wide enough."""
     rows = align(lanes[0].moments, lanes[1].moments)
     parting = find_parting(rows)
     if out.width < _NARROW:

@@ -1,4 +1,4 @@
-"""`rashomon cost`: what a write and a read cost in each protocol, in one data centre and across an ocean."""
+"""`rashomon cost`: measures the cost of a write and a read in each protocol, within a data center and across an ocean."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _NAME_WIDTH, _BAR_WIDTH, _LABEL_WIDTH, _ROW_HEIGHT, _TOP = 270, 330, 130, 34, 36
 
 
 class Figures(NamedTuple):
-    """What one operation costs. Milliseconds are None if it did not succeed."""
+    """The measured cost of one operation. A latency is None if the operation did not succeed."""
 
     round_trips: float
     messages: int
@@ -34,7 +34,7 @@ class Figures(NamedTuple):
 
 
 Rows = dict[str, dict[str, Figures]]
-"""By protocol and function."""
+"""The measured costs, indexed by protocol and then by operation (`write` or `read`)."""
 
 
 @click.command("cost")
@@ -109,7 +109,7 @@ def _number(figure: float | None) -> str:
 
 
 def draw(rows: Rows, setting: str) -> str:
-    """Return an SVG picture with a bar for each write and each read across the ocean."""
+    """Return an SVG bar chart of each protocol's write and read latency across the ocean."""
     longest_ms = max(figures.ocean_ms or NEAR_MS for row in rows.values() for figures in row.values())
     parts = [f'<text x="10" y="22" font-weight="bold">Milliseconds until the client has its answer: {setting}</text>']
     for number, (name, row) in enumerate(rows.items()):

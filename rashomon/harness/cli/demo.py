@@ -1,4 +1,4 @@
-"""`rashomon demo`: how a write is lost and how it is kept, first as a story, then on real processes."""
+"""`rashomon demo`: shows how one protocol loses a write and another keeps it, first simulated and then on real processes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`rashomon doctor`: what this machine can do, and the remedy for what it can't."""
+"""`rashomon doctor`: checks this machine's prerequisites, and explains how to fix those that are missing."""
 
 from __future__ import annotations
 
@@ -22,18 +22,18 @@ _GIB = 1024**3
 _LEAST_DISK = 1 * _GIB
 _LEAST_MEMORY = 1 * _GIB
 _LEAST_FILES = 1024
-_PORTS = 36  # of a cluster of five
+_PORTS = 36  # the number of ports that a cluster of five replicas needs
 
 
 class Ability(NamedTuple):
-    """One thing that was looked at."""
+    """The result of checking one prerequisite of this machine, such as free memory or Docker."""
 
     name: str
     works: bool
     detail: str
-    """What there is; if it doesn't work, what is wrong and the remedy."""
+    """A description of what was found. If the prerequisite is missing, it says what is wrong and how to fix it."""
     needed: bool = True
-    """Whether the chosen cluster needs it."""
+    """Whether the chosen kind of cluster requires this prerequisite."""
 
 
 @click.command("doctor")
@@ -65,7 +65,7 @@ def doctor_command(cluster: str, results: Path) -> None:
 
 
 def examine(cluster: str, results: Path) -> Iterator[Ability]:
-    """Look at everything that clusters of any kind need. `results` is the folder for results; it need not exist."""
+    """Check the prerequisites of all kinds of cluster. `results` is the results directory, which need not exist yet."""
     kind = CLUSTER_KINDS[cluster]
     yield _processors_and_memory()
     yield _disk(results)
@@ -89,12 +89,12 @@ def _processors_and_memory() -> Ability:
 
 
 def _free_memory() -> int | None:
-    """Return the bytes that programs can still get, in a container with a limit those below it; None if unknown."""
+    """Return the available memory in bytes, taking a container's memory limit into account. Return None if it is unknown."""
     found = []
     with suppress(OSError, ValueError, StopIteration):
         lines = Path("/proc/meminfo").read_text().splitlines()
         found.append(int(next(line for line in lines if line.startswith("MemAvailable")).split()[1]) * 1024)
-    with suppress(OSError, ValueError):  # `max` means: no limit
+    with suppress(OSError, ValueError):  # the file contains `max` if there is no limit
         group = Path("/sys/fs/cgroup")
         found.append(int((group / "memory.max").read_text()) - int((group / "memory.current").read_text()))
     return min(found, default=None)
@@ -123,7 +123,9 @@ def _files(needed: bool) -> Ability:
 
 
 def _attempt(name: str, look: Callable[[], str], needed: bool) -> Ability:
-    """Call `look`, which returns what there is, or raises `ClusterError` with the remedy."""
+    """Check a prerequisite by calling `probe`, which returns a description or raises a `ClusterError` that explains the
+    fix.
+    """
     try:
         return Ability(name, True, look(), needed)
     except ClusterError as error:

@@ -1,4 +1,4 @@
-"""`rashomon explore`: searches simulated runs for violations, prints them as they are found, and tables at the end."""
+"""`rashomon explore`: searches randomized simulated runs for violations, prints each new finding, and then a summary."""
 
 from __future__ import annotations
 
@@ -46,8 +46,9 @@ from rashomon.harness.runs.directories import make_results_folder
 from rashomon.harness.spec import RunSpec
 
 _MAX_MESSAGE_TYPES = 12
-"""In the table of messages: those that were sent most often."""
-_CONTRADICTIONS_SOUGHT = 200  # runs of each case whose options are drawn again, to say what was left out
+"""The maximum number of rows in the summary's message table. The most frequent message types are shown."""
+# For this many runs of each case, the random options are generated again to report which combinations were skipped.
+_CONTRADICTIONS_SOUGHT = 200
 _SLOW_PYTHON = (
     "This Python was built without optimizations, and takes about 1.2 times as long. With pyenv, build it again: "
     f"PYTHON_CONFIGURE_OPTS=--enable-optimizations pyenv install --force {platform.python_version()}"
@@ -129,10 +130,11 @@ def explore_command(
 
 
 def cases_of(campaign: Path) -> list[RunSpec]:
-    """The cases of a campaign on a simulated cluster. Cases that differ only in their seed are one, with the first seed.
+    """Load the cases of a campaign for a simulated cluster. Of cases that differ only in their seed, only the first is
+    kept.
 
-    What a case doesn't say, such as its `faults`, is what its protocol promises to survive. Raises `BadInput` as
-    `load_campaign` does.
+    If a case omits a key such as `faults`, it defaults to what the case's protocol promises to tolerate. Raises
+    `BadInput` if the campaign is invalid.
     """
     overrides = Overrides(cluster="simulated", defaults=promised_keys)
     cases: list[RunSpec] = []
@@ -156,7 +158,7 @@ def explore_campaign(
     first_seed: int | None = None,
     quiet: bool = False,
 ) -> tuple[dict[str, Any], int]:
-    """Explore the cases of one campaign, and print and save what is found. Returns the summary and the exit code."""
+    """Explore the cases of one campaign, printing and saving each new finding. Return the summary and the exit code."""
     started = datetime.now(UTC)
     exploration = Exploration(cases, budget, jobs=jobs, first_seed=first_seed, executor=executor)
     campaign = cases[0].campaign
@@ -189,7 +191,7 @@ def explore_campaign(
     with LiveDisplay(out, lambda: live_view(exploration), lambda: figures(exploration)) as display:
         try:
             exploration.run(interrupt, on_found, on_progress)
-        except RunFailed as error:  # the summary is saved all the same
+        except RunFailed as error:  # save the summary before raising the error
             failure = error
     summary = as_json(exploration, campaign, started)
     saved = write(folder, summary)
@@ -200,13 +202,16 @@ def explore_campaign(
 
 
 def is_python_slow() -> bool:
-    """Return whether this Python was built without optimizations. Debian's, in /usr, has them and doesn't say so."""
+    """Return whether this Python was built without optimizations.
+
+    Debian's Python in /usr is optimized, although its build arguments do not show that.
+    """
     arguments = sysconfig.get_config_var("CONFIG_ARGS")
     return arguments is not None and "--enable-optimizations" not in arguments and sys.base_prefix != "/usr"
 
 
 def live_view(exploration: Exploration) -> RenderableType:
-    """Runs, findings and coverage so far."""
+    """Render the live status of an exploration: its runs, findings and coverage so far."""
     lines = [Text(figures(exploration), style="bold")]
     for kind, runs in exploration.runs_by_kind.items():
         lines.append(Text(f"  {kind}  ({counted(runs, 'run')})", style="red", no_wrap=True))
@@ -216,7 +221,9 @@ def live_view(exploration: Exploration) -> RenderableType:
 
 
 def figures(exploration: Exploration) -> str:
-    """`812 runs, 14.2 runs/s, 131 simulated seconds a second, 1 distinct finding`."""
+    """Format the progress of an exploration: `812 runs, 14.2 runs/s, 131 simulated seconds per second, 1 distinct
+    finding`.
+    """
     seconds = max(exploration.seconds, 0.001)
     return (
         f"{counted(exploration.total_runs, 'run')}, {exploration.total_runs / seconds:.1f} runs/s, "
@@ -233,7 +240,7 @@ def _total(cases: Sequence[CaseResult]) -> Coverage:
 
 
 def describe_coverage(coverage: Coverage) -> list[str]:
-    """`hit leader: kill 3, pause 1`, `messages sent 9,120, lost 12, ...`, and so on: a few short lines."""
+    """Summarize what the runs exercised in a few lines, such as `hit leader: kill 3, pause 1` and `messages sent 9,120`."""
     lines = []
     roles = [f"{role}: {_list(faults)}" for role, faults in coverage.rows("roles").items()]
     if roles:
@@ -271,7 +278,7 @@ def _print_findings(out: Console, findings: Sequence[DistinctFinding]) -> None:
 
 
 def print_summary(out: Console, exploration: Exploration, saved: Path) -> None:
-    """Print the verdicts of the cases, and what happened in their runs: faults, operations, messages."""
+    """Print the verdict of each case, followed by counts of the faults, operations and messages in all runs."""
     out.print()
     if exploration.interrupted:
         out.print("[yellow]Interrupted[/]: unfinished runs are not counted.")
@@ -297,7 +304,7 @@ def print_summary(out: Console, exploration: Exploration, saved: Path) -> None:
 
 
 def _faults(coverage: Coverage) -> tuple[dict[str, dict[str, int]], list[str]]:
-    """For each fault: how often it was injected and verified, and how often it hit each role. Returns rows and columns."""
+    """Return the rows and columns of the fault table: how often each fault was injected, was verified, and hit each role."""
     rows = {
         fault: {name: row.get(name, 0) for name in ("injected", "verified")}
         for fault, row in coverage.rows("faults").items()

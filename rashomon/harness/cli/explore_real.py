@@ -1,4 +1,4 @@
-"""`rashomon explore` for described systems: does the runs that the search asks for, and prints them and the findings."""
+"""`rashomon explore` for external systems: executes the runs that the search chooses, and prints outcomes and findings."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ from rashomon.harness.runs.run import NoProgress, run
 from rashomon.harness.sources import is_described, source_of
 
 MINUTES = 10.0
-_PLANNED_RUNS = 8  # that --dry-run prints
+_PLANNED_RUNS = 8  # the number of runs that --dry-run prints by default
 _MOST_FAILURES_IN_A_ROW = 3
 
 
@@ -51,7 +51,7 @@ def explore_real(
     print_json: bool,
     dry_run: bool,
 ) -> int:
-    """Explore the described systems of a campaign, or the one that the file describes. Returns the exit code."""
+    """Explore external systems, and return the exit code. `campaign` is a campaign file or a system description."""
     out = console(quiet=print_json or dry_run)
     subjects = _subjects(out, campaign, only)
     first = subjects[0].cases[0]
@@ -100,7 +100,10 @@ def _subjects(out: Console, campaign: Path, only: str | None) -> list[Subject]:
 def _explore(
     out: Console, search: Search, budget: ExplorationBudget, folder: Path, results: Path, interrupt: threading.Event
 ) -> bool:
-    """Do runs until the budget is used up; the last one ends by itself. Returns whether it gave up, since runs keep failing."""
+    """Execute runs until the budget is used up. Return whether the search was abandoned because runs kept failing.
+
+    A run that is in progress at the time limit is allowed to finish.
+    """
     state, began = search.state, time.monotonic()
     runs_before, seconds_before, failures = len(state.runs), state.seconds, 0
     save_state(folder, state)
@@ -225,7 +228,7 @@ def _print_summary(out: Console, search: Search, folder: Path, campaign: Path) -
 
 
 def _undecided(search: Search) -> list[int]:
-    """Return the numbers of the subjects without a finding of which no more than half of the runs were valid."""
+    """Return the indexes of the inconclusive systems: they have no finding, but at most half of their runs were valid."""
     state, undecided = search.state, []
     for number in range(len(search.plans)):
         verdicts = [run.verdict for run in state.runs if run.subject == number and run.purpose in ("shape", "moment")]

@@ -1,4 +1,4 @@
-"""`rashomon init`: writes the description of a system, its client and a first campaign. It asks, or reads a compose file."""
+"""`rashomon init`: writes a system description, a client and a first campaign, from prompts, options or a compose file."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ from rashomon.harness.systems.described import SHIPPED_SYSTEMS, described_system
 from rashomon.harness.yaml_document import read_document
 
 _SHIPPED = tuple(sorted(path.name.removesuffix("_client.py") for path in SHIPPED_SYSTEMS.glob("*_client.py")))
-"""The systems that come with Rashomon and have a class for their clients."""
+"""The names of the built-in external systems that have a Python client class."""
 _CLIENTS = click.Choice(["http", "python", *_SHIPPED])
 _OPTIONS_ELSEWHERE = {"redis": {"sentinel": False}}
-"""Options for replicas that aren't started by the shipped description: no Sentinel is beside them."""
+"""Client options for replicas that are started by a compose file or are already running. They have no Redis Sentinel."""
 _PORT = 8000
-_END = "\n..."  # of a YAML document that is a single word
+_END = "\n..."  # PyYAML appends this end marker to a document that is a single scalar
 
 _HTTP = """\
 http:
@@ -69,17 +69,17 @@ class Client:
 
 
 class Start(NamedTuple):
-    """What runs the replicas, and what is known by that."""
+    """How the replicas of a new system are started or found, and the defaults that can be inferred from that."""
 
     keys: dict[str, Any]
-    """Of the description: `run`, `addresses`, or `compose` and `replicas`."""
+    """The keys for the system description: `run`, `addresses`, or both `compose` and `replicas`."""
     system: str | None = None
-    """The system that comes with Rashomon and has a client for it."""
+    """The name of the built-in system whose client fits these replicas, or None if no such system was recognized."""
     port: int | None = None
 
     @property
     def campaign(self) -> str:
-        """Return a campaign that fits, without the key `systems`."""
+        """The YAML text of a first campaign that suits these replicas, without the `systems` key."""
         faults, replicas = "{both: [partition, kill]}", ""
         if "run" in self.keys:
             replicas = "replicas: 3\n"
@@ -149,14 +149,14 @@ def init_command(
 
 
 def _ask(question: str, given: Any, default: Any, kind: Any = None) -> Any:
-    """Return what an option says; else what the user answers; without a terminal the default."""
+    """Return `given` if the option was set. Otherwise prompt the user, or return `default` if there is no terminal."""
     if given or not sys.stdin.isatty():
         return given or default
     return click.prompt(question, default=default, type=kind)
 
 
 def _ask_for_start(script: str | None, addresses: str | None) -> Start:
-    """Return what runs the replicas: what the options say, or the user answers. Raises `BadInput` without either."""
+    """Determine how the replicas run, from the options or by prompting. Raises `BadInput` if neither is possible."""
     if not script and not addresses:
         if not sys.stdin.isatty():
             raise BadInput(
@@ -173,7 +173,11 @@ def _ask_for_start(script: str | None, addresses: str | None) -> Start:
 
 
 def _as_script(command: str) -> str:
-    """Return a shell script for the folder of a replica, in which files of the present folder are found."""
+    """Turn a command into a replica's start script.
+
+    The script runs in the replica's directory, so the names of files in the current directory are prefixed with
+    `$HERE`.
+    """
     words = re.split(r"(\s+)", command)
     script = "".join(f'"$HERE/{word.removeprefix("./")}"' if Path(word).is_file() else word for word in words)
     return script if re.search(r"[;&|\n]|^exec\b", script) else f"exec {script}"
@@ -192,7 +196,7 @@ def _last_number(text: str) -> int | None:
 
 
 def _read_compose_file(path: Path, replicas: str | None) -> Start:
-    """Return what a compose file says of the services that are the replicas. Raises `BadInput`."""
+    """Read the replica services, their port and their kind of system from a compose file. Raises `BadInput`."""
     document = read_document(path)
     services = document.data.get("services") if isinstance(document.data, dict) else None
     if not isinstance(services, dict) or not services or not all(isinstance(one, dict) for one in services.values()):
@@ -207,17 +211,18 @@ def _read_compose_file(path: Path, replicas: str | None) -> Start:
 
 
 def find_replicas(services: Mapping[str, Mapping[str, Any]]) -> list[str]:
-    """Return the services that look like replicas of one system: the most that have the same image, or are built alike."""
+    """Guess which services are the replicas: the largest group that runs the same system, image or build."""
     groups: dict[str, list[str]] = {}
     for name, service in services.items():
-        if "sentinel" not in f"{name} {service.get('command')}":  # it has the image of the Redis that it watches
+        # A Sentinel uses the Redis image, but is not a replica.
+        if "sentinel" not in f"{name} {service.get('command')}":
             kind = known_system(service) or json.dumps([service.get("image"), service.get("build")], default=str)
             groups.setdefault(kind, []).append(name)
     return max(groups.values(), key=len, default=list(services))
 
 
 def known_system(service: Mapping[str, Any]) -> str | None:
-    """Return the system that comes with Rashomon and runs in this service, by the names of its image and its program."""
+    """Return the name of the built-in system that a compose service runs, based on its image and command, or None."""
     command = service.get("command") or ""
     program = command.split()[0] if isinstance(command, str) and command.strip() else "".join(command[:1])
     names = [str(name).rpartition("/")[2] for name in (service.get("image", ""), program)]
@@ -230,7 +235,7 @@ def known_system(service: Mapping[str, Any]) -> str | None:
 def _describe_client(
     name: str, client: str, port: int | None, requests: Mapping[str, str], start: Start
 ) -> tuple[str, str]:
-    """Return the keys of the description that say how clients speak to the system, and their class, if it needs one."""
+    """Return the client's keys for the system description, and the source of the client class (empty for HTTP)."""
     if client == "http":
         return _HTTP.format(port=port, **{name: json.dumps(request) for name, request in requests.items()}), ""
     if client == "python":
@@ -245,7 +250,7 @@ def _describe_client(
 
 
 def _as_yaml(keys: Mapping[str, Any]) -> str:
-    """Return a line for each key."""
+    """Format a mapping as YAML with one line for each key."""
     lines = []
     for key, value in keys.items():
         text = yaml.safe_dump(value, default_flow_style=True, sort_keys=False, width=10_000)

@@ -1,4 +1,4 @@
-"""`rashomon isolation`: what each isolation level of a database prevents."""
+"""`rashomon isolation`: tests which anomalies each isolation level of a database prevents."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The command `rashomon`. Each command has a file of its own, which is imported when the command is called."""
+"""The entry point of the `rashomon` command. A subcommand's module is imported only when that subcommand is called."""
 
 from __future__ import annotations
 
@@ -46,7 +46,9 @@ COMMANDS: Mapping[str, tuple[str, str]] = {
 
 
 class _Group(click.Group):
-    """Imports commands when they are needed, and turns errors that a user can cause into one sentence and an exit code."""
+    """The click group of all commands. It imports a command on first use, and turns errors into a message and an exit
+    code.
+    """
 
     def list_commands(self, context: click.Context) -> list[str]:
         return list(COMMANDS)
@@ -89,7 +91,7 @@ class _Group(click.Group):
         except (click.ClickException, click.exceptions.Exit, click.Abort):
             raise
         except Exception as error:
-            traceback.print_exc()  # without this clause Python would exit with 1, which means a violation
+            traceback.print_exc()  # an uncaught exception would exit with 1, which means a violation
             _fail(f"a bug in rashomon ({type(error).__name__}): please report it with the lines above", EXIT_RUN_FAILED)
 
     def resolve_command(
@@ -102,13 +104,13 @@ class _Group(click.Group):
 
 
 def _fail(sentence: str, code: int) -> NoReturn:
-    # A sentence may quote a file of anybody: its control characters must not reach the terminal.
+    # The message may quote an untrusted file, whose control characters must not reach the terminal.
     click.echo(f"rashomon: {visible(' '.join(sentence.splitlines()))}", err=True)
     sys.exit(code)
 
 
 def _fail_usage(error: click.UsageError) -> NoReturn:
-    """Exit with 3 for a wrong command line. click would exit with 2, which means `unknown` here."""
+    """Report a usage error and exit with 3. By default click exits with 2, which Rashomon uses for the verdict `unknown`."""
     if isinstance(error, click.NoSuchOption) and error.ctx:
         options = [option for parameter in error.ctx.command.params for option in parameter.opts]
         if old_option := renamed(error.option_name, options):

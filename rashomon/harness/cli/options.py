@@ -1,4 +1,4 @@
-"""Arguments and options that several commands share, and what happens on Ctrl-C."""
+"""Arguments and options that several commands share, and the handling of Ctrl-C and other signals."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ RESULTS = Path("results")
 
 
 class Duration(click.FloatRange):
-    """A number above 0 of a unit such as seconds. click's own range accepts `nan`."""
+    """A positive command-line number in a unit such as seconds. Unlike click's `FloatRange`, it rejects `nan`."""
 
     def __init__(self, unit: str, most: float | None = None) -> None:
         super().__init__(min=0, min_open=True, max=most)
@@ -44,7 +44,10 @@ MINUTES_UP_TO_A_WEEK = Duration("minutes", most=60 * 24 * 7)
 
 
 class _Campaign(click.Path):
-    """A campaign: a file, or the name of a shipped one. With `or_system` also the name of a shipped described system."""
+    """A command-line argument that names a campaign file or a built-in campaign.
+
+    With `or_system`, it can also name a built-in external system.
+    """
 
     def __init__(self, or_system: bool = False) -> None:
         super().__init__(path_type=Path)
@@ -58,7 +61,8 @@ class _Campaign(click.Path):
             path = Path(locate_system(str(path), Path()))
         path = find_campaign(path)
         if ctx is not None:
-            # The classes that a campaign names are mostly in a file beside it. Last, so that it hides no installed module.
+            # A campaign's custom classes are usually in the same directory as the campaign. Append that directory to
+            # the end of the path, so that it cannot shadow an installed module.
             beside = str(path.parent.resolve())
             sys.path.append(beside)
             ctx.call_on_close(lambda: sys.path.remove(beside))
@@ -66,7 +70,7 @@ class _Campaign(click.Path):
 
 
 class _RunFolder(click.Path):
-    """The folder of a run."""
+    """A command-line argument that names a run directory."""
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Path:
         path = Path(str(super().convert(value, param, ctx)))
@@ -110,7 +114,7 @@ first_seed_option = click.option(
 
 
 def select_cases(cases: Sequence[RunSpec], text: str | None) -> list[RunSpec]:
-    """The cases whose name contains `text`; all cases if it is None. Raises `BadInput` if no name contains it."""
+    """Return the cases whose name contains `text`, or all cases if `text` is None. Raises `BadInput` if no case matches."""
     chosen = [case for case in cases if text is None or text in case.case]
     if not chosen:
         raise BadInput(f"--only {text!r} fits no case: the cases are {'; '.join(case.case for case in cases)}")
@@ -118,15 +122,18 @@ def select_cases(cases: Sequence[RunSpec], text: str | None) -> list[RunSpec]:
 
 
 def usable_cores() -> int:
-    """How many cores this process may use."""
-    if hasattr(os, "sched_getaffinity"):  # not on every system
+    """Return the number of processor cores that this process may use."""
+    if hasattr(os, "sched_getaffinity"):  # unavailable on macOS and Windows
         return len(os.sched_getaffinity(0))
     return os.cpu_count() or 1
 
 
 @contextmanager
 def executor_and_jobs(executor: str, jobs: int | None) -> Iterator[tuple[RemoteExecutor | None, int]]:
-    """The executor that `--executor` names, None for processes of this machine; and how many runs there are at once."""
+    """Yield the executor that `--executor` selects, and the number of runs to execute in parallel.
+
+    The executor is None if the runs use processes on this machine.
+    """
     if executor == "processes":
         yield None, jobs or usable_cores()
         return
@@ -147,7 +154,7 @@ def executor_and_jobs(executor: str, jobs: int | None) -> Iterator[tuple[RemoteE
 
 @contextmanager
 def signals_interrupt() -> Iterator[None]:
-    """Within the block, SIGTERM and a closed terminal raise KeyboardInterrupt as Ctrl-C does, so that clusters are stopped."""
+    """Within the block, make SIGTERM and SIGHUP raise `KeyboardInterrupt`, so that clusters are stopped as after Ctrl-C."""
 
     def on_signal(number: int, frame: FrameType | None) -> None:
         raise KeyboardInterrupt
@@ -158,7 +165,7 @@ def signals_interrupt() -> Iterator[None]:
 
 @contextmanager
 def interruptible() -> Iterator[threading.Event]:
-    """An event that the first Ctrl-C, SIGTERM or closed terminal sets. The second one raises KeyboardInterrupt."""
+    """Yield an event that is set by the first Ctrl-C, SIGTERM or SIGHUP. A second signal raises `KeyboardInterrupt`."""
     interrupt = threading.Event()
 
     def on_signal(number: int, frame: FrameType | None) -> None:
@@ -172,7 +179,7 @@ def interruptible() -> Iterator[threading.Event]:
 
 @contextmanager
 def _handling(numbers: Iterable[signal.Signals], handler: Callable[[int, FrameType | None], None]) -> Iterator[None]:
-    """Use this handler for the signals within the block."""
+    """Install `handler` for the given signals within the block."""
     before = {number: signal.signal(number, handler) for number in numbers}
     try:
         if before.get(signal.SIGHUP) is signal.SIG_IGN:  # started with `nohup`

@@ -1,4 +1,6 @@
-"""`rashomon replay`: repeats a run, once with a comparison or several times with a count of violations."""
+"""`rashomon replay`: repeats a run once and compares it with the original, or repeats it several times and counts
+violations.
+"""
 
 from __future__ import annotations
 
@@ -58,7 +60,7 @@ def replay_command(run_folder: Path, cluster: Any, times: int | None, trust: boo
 
 
 def replay_run(folder: Path, cluster: Any, results: Path, interrupt: threading.Event) -> int:
-    """Repeat a run, and compare both. Returns the exit code."""
+    """Repeat a run, compare the replay with the original, and return the exit code."""
     out = console()
     spec = read_spec(folder)
     spec = adapt_to_cluster(spec, cluster or spec.cluster)
@@ -108,12 +110,14 @@ def replay_several_times(folder: Path, cluster: Any, times: int, results: Path, 
 
 
 def _anomalies(outcome: RunResult) -> list[str]:
-    """The names of the anomalies that were found, each once."""
+    """Return the distinct anomaly names of a run's findings. A violated invariant is listed as
+    `violated invariant "name"`.
+    """
     return list(dict.fromkeys(finding.anomaly for finding in outcome.findings))
 
 
 def _print_limits(out: Console, folder: Path, spec: RunSpec) -> None:
-    """Print what of a simulated run can't be repeated on real replicas."""
+    """Print which parts of a simulated run cannot be reproduced on real replicas."""
     if spec.scenario is not None and (messages := len(spec.scenario.messages)):
         out.print(
             f"[dim]{messages} lost, late or duplicated message{'s' if messages > 1 else ''} can't be repeated on real "

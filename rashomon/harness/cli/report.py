@@ -1,4 +1,4 @@
-"""`rashomon report` and `rashomon serve`: reports of earlier runs."""
+"""`rashomon report` and `rashomon serve`: regenerate and serve the reports of earlier runs."""
 
 from __future__ import annotations
 

@@ -81,12 +81,12 @@ def run_command(
 
 
 def _is_own(case: RunSpec) -> bool:
-    """Whether the case tests a system that is no shipped protocol."""
+    """Return whether the case tests something other than a built-in protocol."""
     return source_of(case.system.name).is_external
 
 
 def _print_how_little(out: Console, campaign: Path, cases: Sequence[RunSpec]) -> None:
-    """Say what a first `valid` proves of somebody's system, and how to look further."""
+    """Explain that a few valid runs prove little about the user's system, and print a command that searches further."""
     seed = max(case.seed for case in cases) + 1
     out.print(
         f"{counted(len(cases), 'run')} without a violation {'is' if len(cases) == 1 else 'are'} a beginning: many bugs show in "
@@ -96,7 +96,7 @@ def _print_how_little(out: Console, campaign: Path, cases: Sequence[RunSpec]) ->
     name = shlex.quote(str(campaign))
     command = f"for seed in $(seq {seed} {seed + 19}); do rashomon run {name} --seed $seed || break; done"
     if all(case.cluster_kind.is_deterministic for case in cases):
-        command = f"rashomon explore {name} --minutes 1"  # hundreds of runs, each with other faults
+        command = f"rashomon explore {name} --minutes 1"  # hundreds of runs, each with different faults
     out.print(f"  {command}", markup=False, soft_wrap=True)
     hit = {one.options.get("target") for case in cases for stream in case.nemesis.streams for one in stream.choices}
     leader_roles = {make_system(case.system.name).leader_role for case in cases} - {None}

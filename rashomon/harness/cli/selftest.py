@@ -1,6 +1,6 @@
-"""`rashomon selftest`: switches on every seeded bug, and shows which are found; correct protocols must have no finding.
+"""`rashomon selftest`: checks that every seeded bug is found, and that correct protocols produce no findings.
 
-There is a case for every bug (`rashomon.harness.explore.selftest.cases`), with up to a thousand simulated runs.
+Each bug has one case (see `rashomon.harness.explore.selftest.cases`), which gets up to 1,000 simulated runs by default.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ from rashomon.harness.runs.directories import make_results_folder
 CAMPAIGN = "selftest"
 RUNS = 1000
 SHRINK_SECONDS = 60.0
-"""How long to shrink each finding, with --shrink."""
+"""The time limit for shrinking each finding when `--shrink` is given."""
 
 TABLE_COLUMNS = 160
 """The width of the tables in a log."""
@@ -138,7 +138,7 @@ def selftest_simulated(
     first_seed: int | None = None,
     shrink_seconds: float = 0.0,
 ) -> tuple[SelftestSummary, int]:
-    """Run the cases on the simulated cluster; print and write the table. Returns it, and the exit code.
+    """Simulate the self-test's cases, and print and save the result table. Return the summary and the exit code.
 
     Each finding is shrunk for at most `shrink_seconds`.
     """
@@ -178,7 +178,7 @@ def selftest_simulated(
         try:
             selftest.run(interrupt, on_found, on_progress)
             selftest.attribute_findings(interrupt, shrink_seconds, on_progress)
-        except RunFailed as error:  # the table is written all the same
+        except RunFailed as error:  # save the table before raising the error
             failure = error
     summary = summary_so_far(interrupt.is_set())
     _publish(summary, folder)
@@ -188,7 +188,7 @@ def selftest_simulated(
 
 
 def make_rows(selftest: Selftest) -> list[SelftestRow]:
-    """The rows of the table, one for each case."""
+    """Return the rows of the self-test's result table, one for each case."""
     numbered = enumerate(zip(selftest.cases, selftest.case_results, strict=True))
     return [_make_row(case, result, selftest.attributions.get(number)) for number, (case, result) in numbered]
 
@@ -221,7 +221,7 @@ def _make_row(case: Case, result: CaseResult, attribution: Attribution | None) -
 
 
 def figures(selftest: Selftest) -> str:
-    """`812 runs, 14.2 runs/s; 43 of 81 found, no false alarm`."""
+    """Format the progress of the self-test: `812 runs, 14.2 runs/s; 43 of 81 found, no false alarm`."""
     exploration = selftest.exploration
     pairs = list(zip(selftest.cases, selftest.case_results, strict=True))
     found = [bool(result.findings) for case, result in pairs if case.expects_finding]
@@ -235,7 +235,7 @@ def figures(selftest: Selftest) -> str:
 
 
 def _print_finding(out: Console, case: Case, result: CaseResult, finding: DistinctFinding) -> None:
-    """Print a bug that was found in one line; a false alarm with the commands that repeat and shrink its run."""
+    """Print a detected bug in one line. Print a false alarm in full, with the commands that repeat and shrink its run."""
     title, kind = escape(case.title), escape(str(finding.kind))
     if case.expects_finding:
         effort = f"[dim]run {result.runs:,}, {result.seconds:.1f} s[/]"
@@ -251,7 +251,7 @@ def _print_finding(out: Console, case: Case, result: CaseResult, finding: Distin
 
 
 def _publish(summary: SelftestSummary, folder: Path) -> None:
-    """Write the table to the folder, and print it."""
+    """Save the self-test's result table in the given directory, and print it."""
     out = console(TABLE_COLUMNS)
     data, page = write(folder, summary)
     _print_tables(out, summary)

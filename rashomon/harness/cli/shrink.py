@@ -1,4 +1,4 @@
-"""`rashomon shrink`: finds the smallest run that still shows a violation, saves it, and prints what happens in it."""
+"""`rashomon shrink`: reduces a simulated run to a minimal one with the same violation, saves it, and prints its trace."""
 
 from __future__ import annotations
 
@@ -42,10 +42,10 @@ from rashomon.harness.spec import RunSpec
 from rashomon.node.protocols import PROTOCOLS
 
 STORY = "story.txt"
-"""In the folder of a shrunk run: what happens in it, step by step."""
+"""The name of the file in a shrunk run's directory that describes the run step by step."""
 _SIZES = ("operations", "faults", "messages", "replicas", "seconds")
 _LONG_RUN = 5_000
-"""Operations of a run of which only the beginning is simulated, up to its first finding."""
+"""A run with at least this many operations is simulated only up to its first finding, to save time."""
 
 
 @click.command("shrink")
@@ -99,9 +99,9 @@ def shrink_run(
     executor: RemoteExecutor | None = None,
     searches: int = 1,
 ) -> int:
-    """Shrink the simulated run in the folder; save and print the smallest run. Returns the exit code.
+    """Shrink a stored simulated run, save and print the smallest run found, and return the exit code.
 
-    With an `executor` several searches are carried out there.
+    If `executor` is given, it runs `searches` searches in parallel.
     """
     spec = read_spec(folder)
     if not spec.cluster_kind.is_deterministic:
@@ -161,7 +161,10 @@ def shrink_run(
 def _findings_of_run(
     spec: RunSpec, folder: Path, limit_seconds: float, is_cancelled: Callable[[], bool]
 ) -> tuple[int, Sequence[RunFinding]]:
-    """The number of operations of the run, and its findings. Those of a long run are read, since simulating it takes long."""
+    """Return the number of operations in a run, and its findings.
+
+    A short run is simulated again. For a long run that would take too much time, so the stored results are used.
+    """
     operations, findings = _saved_findings(folder)
     if operations >= _LONG_RUN and findings:
         return operations, findings
@@ -174,7 +177,7 @@ def _findings_of_run(
 
 
 def _saved_findings(folder: Path) -> tuple[int, Sequence[RunFinding]]:
-    """What `results.json` says: the number of operations, and the findings; none if it is missing or damaged."""
+    """Read the number of operations and the findings from `results.json`. A missing or damaged file yields no findings."""
     result = read_results(folder, [])
     return result.operations.total, [
         RunFinding(FindingKind(check.checker, finding.anomaly), "", finding.prefix_end)
@@ -187,7 +190,11 @@ def _saved_findings(folder: Path) -> tuple[int, Sequence[RunFinding]]:
 def _choose_kind(
     findings: Sequence[RunFinding], folder: Path, wanted: str | None, expected: Sequence[str]
 ) -> FindingKind:
-    """The kind of finding to keep: the one that was asked for, else an `expected` one, else preferably one that clients see."""
+    """Choose the kind of finding that shrinking must preserve.
+
+    `wanted` selects a kind by part of its name. Without it, the `expected` anomalies are preferred, and then findings
+    that clients can observe.
+    """
     if not findings:
         raise BadInput(f"{folder}: the run has no finding, so there is nothing to shrink: name a run with a violation")
     if wanted is None:
@@ -201,7 +208,7 @@ def _choose_kind(
 
 
 def print_sizes(out: Console, shrunk: ShrinkResult) -> None:
-    """Print the size of the run before and after, and whether it could be smaller still."""
+    """Print the size of the run before and after shrinking, and whether a smaller run may exist."""
     for name in _SIZES:
         before, after = getattr(shrunk.before, name), getattr(shrunk.after, name)
         title = "messages lost, late or twice" if name == "messages" else name
@@ -214,20 +221,20 @@ def print_sizes(out: Console, shrunk: ShrinkResult) -> None:
 
 
 def story_of(shrunk: ShrinkResult) -> list[Line]:
-    """What happens in the shrunk run, step by step."""
+    """Describe the shrunk run step by step, up to its finding."""
     simulated = shrunk.simulated
     protocol = PROTOCOLS[shrunk.spec.system.name]
     return narrate_details(simulated.trace or [], simulated.events, protocol, shrunk.finding.time_ns)
 
 
 def _save(shrunk: ShrinkResult, results: Path) -> Path:
-    """Save the shrunk run as an ordinary one, with its story. Returns its folder."""
+    """Save the shrunk run like any other run, together with its step-by-step description. Return the run directory."""
     name = shrunk.spec.case.removesuffix(" shrunk")
     spec = shrunk.spec.model_copy(update={"case": f"{name} shrunk"})
     folder = make_run_folder(results, spec)
     lines = [*map(str, story_of(shrunk)), "", shrunk.finding.sentence]
     (folder / STORY).write_text("\n".join(lines) + "\n", "utf-8")
-    run(spec, folder, NoProgress(), threading.Event())  # whole, also after an interrupt: it is small
+    run(spec, folder, NoProgress(), threading.Event())  # the run is small, so complete it even after an interrupt
     return folder
 
 

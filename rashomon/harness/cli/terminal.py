@@ -1,4 +1,4 @@
-"""Printing to the terminal, for all commands."""
+"""Terminal output that all commands share: the console, live progress, tables and findings."""
 
 from __future__ import annotations
 
@@ -23,15 +23,15 @@ _LINE_EVERY_SECONDS = 5.0
 
 
 class _TolerantConsole(Console):
-    """A console that stops printing, instead of the run, when its output is closed (`| head`) or the disk is full.
+    """A console that stops printing, but lets the run continue, if its output is closed (`| head`) or the disk is full.
 
-    It shows control characters, which files of others may contain, instead of sending them to the terminal.
+    It also escapes control characters, which untrusted files may contain, instead of sending them to the terminal.
     """
 
     breaks_sentences = True
 
     def on_broken_pipe(self) -> None:
-        """Called by rich, which would otherwise end the printing thread."""
+        """Stop printing. Rich calls this method on a broken pipe, and by default ends the printing thread."""
         self._stop_printing()
 
     def print(self, *objects: Any, **how: Any) -> None:
@@ -43,23 +43,25 @@ class _TolerantConsole(Console):
             self._stop_printing()
 
     def render(self, renderable: RenderableType, options: ConsoleOptions | None = None) -> Iterable[Segment]:
-        """Everything that is printed comes through here, also the cells of tables."""
+        """Render with control characters escaped. All output passes through this method, including table cells."""
         for segment in super().render(renderable, options):
             yield segment if segment.control else Segment(visible(segment.text), segment.style)
 
     def _stop_printing(self) -> None:
         self.quiet = True
-        with suppress(OSError):  # what is still in the buffer would fail again when the interpreter ends
+        with suppress(OSError):  # otherwise, flushing the buffer would fail again when the interpreter exits
             nowhere = os.open(os.devnull, os.O_WRONLY)
             os.dup2(nowhere, sys.stdout.fileno())
             os.close(nowhere)
 
 
 def console(log_columns: int = 100, quiet: bool = False) -> Console:
-    """Standard output. Where it is no terminal, tables have `log_columns`, and sentences are whole lines.
+    """Return a console for standard output.
 
-    If the environment variable COLUMNS is set, lines are broken there, and tables may be as wide: but never before
-    `log_columns`, since Python's `readline` sets it to 80 for all programs that are started by a program without a terminal.
+    If the output is not a terminal, tables are at most `log_columns` wide, and other text is not wrapped. If the
+    environment variable COLUMNS is set, text is wrapped too, and both use the larger of COLUMNS and `log_columns`. A
+    smaller COLUMNS is ignored because Python's `readline` sets it to 80 for the child processes of a program without a
+    terminal.
     """
     plain = _TolerantConsole(highlight=False, quiet=quiet)
     if plain.is_terminal:
@@ -72,7 +74,7 @@ def console(log_columns: int = 100, quiet: bool = False) -> Console:
 
 
 class LiveDisplay:
-    """What a command is doing right now: redrawn in place in a terminal, elsewhere a line every five seconds.
+    """Shows the progress of a command. A terminal is updated in place; other output gets a new line every few seconds.
 
     with LiveDisplay(out, view=lambda: Text(f"{done} runs"), line=lambda: f"{done} runs") as display:
         while ...:
@@ -104,7 +106,7 @@ class LiveDisplay:
             self._live.stop()
 
     def update(self) -> None:
-        """Start the display, or print a line, if it is time."""
+        """Start the live display once its delay has passed. Outside a terminal, print a progress line if one is due."""
         now = time.monotonic()
         if self._live:
             if not self._live.is_started and now - self._began >= self._delay_seconds:

@@ -18,7 +18,7 @@ from rashomon.harness.run_result import RunResult
 
 
 def print_verdict(out: Console, result: RunResult) -> None:
-    """Print the verdict of a run with its reason, the first findings, and the commands to go on with."""
+    """Print the verdict of a run with its reason, the first findings, and the commands that replay and shrink it."""
     verdict = result.verdict
     findings = result.findings
     expected = "as expected" if result.as_expected else f"NOT as expected ({escape(str(result.expectation))})"
@@ -62,7 +62,7 @@ def print_verdict(out: Console, result: RunResult) -> None:
         print_indented(out, f"    note: {escape(note)}", "      ")
     for note in [note for note in result.notes if note not in reason][:5]:
         out.print(f"    note: {escape(note)}")
-    if result.report.exists():  # else a note says why not
+    if result.report.exists():  # if there is no report, a note explains why
         out.print(f"    report: {result.report}", markup=False, soft_wrap=True)
     if findings:
         place = shlex.quote(str(result.directory))
@@ -72,7 +72,7 @@ def print_verdict(out: Console, result: RunResult) -> None:
 
 
 def _print_errors(out: Console, result: RunResult) -> None:
-    """Print the first mistakes of the client, and the most frequent other errors, each with its text."""
+    """Print the first exceptions from the client's own code, and the most frequent other errors of operations."""
     kinds: Counter[tuple[str, str, bool]] = Counter()
     texts: dict[tuple[str, str, bool], str] = {}
     mistakes = []
