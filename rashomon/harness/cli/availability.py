@@ -42,7 +42,7 @@ _TOLERANCE = 0.1
 _TIME_LIMIT_SECONDS = 6 * 3_600  # for simulating one protocol
 
 
-class _Time(click.types.FloatParamType):
+class _DurationWithUnit(click.types.FloatParamType):
     """A command-line duration with a unit, such as `30d` or `60s`. It is converted to seconds."""
 
     name = "time"
@@ -70,21 +70,21 @@ def _format_time(seconds: float) -> str:
 
 
 @click.command("availability")
-@click.option("--mttf", type=_Time(1, 1000 * YEAR_SECONDS), default="30d", show_default=True,
+@click.option("--mttf", type=_DurationWithUnit(1, 1000 * YEAR_SECONDS), default="30d", show_default=True,
               help="The mean time to failure of each replica.")  # fmt: skip
-@click.option("--mttr", type=_Time(1, YEAR_SECONDS), default="60s", show_default=True,
+@click.option("--mttr", type=_DurationWithUnit(1, YEAR_SECONDS), default="60s", show_default=True,
               help="The mean time to repair: until the replica runs again, with its disk.")  # fmt: skip
 @click.option("--system", "systems", metavar="NAME", multiple=True,
               help="Only this protocol; may be repeated. Default: all shipped ones.")  # fmt: skip
 @click.option("--replicas", type=click.IntRange(1, 7), metavar="N", default=3, show_default=True,
               help="The size of the cluster.")  # fmt: skip
-@click.option("--replay", type=_Time(0, 1), default="100ms", show_default=True,
+@click.option("--replay", type=_DurationWithUnit(0, 1), default="100ms", show_default=True,
               help="How long a standby takes to replay one write of its log; the client writes once a second.")  # fmt: skip
 @click.option("--failures", "kills", type=click.IntRange(10, 100_000), metavar="N", default=200, show_default=True,
               help="How many failures are simulated; four times as many halve the error.")  # fmt: skip
 @click.option("--seed", type=click.IntRange(min=0), metavar="N", default=1, show_default=True,
               help="Decides which failures are drawn.")  # fmt: skip
-@click.option("--verify", type=_Time(1, 7 * 86_400),
+@click.option("--verify", type=_DurationWithUnit(1, 7 * 86_400),
               help="Test the method instead: simulate so long a period whole, and compare. Takes minutes a day.")  # fmt: skip
 @click.option("--picture", metavar="FILE", type=click.Path(dir_okay=False, path_type=Path),
               default="results/availability.svg", show_default=True, help="Where the picture is written.")  # fmt: skip
@@ -131,8 +131,8 @@ def availability_command(
         out.print(f"{title}; {kills:,} simulated failures, seed {seed}")
         call = partial(estimate, failures=failures, kills=kills, replay_seconds=replay)
         estimates, errors = _simulate(out, call, variants, jobs)
-        estimates.sort(key=lambda one: one.total_seconds)
-        rows = [asdict(one) for one in estimates]
+        estimates.sort(key=lambda result: result.total_seconds)
+        rows = [asdict(result) for result in estimates]
         if estimates:
             _print_estimates(out, variants, estimates, replay)
             try:
@@ -146,13 +146,13 @@ def availability_command(
         out.print(f"{title}; {counted(kills, 'failure')} in {_format_time(verify)}, seed {seed}")
         check = partial(compare, failures=failures, seconds=verify, replay_seconds=replay)
         comparisons, errors = _simulate(out, check, variants, jobs)
-        rows = [{**one._asdict(), "difference": one.difference} for one in comparisons]
+        rows = [{**comparison._asdict(), "difference": comparison.difference} for comparison in comparisons]
         if comparisons and not _print_comparisons(out, comparisons):
             code = EXIT_UNKNOWN
     if as_json:
         click.echo(json.dumps({**asdict(failures), "protocols": rows, "errors": errors}, indent=2))
-    for name, sentence in errors.items():
-        out.print(f"{name} could not be simulated: {sentence}", markup=False, style="red")
+    for name, reason in errors.items():
+        out.print(f"{name} could not be simulated: {reason}", markup=False, style="red")
     if picture_error:
         raise RunFailed(picture_error)
     sys.exit(EXIT_RUN_FAILED if errors else code)
@@ -203,20 +203,20 @@ def _print_estimates(
     table.add_column("protocol", overflow="fold")
     for heading in ("nines", "half\nMTTR", "twice\nMTTF", "lost s\na year", "±", *CAUSES):
         table.add_column(heading, justify="right")
-    for one in estimates:
-        if one.nines is None:
-            table.add_row(Text(one.title), "?", "", "", "0")
+    for result in estimates:
+        if result.nines is None:
+            table.add_row(Text(result.title), "?", "", "", "0")
             continue
         table.add_row(
-            Text(one.title),
-            f"{one.nines:.1f}",
+            Text(result.title),
+            f"{result.nines:.1f}",
             *(
-                "?" if nines is None else f"{nines - one.nines:+z.1f}"
-                for nines in (one.nines_with_half_mttr, one.nines_with_double_mttf)
+                "?" if nines is None else f"{nines - result.nines:+z.1f}"
+                for nines in (result.nines_with_half_mttr, result.nines_with_double_mttf)
             ),
-            format_seconds(one.total_seconds),
-            f"{one.error:.0%}",
-            *(format_seconds(seconds) if seconds else "" for seconds in one.seconds_a_year.values()),
+            format_seconds(result.total_seconds),
+            f"{result.error:.0%}",
+            *(format_seconds(seconds) if seconds else "" for seconds in result.seconds_a_year.values()),
         )
     out.print()
     out.print(table)
@@ -226,7 +226,7 @@ def _print_estimates(
         out.print(f"{word:<11}{meaning}")
     if any(one.nines is None for one in estimates):
         out.print(f"{'?':<11}no outage was seen: simulate more --failures")
-    seconds = {one.title: format_seconds(one.total_seconds) for one in estimates}
+    seconds = {result.title: format_seconds(result.total_seconds) for result in estimates}
     for note in protocol_notes(variants, seconds, replay_seconds):
         out.print(f"\n{note}", markup=False)
 
@@ -237,13 +237,16 @@ def _print_comparisons(out: Console, comparisons: Sequence[PeriodComparison]) ->
     table.add_column("seconds without an answer", overflow="fold")
     for heading in ("added up", "simulated whole", "difference"):
         table.add_column(heading, justify="right")
-    for one in comparisons:
+    for comparison in comparisons:
         table.add_row(
-            Text(one.title), f"{one.added_up_seconds:,.2f}", f"{one.whole_seconds:,.2f}", f"{one.difference:+z.1%}"
+            Text(comparison.title),
+            f"{comparison.added_up_seconds:,.2f}",
+            f"{comparison.whole_seconds:,.2f}",
+            f"{comparison.difference:+z.1%}",
         )
     out.print()
     out.print(table)
-    differing = [one.title for one in comparisons if abs(one.difference) > _TOLERANCE]
+    differing = [comparison.title for comparison in comparisons if abs(comparison.difference) > _TOLERANCE]
     sentence = (
         f"More than {_TOLERANCE * 100:g} % apart: {'; '.join(differing)}."
         if differing

@@ -30,7 +30,7 @@ from rashomon.harness.sources import short_name
 from rashomon.harness.spec import RunSpec
 from rashomon.harness.systems.by_name import make_system
 
-_WIDE = 90
+_MIN_UNWRAPPED_WIDTH = 90
 """The terminal width from which the summary table no longer wraps the cells that contain counts."""
 
 
@@ -114,7 +114,7 @@ def _print_table(out: Console, results: Sequence[RunResult]) -> None:
     table = plain_table()
     table.add_column("case", overflow="fold", ratio=1, min_width=14)
     for column in ("verdict", "expected", "operations", "faults verified"):
-        table.add_column(column, no_wrap=out.width >= _WIDE)
+        table.add_column(column, no_wrap=out.width >= _MIN_UNWRAPPED_WIDTH)
     for result in results:
         counts = result.operations
         table.add_row(
@@ -122,13 +122,13 @@ def _print_table(out: Console, results: Sequence[RunResult]) -> None:
             f"[{VERDICT_STYLE[result.verdict]}]{result.verdict}[/]",
             "yes" if result.as_expected else f"[bold red]no: {escape(str(result.expectation))}[/]",
             f"{counts.ok:,} ok, {counts.fail:,} fail, {counts.info:,} info",
-            _verified(result.faults),
+            _format_verified_faults(result.faults),
         )
     out.print()
     out.print(table)
 
 
-def _verified(faults: FaultCounts | None) -> str:
+def _format_verified_faults(faults: FaultCounts | None) -> str:
     """Format the number of verified faults, such as `7 of 7`. Warn in capitals if none had an effect: that run proves
     nothing.
     """

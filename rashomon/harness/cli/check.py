@@ -31,7 +31,7 @@ from rashomon.harness.history.formats.directories import RUN_HISTORY, find_histo
 from rashomon.harness.history.formats.reader import STANDARD_INPUT
 from rashomon.harness.history.values import parse_json, visible
 
-_MOST_SHOWN = 50
+_MAX_PRINTED_OPERATIONS = 50
 """The maximum number of operations of a linearization that are printed. `--json` prints all of them."""
 
 
@@ -43,7 +43,7 @@ def _escape(error: UnicodeError) -> tuple[str, int]:
     if not isinstance(error, UnicodeEncodeError):
         raise error
     text = error.object[error.start : error.end].encode("utf-16-be", "surrogatepass").hex()
-    return "".join(f"\\u{text[place : place + 4]}" for place in range(0, len(text), 4)), error.end
+    return "".join(f"\\u{text[start : start + 4]}" for start in range(0, len(text), 4)), error.end
 
 
 codecs.register_error(_ESCAPED, _escape)
@@ -118,21 +118,21 @@ def check_command(
         sys.stdout.reconfigure(errors=_ESCAPED)
     if consistency is not None and linearization:
         raise BadInput("--consistency prints no order of the operations: leave out --linearization")
-    first = _parse_initial(initial)
-    chosen = _revisions_with_gaps(model, first) if gaps else model
+    initial_value = _parse_initial(initial)
+    chosen_model = _revisions_with_gaps(model, initial_value) if gaps else model
     with interruptible() as interrupt, show_progress(Console(stderr=True, highlight=False)) as progress:
         limits = Limits(time_limit, memory_limit, jobs=jobs, cancelled=interrupt.is_set, progress=progress)
         file = _history_file(history)
-        if is_history_of_run(file) and (chosen, format, initial, nil_is_unknown) == (AUTO, AUTO, None, False):
+        if is_history_of_run(file) and (chosen_model, format, initial, nil_is_unknown) == (AUTO, AUTO, None, False):
             from rashomon.harness.runs.recheck import check_run  # slow: it imports every part of a run
 
             results = check_run(file, limits, linearization, trust, verdict_only, consistency)
         else:
             result = check(
                 file,
-                chosen,
+                chosen_model,
                 format=format,
-                initial=first,
+                initial=initial_value,
                 limits=limits,
                 linearization=linearization,
                 nil_is_unknown=nil_is_unknown,
@@ -140,7 +140,7 @@ def check_command(
                 consistency=consistency,
             )
             results = [result]
-    results = [_unknown_if_nothing_was_judged(result) for result in results]
+    results = [_unknown_if_nothing_was_checked(result) for result in results]
     for result in results:
         if notes := result.statistics.get("read_as"):
             click.echo(f"rashomon: {visible(f'{history}: {notes}')}", err=True)
@@ -157,7 +157,7 @@ def check_command(
     sys.exit(EXIT_VIOLATION if "violation" in verdicts else EXIT_UNKNOWN if "unknown" in verdicts else EXIT_AS_EXPECTED)
 
 
-def _unknown_if_nothing_was_judged(result: CheckResult) -> CheckResult:
+def _unknown_if_nothing_was_checked(result: CheckResult) -> CheckResult:
     return (
         replace(result, verdict="unknown") if result.verdict == "valid" and result.statistics.get("ok") == 0 else result
     )
@@ -307,17 +307,17 @@ def _print_linearizations(out: Console, results: Sequence[CheckResult]) -> None:
     """Print the linearization of each key, up to 50 operations for each result."""
     for result in results:
         orders = result.linearization or {}
-        left = _MOST_SHOWN
+        remaining = _MAX_PRINTED_OPERATIONS
         for key, order in orders.items():
-            if left <= 0:
+            if remaining <= 0:
                 break
             out.print(f"an order that explains {f'key {key}' if key else 'everything'}:", markup=False, soft_wrap=True)
-            for place, operation in enumerate(order[:left], 1):
+            for position, operation in enumerate(order[:remaining], 1):
                 shown = operation.as_json()
                 unknown = "" if operation.type == "ok" else "  (unknown outcome)"
                 text = f"{_process(operation.process)}  {describe_operation(shown)}{unknown}"
                 when = f"{time_span(shown):>22}  " if result.statistics.get("has_times", True) else ""
-                out.print(f"{place:>6}  {when}{text}", markup=False, soft_wrap=True)
-            left -= len(order)
-        if (more := sum(map(len, orders.values())) - _MOST_SHOWN) > 0:
+                out.print(f"{position:>6}  {when}{text}", markup=False, soft_wrap=True)
+            remaining -= len(order)
+        if (more := sum(map(len, orders.values())) - _MAX_PRINTED_OPERATIONS) > 0:
             out.print(f"and {more:,} more operations: --json prints all")

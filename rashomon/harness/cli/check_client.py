@@ -47,7 +47,7 @@ _CANNOT_RUN = re.compile(r"exit code 12[67]\b")
 """Matches the exit codes with which a shell reports that it cannot find or execute a program."""
 
 
-_ALONE = (
+_SINGLE_REPLICA_HINT = (
     "This check starts one replica alone, with $COUNT = 1 and $REPLICAS = n1. If yours waits for others, let its scripts allow "
     "that: `if [ $COUNT = 1 ]; then exec my-server --single; fi`"
 )
@@ -68,7 +68,7 @@ def check_client_command(system: str, results: Path) -> None:
     name = locate_system(system, Path())
     if not is_described(name):
         raise BadInput(f"{system} is not a described system: name a YAML file such as redis.yaml")
-    if not _can_be_alone(name):
+    if not _supports_single_replica(name):
         raise BadInput(
             f"the replicas of {system} always work together, so a finding could be theirs: describe a single one"
         )
@@ -105,7 +105,7 @@ def check_client(
         outcome, _ = run_case(out, title, case, results, interrupt, show=_print_result)
     if isinstance(outcome, RashomonError):
         if outcome.exit_code == EXIT_RUN_FAILED and not interrupt.is_set() and not _CANNOT_RUN.search(str(outcome)):
-            print_indented(out, f"    {escape(_ALONE)}", "      ")
+            print_indented(out, f"    {escape(_SINGLE_REPLICA_HINT)}", "      ")
         return outcome.exit_code
     if interrupt.is_set():
         return EXIT_INTERRUPTED
@@ -163,14 +163,14 @@ def _has_timed_out(result: RunResult) -> bool:
 
 def _hint(result: RunResult, case: RunSpec) -> str | None:
     """If some type of operation never succeeded, return advice based on its most frequent error. Otherwise return None."""
-    if not _is_refused(result):
+    if not _has_failing_function(result):
         return None
     functions = result.operations.by_function
     error = next((error for error in result.client_errors if not functions[error.f].ok), None)
     if error is None or error.typical.process_ended:
         return None
     if not error.while_connecting or error.typical.suggests_missing_replicas:
-        return _ALONE
+        return _SINGLE_REPLICA_HINT
     if error.typical.is_timeout:
         return (
             f"`connect` did not finish within {case.clients.timeout_seconds:g} s while {case.clients.concurrency} clients "
@@ -180,12 +180,15 @@ def _hint(result: RunResult, case: RunSpec) -> str | None:
     return "The client could not connect: check the port and the credentials in `connect`, and read logs/n1.log."
 
 
-def _is_refused(result: RunResult) -> bool:
+def _has_failing_function(result: RunResult) -> bool:
     """Return whether some type of operation never succeeded, although no exception in the client's own code explains that."""
-    mistaken = {error.f for error in result.client_errors if error.is_mistake}
+    functions_with_bugs = {error.f for error in result.client_errors if error.is_mistake}
     functions = result.operations.by_function
-    many = MANY if any(counts.ok for counts in functions.values()) else 1
-    return any(not counts.ok and counts.unsuccessful >= many and f not in mistaken for f, counts in functions.items())
+    min_attempts = MANY if any(counts.ok for counts in functions.values()) else 1
+    return any(
+        not counts.ok and counts.unsuccessful >= min_attempts and f not in functions_with_bugs
+        for f, counts in functions.items()
+    )
 
 
 def mistake(result: RunResult) -> str | None:
@@ -204,7 +207,7 @@ def mistake(result: RunResult) -> str | None:
             return "it has ended its process, as `os._exit` or a crash in its library does: see logs/client.log"
     findings = [finding for check in result.checks if check.checker != Liveness.name for finding in check.findings]
     if not findings:
-        return _stuck(result)
+        return _describe_stuck_connections(result)
     if all(map(points_at_system, findings)):
         return None
     findings = [finding for finding in findings if not points_at_system(finding)]
@@ -225,14 +228,19 @@ def mistake(result: RunResult) -> str | None:
     )
 
 
-def _stuck(result: RunResult) -> str | None:
+def _describe_stuck_connections(result: RunResult) -> str | None:
     """Return an explanation if the client keeps using connections after they were reset.
 
     Returns None if the client reconnects, or if the service itself may have hung.
     """
-    found = [finding.anomaly for finding in result.findings]
+    anomalies = [finding.anomaly for finding in result.findings]
     errors = result.client_errors
-    if NO_PROGRESS not in found or CRASHED in found or not errors or errors[0].typical.suggests_unreachable_service:
+    if (
+        NO_PROGRESS not in anomalies
+        or CRASHED in anomalies
+        or not errors
+        or errors[0].typical.suggests_unreachable_service
+    ):
         return None
     is_listed = result.operations.by_function[errors[0].f].info < errors[0].count
     remedy = (
@@ -260,7 +268,11 @@ def check_new_clients(
     failed: list[str] = []
     for name, case in {case.system.name: case for case in reversed(cases)}.items():
         workload = case.workload
-        if make_system(name).client_interface is not None and _can_be_alone(name) and not mark_of(name).exists():
+        if (
+            make_system(name).client_interface is not None
+            and _supports_single_replica(name)
+            and not mark_of(name).exists()
+        ):
             if sentence := known_failure(name, workload):
                 mine = escape(short_name(name))
                 print_indented(out, f"[bold red]the client of {mine} has failed its check[/]: {escape(sentence)}", "  ")
@@ -280,6 +292,6 @@ def check_new_clients(
     return 0, failed
 
 
-def _can_be_alone(system: str) -> bool:
+def _supports_single_replica(system: str) -> bool:
     """Return whether the system can run with a single replica. With several, a violation could be caused by replication."""
     return make_system(system).replicas in (None, 1)

@@ -35,14 +35,14 @@ def up_command(cluster: str | None, replicas: int | None, system: str) -> None:
     rashomon status --cluster local
     rashomon down --cluster local
     """
-    with detached.noting_failure(system), _said_at_the_end() as say:
+    with detached.noting_failure(system), _deferred_notices() as notify:
         name = locate_system(system, Path())
         try:
-            known = make_system(name)
+            instance = make_system(name)
         except UnknownName as error:
             raise BadInput(str(error)) from error
-        kind, size = known.detached_cluster(cluster, replicas)
-        _print(detached.up(kind, size, name, say))
+        kind, size = instance.detached_cluster(cluster, replicas)
+        _print(detached.up(kind, size, name, notify))
 
 
 @click.command("exec", context_settings={"ignore_unknown_options": True, "allow_interspersed_args": False})
@@ -55,7 +55,7 @@ def exec_command(replica: str, command: tuple[str, ...]) -> None:
     rashomon exec n1 redis-cli info replication
     rashomon exec n2 curl -s http://n1:8000/health
     """
-    sys.exit(detached.run_inside(replica, command, _say, only_of_others=not sys.stderr.isatty()))
+    sys.exit(detached.run_inside(replica, command, _print_notice, only_of_others=not sys.stderr.isatty()))
 
 
 @click.command("logs")
@@ -67,8 +67,8 @@ def logs_command(replica: str | None, last: bool) -> None:
     \b
     rashomon logs n1
     """
-    with _said_at_the_end() as say:
-        for name, log in detached.read_logs(replica, last, say).items():
+    with _deferred_notices() as notify:
+        for name, log in detached.read_logs(replica, last, notify).items():
             if replica is None:
                 click.echo(f"==> {name} <==")
             click.echo(log, nl=replica is None and not log.endswith("\n"))
@@ -82,8 +82,8 @@ def status_command(cluster: str | None) -> None:
     \b
     rashomon status --cluster local
     """
-    with _said_at_the_end() as say:
-        _print(detached.describe(cluster, say))
+    with _deferred_notices() as notify:
+        _print(detached.describe(cluster, notify))
 
 
 @click.command("down")
@@ -94,16 +94,16 @@ def down_command(cluster: str | None) -> None:
     \b
     rashomon down --cluster local
     """
-    _print(detached.down(cluster, _say))
+    _print(detached.down(cluster, _print_notice))
 
 
-def _say(sentence: str) -> None:
+def _print_notice(sentence: str) -> None:
     """Print a notice to standard error, so that standard output stays usable by scripts."""
     click.echo(f"rashomon: {visible(sentence)}", err=True)
 
 
 @contextmanager
-def _said_at_the_end() -> Iterator[detached.Say]:
+def _deferred_notices() -> Iterator[detached.Say]:
     """Collect notices, and print them after the command's output.
 
     People look at the end of the output, whereas scripts that read both streams parse its beginning.
@@ -113,7 +113,7 @@ def _said_at_the_end() -> Iterator[detached.Say]:
         yield sentences.append
     finally:
         for sentence in sentences:
-            _say(sentence)
+            _print_notice(sentence)
 
 
 def _print(lines: list[str]) -> None:

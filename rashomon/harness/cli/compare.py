@@ -22,7 +22,7 @@ from rashomon.harness.report.index import COMPARISON
 from rashomon.harness.runs.directories import make_run_folder
 from rashomon.harness.runs.run import NoProgress, run
 
-_NARROW = 80
+_MIN_SIDE_BY_SIDE_WIDTH = 80
 """The minimum terminal width for two columns. A narrower terminal shows one run below the other."""
 
 
@@ -79,33 +79,33 @@ def compare_systems(
 
 
 def _compare(out: Console, folders: tuple[Path, Path], page: Path, title: str = "") -> None:
-    lanes = read_lane(folders[0]), read_lane(folders[1])
-    title = title or " and ".join(dict.fromkeys(lane.name for lane in lanes))
-    print_comparison(out, lanes)
+    runs = read_lane(folders[0]), read_lane(folders[1])
+    title = title or " and ".join(dict.fromkeys(compared.name for compared in runs))
+    print_comparison(out, runs)
     page.parent.mkdir(parents=True, exist_ok=True)
-    out.print(f"\nIn a browser: {write_atomically(page, comparison_page(title, lanes, page.parent))}", soft_wrap=True)
+    out.print(f"\nIn a browser: {write_atomically(page, comparison_page(title, runs, page.parent))}", soft_wrap=True)
 
 
 def print_comparison(out: Console, lanes: tuple[ComparedRun, ComparedRun]) -> None:
     """Print the traces of both runs, side by side if the terminal is wide enough."""
     rows = align(lanes[0].moments, lanes[1].moments)
-    parting = find_parting(rows)
-    if out.width < _NARROW:
+    divergence = find_parting(rows)
+    if out.width < _MIN_SIDE_BY_SIDE_WIDTH:
         for lane in lanes:
             out.print(f"\n[bold]{escape(lane.name)}[/]")
-            for told in lane.moments:
-                out.print(f"{told.time_ns / 1e9:7.3f}  {escape(told.text)}")
+            for line in lane.moments:
+                out.print(f"{line.time_ns / 1e9:7.3f}  {escape(line.text)}")
             out.print(_headline(lane), Text(lane.reason), sep="\n")
         return
     table = plain_table(expand=True)
     for lane in lanes:
         table.add_column("", justify="right", width=6, style="dim")
         table.add_column(escape(lane.name), ratio=1, overflow="fold")
-    for number, row in enumerate(rows):
+    for index, row in enumerate(rows):
         cells: list[Text] = []
-        for moment in row:
-            cells += [Text(f"{moment.time_ns / 1e9:.3f}"), Text(moment.text)] if moment else [Text(), Text()]
-        table.add_row(*cells, style="bold" if number == parting else None)
+        for event in row:
+            cells += [Text(f"{event.time_ns / 1e9:.3f}"), Text(event.text)] if event else [Text(), Text()]
+        table.add_row(*cells, style="bold" if index == divergence else None)
     table.add_row()
     table.add_row(*(cell for lane in lanes for cell in ("", _headline(lane))))
     table.add_row(*(cell for lane in lanes for cell in ("", Text(lane.reason))))

@@ -20,7 +20,7 @@ from rashomon.harness.studies.cost import FUNCTIONS, NEAR_MS, Variant, measure_c
 from rashomon.harness.studies.protocols import check_protocol
 from rashomon.node.protocols import PROTOCOLS
 
-_COLOURS = {"write": "#2563eb", "read": "#d97706"}
+_COLORS = {"write": "#2563eb", "read": "#d97706"}
 _NAME_WIDTH, _BAR_WIDTH, _LABEL_WIDTH, _ROW_HEIGHT, _TOP = 270, 330, 130, 34, 36  # pixels
 
 
@@ -112,11 +112,11 @@ def draw(rows: Rows, setting: str) -> str:
     """Return an SVG bar chart of each protocol's write and read latency across the ocean."""
     longest_ms = max(figures.ocean_ms or NEAR_MS for row in rows.values() for figures in row.values())
     parts = [f'<text x="10" y="22" font-weight="bold">Milliseconds until the client has its answer: {setting}</text>']
-    for number, (name, row) in enumerate(rows.items()):
-        top = _TOP + number * _ROW_HEIGHT
+    for row_index, (name, row) in enumerate(rows.items()):
+        top = _TOP + row_index * _ROW_HEIGHT
         parts.append(f'<text x="{_NAME_WIDTH - 10}" y="{top + 17}" text-anchor="end">{escape(name)}</text>')
-        for place, (function, figures) in enumerate(row.items()):
-            parts += _bar(function, figures.ocean_ms, longest_ms, top + 14 * place)
+        for bar_index, (function, figures) in enumerate(row.items()):
+            parts += _bar(function, figures.ocean_ms, longest_ms, top + 14 * bar_index)
     width, height = _NAME_WIDTH + _BAR_WIDTH + _LABEL_WIDTH, _TOP + len(rows) * _ROW_HEIGHT
     head = f'<svg xmlns="http://www.w3.org/2000/svg" width="{width}" height="{height}" font-family="sans-serif" font-size="13">'
     return "\n".join([head, '<rect width="100%" height="100%" fill="white"/>', *parts, "</svg>", ""])
@@ -125,6 +125,6 @@ def draw(rows: Rows, setting: str) -> str:
 def _bar(function: str, milliseconds: float | None, longest_ms: float, top: int) -> Sequence[str]:
     length = round((milliseconds or 0) / longest_ms * _BAR_WIDTH, 1)
     return (
-        f'<rect x="{_NAME_WIDTH}" y="{top}" width="{length}" height="12" fill="{_COLOURS[function]}"/>',
+        f'<rect x="{_NAME_WIDTH}" y="{top}" width="{length}" height="12" fill="{_COLORS[function]}"/>',
         f'<text x="{_NAME_WIDTH + length + 5:.1f}" y="{top + 10}" font-size="11">{function} {_number(milliseconds)}</text>',
     )

@@ -19,9 +19,9 @@ from rashomon.harness.cli.terminal import console, plain_table
 from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_RUN_FAILED
 
 _GIB = 1024**3
-_LEAST_DISK = 1 * _GIB
-_LEAST_MEMORY = 1 * _GIB
-_LEAST_FILES = 1024
+_MIN_DISK_BYTES = 1 * _GIB
+_MIN_MEMORY_BYTES = 1 * _GIB
+_MIN_OPEN_FILES = 1024
 _PORTS = 36  # the number of ports that a cluster of five replicas needs
 
 
@@ -49,14 +49,14 @@ def doctor_command(cluster: str, results: Path) -> None:
 
     Exit codes: 0 clusters of the chosen kind can run, 4 something that they need is missing.
     """
-    abilities = list(examine(cluster, results))
+    prerequisites = list(examine(cluster, results))
     table = plain_table(show_header=False)
-    for one in abilities:
+    for one in prerequisites:
         mark = "[green]ok[/]" if one.works else "[bold red]missing[/]" if one.needed else "[yellow]not here[/]"
         table.add_row(mark, one.name, escape(one.detail))
     out = console()
     out.print(table)
-    missing = [one.name for one in abilities if one.needed and not one.works]
+    missing = [prerequisite.name for prerequisite in prerequisites if prerequisite.needed and not prerequisite.works]
     if missing:
         out.print(f"\n{cluster} clusters can't run here yet: see {', '.join(missing)}")
     else:
@@ -83,28 +83,28 @@ def _processors_and_memory() -> Ability:
     if free is None:
         return Ability("memory", True, f"{detail}; the free memory is unknown")
     detail += f", {free / _GIB:.1f} GiB of memory free"
-    if free >= _LEAST_MEMORY:
+    if free >= _MIN_MEMORY_BYTES:
         return Ability("memory", True, detail)
     return Ability("memory", False, f"{detail}: end other programs, or give the machine or container 1 GiB more")
 
 
 def _free_memory() -> int | None:
     """Return the available memory in bytes, taking a container's memory limit into account. Return None if it is unknown."""
-    found = []
+    estimates = []
     with suppress(OSError, ValueError, StopIteration):
         lines = Path("/proc/meminfo").read_text().splitlines()
-        found.append(int(next(line for line in lines if line.startswith("MemAvailable")).split()[1]) * 1024)
+        estimates.append(int(next(line for line in lines if line.startswith("MemAvailable")).split()[1]) * 1024)
     with suppress(OSError, ValueError):  # the file contains `max` if there is no limit
         group = Path("/sys/fs/cgroup")
-        found.append(int((group / "memory.max").read_text()) - int((group / "memory.current").read_text()))
-    return min(found, default=None)
+        estimates.append(int((group / "memory.max").read_text()) - int((group / "memory.current").read_text()))
+    return min(estimates, default=None)
 
 
 def _disk(results: Path) -> Ability:
     folder = next(parent for parent in (results.absolute(), *results.absolute().parents) if parent.is_dir())
     free = shutil.disk_usage(folder).free
     detail = f"{free / _GIB:.1f} GiB free for {results}"
-    if free >= _LEAST_DISK:
+    if free >= _MIN_DISK_BYTES:
         return Ability("disk", True, detail)
     return Ability("disk", False, f"{detail}: delete old runs there, or name another folder with --results")
 
@@ -116,18 +116,18 @@ def _files(needed: bool) -> Ability:
     if soft == resource.RLIM_INFINITY:
         return Ability("open files", True, "no limit for a process")
     detail = f"{soft:,} for a process"
-    if soft >= _LEAST_FILES:
+    if soft >= _MIN_OPEN_FILES:
         return Ability("open files", True, detail)
-    remedy = f"ulimit -n {_LEAST_FILES}" if hard >= _LEAST_FILES else "raise `nofile` in /etc/security/limits.conf"
-    return Ability("open files", False, f"only {detail}, too few for many clients: {remedy}", needed)
+    fix = f"ulimit -n {_MIN_OPEN_FILES}" if hard >= _MIN_OPEN_FILES else "raise `nofile` in /etc/security/limits.conf"
+    return Ability("open files", False, f"only {detail}, too few for many clients: {fix}", needed)
 
 
-def _attempt(name: str, look: Callable[[], str], needed: bool) -> Ability:
+def _attempt(name: str, probe: Callable[[], str], needed: bool) -> Ability:
     """Check a prerequisite by calling `probe`, which returns a description or raises a `ClusterError` that explains the
     fix.
     """
     try:
-        return Ability(name, True, look(), needed)
+        return Ability(name, True, probe(), needed)
     except ClusterError as error:
         return Ability(name, False, str(error), needed)
 
@@ -155,7 +155,7 @@ def _networks() -> Ability:
     if problem is None:
         return Ability("networks", True, "each local replica can have a network of its own", needed=False)
     lost = "without them proxies connect the replicas, and systems that are described in a file can't run"
-    return Ability("networks", False, f"{problem}: {_network_remedy(problem)}; {lost}", needed=False)
+    return Ability("networks", False, f"{problem}: {_network_advice(problem)}; {lost}", needed=False)
 
 
 def _tracing() -> Ability:
@@ -168,7 +168,7 @@ def _tracing() -> Ability:
     return Ability("strace", problem is None, detail, needed=False)
 
 
-def _network_remedy(problem: str) -> str:
+def _network_advice(problem: str) -> str:
     if sys.platform != "linux":
         return "a virtual machine with Linux has them too"
     if "/dev/net/tun" in problem:

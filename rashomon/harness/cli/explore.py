@@ -48,7 +48,7 @@ from rashomon.harness.spec import RunSpec
 _MAX_MESSAGE_TYPES = 12
 """The maximum number of rows in the summary's message table. The most frequent message types are shown."""
 # For this many runs of each case, the random options are generated again to report which combinations were skipped.
-_CONTRADICTIONS_SOUGHT = 200
+_MAX_RESAMPLED_RUNS = 200
 _SLOW_PYTHON = (
     "This Python was built without optimizations, and takes about 1.2 times as long. With pyenv, build it again: "
     f"PYTHON_CONFIGURE_OPTS=--enable-optimizations pyenv install --force {platform.python_version()}"
@@ -120,9 +120,9 @@ def explore_command(
             click.echo(draw_run(case, case.seed if seed is None else seed).as_yaml(), nl=False)
         return
     budget = ExplorationBudget(runs, 1.0 if runs is None and minutes is None else minutes, keep_going)
-    with interruptible() as interrupt, executor_and_jobs(executor, jobs) as (workers, at_once):
+    with interruptible() as interrupt, executor_and_jobs(executor, jobs) as (workers, parallel_jobs):
         summary, code = explore_campaign(
-            cases, budget, results, interrupt, jobs=at_once, executor=workers, first_seed=seed, quiet=print_json
+            cases, budget, results, interrupt, jobs=parallel_jobs, executor=workers, first_seed=seed, quiet=print_json
         )
     if print_json:
         click.echo(json.dumps(summary, indent=2, ensure_ascii=False))
@@ -138,11 +138,11 @@ def cases_of(campaign: Path) -> list[RunSpec]:
     """
     overrides = Overrides(cluster="simulated", defaults=promised_keys)
     cases: list[RunSpec] = []
-    known: list[RunSpec] = []
+    seen: list[RunSpec] = []
     for case in load_campaign(campaign, overrides):
         seedless = case.model_copy(update={"seed": 0, "case": without_seed(case.case)})
-        if seedless not in known:
-            known.append(seedless)
+        if seedless not in seen:
+            seen.append(seedless)
             cases.append(case.model_copy(update={"case": seedless.case}))
     return cases
 
@@ -242,26 +242,26 @@ def _total(cases: Sequence[CaseResult]) -> Coverage:
 def describe_coverage(coverage: Coverage) -> list[str]:
     """Summarize what the runs exercised in a few lines, such as `hit leader: kill 3, pause 1` and `messages sent 9,120`."""
     lines = []
-    roles = [f"{role}: {_list(faults)}" for role, faults in coverage.rows("roles").items()]
+    roles = [f"{role}: {_format_counts(faults)}" for role, faults in coverage.rows("roles").items()]
     if roles:
         lines.append("hit " + "; ".join(roles))
     deliveries = {
         delivery: sum(row.get(delivery, 0) for row in coverage.rows("messages").values()) for delivery in _DELIVERIES
     }
     if deliveries["sent"]:
-        lines.append("messages " + _list(deliveries))
+        lines.append("messages " + _format_counts(deliveries))
     operations = coverage.rows("operations").values()
     outcomes = {outcome: sum(row.get(outcome, 0) for row in operations) for outcome in _OUTCOMES}
-    lines.append("operations " + _list(outcomes))
+    lines.append("operations " + _format_counts(outcomes))
     events = {name: row["count"] for name, row in coverage.rows("events").items()}
     if events:
-        lines.append("cluster " + _list(events))
+        lines.append("cluster " + _format_counts(events))
     sizes = {name: row["runs"] for name, row in coverage.rows("sizes").items()}
-    lines.append("runs with " + _list(sizes))
+    lines.append("runs with " + _format_counts(sizes))
     return lines
 
 
-def _list(counts: dict[str, int]) -> str:
+def _format_counts(counts: dict[str, int]) -> str:
     return ", ".join(f"{name} {number:,}" for name, number in counts.items())
 
 
@@ -294,10 +294,10 @@ def print_summary(out: Console, exploration: Exploration, saved: Path) -> None:
     for line in (*describe_coverage(coverage)[-2:], f"{figures(exploration)}, {took}"):
         out.print(line, markup=False, soft_wrap=not out.is_terminal)
     for name in dict.fromkeys(case.spec.system.name for case in exploration.cases):
-        if undrawn := describe_undrawn(name):
-            out.print(undrawn, markup=False, soft_wrap=not out.is_terminal)
+        if fixed_options := describe_undrawn(name):
+            out.print(fixed_options, markup=False, soft_wrap=not out.is_terminal)
     for case in exploration.cases:
-        seeds = range(case.first_seed, case.first_seed + min(case.runs, _CONTRADICTIONS_SOUGHT))
+        seeds = range(case.first_seed, case.first_seed + min(case.runs, _MAX_RESAMPLED_RUNS))
         if contradictions := describe_contradictions(case.spec, seeds):
             out.print(contradictions, markup=False, soft_wrap=not out.is_terminal)
     out.print(f"All figures: {saved}", markup=False, soft_wrap=True)

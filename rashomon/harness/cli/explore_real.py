@@ -38,7 +38,7 @@ from rashomon.harness.sources import is_described, source_of
 
 MINUTES = 10.0
 _PLANNED_RUNS = 8  # the number of runs that --dry-run prints by default
-_MOST_FAILURES_IN_A_ROW = 3
+_MAX_CONSECUTIVE_FAILURES = 3
 
 
 def explore_real(
@@ -87,14 +87,14 @@ def _subjects(out: Console, campaign: Path, only: str | None) -> list[Subject]:
     if subjects and only is not None:
         chosen = select_cases([case for subject in subjects for case in subject.cases], only)
         subjects = subjects_of(campaign, chosen.__contains__)
-    described = [subject for subject in subjects if is_described(subject.cases[0].system.name)]
-    if not described:
+    external = [subject for subject in subjects if is_described(subject.cases[0].system.name)]
+    if not external:
         raise BadInput(
             f"{campaign}: no case has a described system without a scenario; simulated systems need a campaign of their own"
         )
-    if others := dict.fromkeys(subject.name for subject in subjects if subject not in described):
+    if others := dict.fromkeys(subject.name for subject in subjects if subject not in external):
         out.print(f"Left out: {', '.join(others)}. Simulated systems need a campaign of their own.", markup=False)
-    return described
+    return external
 
 
 def _explore(
@@ -107,9 +107,9 @@ def _explore(
     state, began = search.state, time.monotonic()
     runs_before, seconds_before, failures = len(state.runs), state.seconds, 0
     save_state(folder, state)
-    while failures < _MOST_FAILURES_IN_A_ROW and not interrupt.is_set():
-        is_late = budget.minutes is not None and time.monotonic() - began >= budget.minutes * 60
-        if is_late or len(state.runs) - runs_before == budget.runs or (trial := search.next_trial()) is None:
+    while failures < _MAX_CONSECUTIVE_FAILURES and not interrupt.is_set():
+        is_time_up = budget.minutes is not None and time.monotonic() - began >= budget.minutes * 60
+        if is_time_up or len(state.runs) - runs_before == budget.runs or (trial := search.next_trial()) is None:
             break
         print_indented(out, f"[bold]run {len(state.runs) + 1}[/]  {escape(_describe(trial))}", "  ")
         outcome = _run(out, trial, results, interrupt)
@@ -121,24 +121,24 @@ def _explore(
         state.seconds = round(seconds_before + time.monotonic() - began, 3)
         save_state(folder, state)
         _print_outcome(out, state, trial, outcome, finding)
-    if failures >= _MOST_FAILURES_IN_A_ROW:
+    if failures >= _MAX_CONSECUTIVE_FAILURES:
         out.print(
             f"[bold red]{failures} runs in a row have failed[/]: mend that first. A system that is a single server needs a "
             "campaign with `replicas: 1`."
         )
-    return failures >= _MOST_FAILURES_IN_A_ROW
+    return failures >= _MAX_CONSECUTIVE_FAILURES
 
 
 def _run(out: Console, trial: Trial, results: Path, interrupt: threading.Event) -> RunOutcome:
     (case,) = load_entry(trial.entry)
-    folder, moments = make_run_folder(results, case), MomentCounter()
-    observe = moments.observe if trial.purpose == "shape" or case.replicas == 1 else None
+    folder, trigger_events = make_run_folder(results, case), MomentCounter()
+    observe = trigger_events.observe if trial.purpose == "shape" or case.replicas == 1 else None
     try:
         with RunProgress(out, case.duration_seconds, interrupt) as progress:
             result = run(case, folder, progress if out.is_terminal else NoProgress(), interrupt, observe=observe)
     except RashomonError as error:
         return RunOutcome("failed", str(error), str(folder))
-    return RunOutcome(result.verdict, result.reason, str(folder), result.anomalies, moments.counts)
+    return RunOutcome(result.verdict, result.reason, str(folder), result.anomalies, trigger_events.counts)
 
 
 def _describe(trial: Trial) -> str:
@@ -232,7 +232,9 @@ def _undecided(search: Search) -> list[int]:
     state, undecided = search.state, []
     for number in range(len(search.plans)):
         verdicts = [run.verdict for run in state.runs if run.subject == number and run.purpose in ("shape", "moment")]
-        if 2 * verdicts.count("valid") <= len(verdicts) and all(one.subject != number for one in state.findings):
+        if 2 * verdicts.count("valid") <= len(verdicts) and all(
+            finding.subject != number for finding in state.findings
+        ):
             undecided.append(number)
     return undecided
 

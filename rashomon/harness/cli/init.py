@@ -17,10 +17,10 @@ from rashomon.harness.errors import BadInput
 from rashomon.harness.systems.described import SHIPPED_SYSTEMS, described_system
 from rashomon.harness.yaml_document import read_document
 
-_SHIPPED = tuple(sorted(path.name.removesuffix("_client.py") for path in SHIPPED_SYSTEMS.glob("*_client.py")))
+_BUILT_IN_CLIENTS = tuple(sorted(path.name.removesuffix("_client.py") for path in SHIPPED_SYSTEMS.glob("*_client.py")))
 """The names of the built-in external systems that have a Python client class."""
-_CLIENTS = click.Choice(["http", "python", *_SHIPPED])
-_OPTIONS_ELSEWHERE = {"redis": {"sentinel": False}}
+_CLIENTS = click.Choice(["http", "python", *_BUILT_IN_CLIENTS])
+_OPTIONS_FOR_EXISTING_CLUSTERS = {"redis": {"sentinel": False}}
 """Client options for replicas that are started by a compose file or are already running. They have no Redis Sentinel."""
 _PORT = 8000
 _END = "\n..."  # PyYAML appends this end marker to a document that is a single scalar
@@ -123,7 +123,7 @@ def init_command(
     if sum(map(bool, (compose_file, script, addresses))) > 1:
         raise BadInput("a compose file, --run and --addresses exclude each other: keep one")
     try:
-        start = _read_compose_file(compose_file, replicas) if compose_file else _ask_for_start(script, addresses)
+        start = _read_compose_file(compose_file, replicas) if compose_file else _prompt_for_setup(script, addresses)
         name = _ask("Name of the system", name, start.system or Path.cwd().name)
         name = re.sub(r"[^A-Za-z0-9_-]+", "-", name).strip("-") or "system"
         question = "How clients speak to it; python: by a class that you complete"
@@ -155,7 +155,7 @@ def _ask(question: str, given: Any, default: Any, kind: Any = None) -> Any:
     return click.prompt(question, default=default, type=kind)
 
 
-def _ask_for_start(script: str | None, addresses: str | None) -> Start:
+def _prompt_for_setup(script: str | None, addresses: str | None) -> Start:
     """Determine how the replicas run, from the options or by prompting. Raises `BadInput` if neither is possible."""
     if not script and not addresses:
         if not sys.stdin.isatty():
@@ -167,8 +167,8 @@ def _ask_for_start(script: str | None, addresses: str | None) -> Start:
         else:
             script = click.prompt("Command that starts a replica ($ME is its name, $REPLICAS are all names)")
     if addresses:
-        places = _split(addresses)
-        return Start({"addresses": places}, port=_last_number(places[0]))
+        endpoints = _split(addresses)
+        return Start({"addresses": endpoints}, port=_last_number(endpoints[0]))
     return Start({"run": _as_script(script or "")})
 
 
@@ -188,8 +188,8 @@ def _split(names: str) -> list[str]:
 
 
 def _last_number(text: str) -> int | None:
-    found = re.search(r":(\d+)(/\w+)?$", f":{text}")
-    return int(found[1]) if found else None
+    match = re.search(r":(\d+)(/\w+)?$", f":{text}")
+    return int(match[1]) if match else None
 
 
 # Compose files
@@ -199,7 +199,11 @@ def _read_compose_file(path: Path, replicas: str | None) -> Start:
     """Read the replica services, their port and their kind of system from a compose file. Raises `BadInput`."""
     document = read_document(path)
     services = document.data.get("services") if isinstance(document.data, dict) else None
-    if not isinstance(services, dict) or not services or not all(isinstance(one, dict) for one in services.values()):
+    if (
+        not isinstance(services, dict)
+        or not services
+        or not all(isinstance(service, dict) for service in services.values())
+    ):
         raise document.error("a compose file has `services`, and this one has none")
     chosen = _split(_ask("Services that are the replicas", replicas, ",".join(find_replicas(services))))
     if unknown := [service for service in chosen if service not in services]:
@@ -226,7 +230,7 @@ def known_system(service: Mapping[str, Any]) -> str | None:
     command = service.get("command") or ""
     program = command.split()[0] if isinstance(command, str) and command.strip() else "".join(command[:1])
     names = [str(name).rpartition("/")[2] for name in (service.get("image", ""), program)]
-    return next((system for system in _SHIPPED if any(system in name for name in names)), None)
+    return next((system for system in _BUILT_IN_CLIENTS if any(system in name for name in names)), None)
 
 
 # Files
@@ -240,12 +244,14 @@ def _describe_client(
         return _HTTP.format(port=port, **{name: json.dumps(request) for name, request in requests.items()}), ""
     if client == "python":
         return f"client: {name}_client.py:Client\n", _CLIENT.format(name=name, port=port)
-    shipped = described_system(str(SHIPPED_SYSTEMS / f"{client}.yaml")).description
-    keys: dict[str, Any] = {"client": f"{name}_client.py:{shipped.client.rpartition(':')[2]}"}
-    if shipped.leader_role:
-        keys["leader_role"] = shipped.leader_role
-    if shipped.options:
-        keys["options"] = shipped.options | ({} if "run" in start.keys else _OPTIONS_ELSEWHERE.get(client, {}))
+    built_in = described_system(str(SHIPPED_SYSTEMS / f"{client}.yaml")).description
+    keys: dict[str, Any] = {"client": f"{name}_client.py:{built_in.client.rpartition(':')[2]}"}
+    if built_in.leader_role:
+        keys["leader_role"] = built_in.leader_role
+    if built_in.options:
+        keys["options"] = built_in.options | (
+            {} if "run" in start.keys else _OPTIONS_FOR_EXISTING_CLUSTERS.get(client, {})
+        )
     return _as_yaml(keys), (SHIPPED_SYSTEMS / f"{client}_client.py").read_text("utf-8")
 
 

@@ -49,29 +49,31 @@ def isolation_command(system: str, explain: bool, as_json: bool) -> None:
 
     Exit codes: 0 everything was decided, 2 something was not, 3 bad input, 4 the database could not be started.
     """
-    described = _find_system(system)
+    database = _find_system(system)
     out = console()
     levels: list[LevelResult] = []
     with LiveDisplay(out, lambda: Text(f"level {len(levels)}" if levels else f"starting {system}")) as display:
         try:
-            with create_cluster("local", described.replicas or 1, described) as cluster:
+            with create_cluster("local", database.replicas or 1, database) as cluster:
                 cluster.begin_run("isolation", seed=0)
-                leaders = [one for one in cluster.replicas if (cluster.status(one) or {}).get("leader") == one]
-                interleavings = Interleavings(described, cluster.address([*leaders, *cluster.replicas][0]))
+                leaders = [
+                    replica for replica in cluster.replicas if (cluster.status(replica) or {}).get("leader") == replica
+                ]
+                interleavings = Interleavings(database, cluster.address([*leaders, *cluster.replicas][0]))
                 for level in interleavings.levels:
                     levels.append(interleavings.judge(level))
                     display.update()
         except (ClusterError, NetworkError) as error:
             raise RunFailed(str(error)) from error
     if not any(level.found for level in levels):
-        raise BadInput(f"`transaction` of {described.client_name} never succeeds: {levels[0].problem}")
+        raise BadInput(f"`transaction` of {database.client_name} never succeeds: {levels[0].problem}")
     if as_json:
         click.echo(json.dumps([{**level._asdict(), "literature": level.literature} for level in levels], indent=2))
     else:
         _print(out, levels, interleavings.not_possible)
         if explain:
             _print_interleavings(out)
-    is_decided = not any(how in ("unknown", "not tried") for level in levels for how in level.found.values())
+    is_decided = not any(outcome in ("unknown", "not tried") for level in levels for outcome in level.found.values())
     sys.exit(EXIT_AS_EXPECTED if is_decided else EXIT_UNKNOWN)
 
 
@@ -94,21 +96,24 @@ def _find_system(name: str) -> DescribedSystem:
 
 
 def _print(out: Console, levels: Sequence[LevelResult], not_possible: Mapping[str, str]) -> None:
-    judged = [level for level in levels if level.found]
+    tested = [level for level in levels if level.found]
     table = plain_table()
     table.add_column("")
-    for level in judged:
+    for level in tested:
         table.add_column(escape(level.name or "the only level"), max_width=12)
     for anomaly in ANOMALIES:
-        found = [level.found[anomaly.symbol] for level in judged]
-        table.add_row(f"{anomaly.title} ({anomaly.symbol})", *(Text(how, _STYLES.get(how, "green")) for how in found))
+        outcomes = [level.found[anomaly.symbol] for level in tested]
+        table.add_row(
+            f"{anomaly.title} ({anomaly.symbol})",
+            *(Text(outcome, _STYLES.get(outcome, "green")) for outcome in outcomes),
+        )
     table.add_row()
-    table.add_row("in the literature", *(level.literature for level in judged))
+    table.add_row("in the literature", *(level.literature for level in tested))
     out.print(table)
     out.print()
-    for how, meaning in _MEANINGS.items():
-        if any(how in level.found.values() for level in judged):
-            out.print(f"{how:<12}{meaning}", markup=False)
+    for outcome, meaning in _MEANINGS.items():
+        if any(outcome in level.found.values() for level in tested):
+            out.print(f"{outcome:<12}{meaning}", markup=False)
     for level in levels:
         if level.problem:
             print_indented(out, f"The database refuses the level {escape(level.name)}: {escape(level.problem)}", "  ")

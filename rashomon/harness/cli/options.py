@@ -63,13 +63,13 @@ class _Campaign(click.Path):
         if ctx is not None:
             # A campaign's custom classes are usually in the same directory as the campaign. Append that directory to
             # the end of the path, so that it cannot shadow an installed module.
-            beside = str(path.parent.resolve())
-            sys.path.append(beside)
-            ctx.call_on_close(lambda: sys.path.remove(beside))
+            campaign_directory = str(path.parent.resolve())
+            sys.path.append(campaign_directory)
+            ctx.call_on_close(lambda: sys.path.remove(campaign_directory))
         return path
 
 
-class _RunFolder(click.Path):
+class _RunDirectory(click.Path):
     """A command-line argument that names a run directory."""
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Path:
@@ -81,7 +81,7 @@ class _RunFolder(click.Path):
 
 campaign_argument = click.argument("campaign", type=_Campaign())
 campaign_or_system_argument = click.argument("campaign", type=_Campaign(or_system=True))
-run_argument = click.argument("run_folder", metavar="RUN", type=_RunFolder(path_type=Path))
+run_argument = click.argument("run_folder", metavar="RUN", type=_RunDirectory(path_type=Path))
 cluster_option = click.option(
     "--cluster",
     type=click.Choice(["local", "docker", "simulated"]),

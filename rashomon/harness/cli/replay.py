@@ -88,9 +88,9 @@ def replay_several_times(folder: Path, cluster: Any, times: int, results: Path, 
     violations = finished = 0
     counts: Counter[str] = Counter()
     while finished < times and not interrupt.is_set():
-        place = make_run_folder(results, spec)
+        replay_directory = make_run_folder(results, spec)
         try:
-            outcome = run(spec, place, NoProgress(), interrupt)
+            outcome = run(spec, replay_directory, NoProgress(), interrupt)
         except RashomonError as error:
             out.print(f"  {finished + 1:>3}  [red]failed[/]: {escape(str(error))}", soft_wrap=True)
             return EXIT_RUN_FAILED
@@ -98,8 +98,10 @@ def replay_several_times(folder: Path, cluster: Any, times: int, results: Path, 
         violations += outcome.verdict == "violation"
         anomalies = _anomalies(outcome)
         counts.update(anomalies)
-        found = ", ".join(anomalies) or "nothing found"
-        out.print(f"  {finished:>3}  {outcome.verdict:<10}{found}  [dim]{escape(str(place))}[/]", soft_wrap=True)
+        summary = ", ".join(anomalies) or "nothing found"
+        out.print(
+            f"  {finished:>3}  {outcome.verdict:<10}{summary}  [dim]{escape(str(replay_directory))}[/]", soft_wrap=True
+        )
     kinds = ", ".join(f"{name} {count}" for name, count in counts.most_common())
     out.print(
         f"[bold]{violations} of {finished}[/] runs on {cluster} replicas ended in a violation{kinds and ': '}{kinds}"

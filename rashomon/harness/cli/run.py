@@ -76,7 +76,7 @@ def run_command(
     with interruptible() as interrupt, executor_and_jobs(executor, None) as (workers, _):
         code = run_campaign(cases, results, interrupt, workers)
         if code == EXIT_AS_EXPECTED and any(map(_is_own, cases)) and all(case.expect == "valid" for case in cases):
-            _print_how_little(console(), campaign, cases)
+            _print_next_steps(console(), campaign, cases)
         sys.exit(code)
 
 
@@ -85,7 +85,7 @@ def _is_own(case: RunSpec) -> bool:
     return source_of(case.system.name).is_external
 
 
-def _print_how_little(out: Console, campaign: Path, cases: Sequence[RunSpec]) -> None:
+def _print_next_steps(out: Console, campaign: Path, cases: Sequence[RunSpec]) -> None:
     """Explain that a few valid runs prove little about the user's system, and print a command that searches further."""
     seed = max(case.seed for case in cases) + 1
     out.print(
@@ -98,7 +98,9 @@ def _print_how_little(out: Console, campaign: Path, cases: Sequence[RunSpec]) ->
     if all(case.cluster_kind.is_deterministic for case in cases):
         command = f"rashomon explore {name} --minutes 1"  # hundreds of runs, each with different faults
     out.print(f"  {command}", markup=False, soft_wrap=True)
-    hit = {one.options.get("target") for case in cases for stream in case.nemesis.streams for one in stream.choices}
+    targets = {
+        choice.options.get("target") for case in cases for stream in case.nemesis.streams for choice in stream.choices
+    }
     leader_roles = {make_system(case.system.name).leader_role for case in cases} - {None}
-    if leader_roles and not hit & {"leader", "primary", *leader_roles}:
+    if leader_roles and not targets & {"leader", "primary", *leader_roles}:
         out.print("  Also cut the leader off: `faults: {partition: {shape: isolate, target: leader}}`", markup=False)

@@ -111,7 +111,7 @@ def selftest_command(
         for case in chosen:
             click.echo(f"{case.sort:<9} {case.title}")
         return
-    with interruptible() as interrupt, executor_and_jobs(executor, jobs) as (workers, at_once):
+    with interruptible() as interrupt, executor_and_jobs(executor, jobs) as (workers, parallel_jobs):
         budget = ExplorationBudget(RUNS if runs is None and minutes is None else runs, minutes)
         seconds = SHRINK_SECONDS if shrink else 0.0
         _, code = selftest_simulated(
@@ -119,7 +119,7 @@ def selftest_command(
             budget,
             results,
             interrupt,
-            jobs=at_once,
+            jobs=parallel_jobs,
             executor=workers,
             first_seed=seed,
             shrink_seconds=seconds,
@@ -225,9 +225,9 @@ def figures(selftest: Selftest) -> str:
     exploration = selftest.exploration
     pairs = list(zip(selftest.cases, selftest.case_results, strict=True))
     found = [bool(result.findings) for case, result in pairs if case.expects_finding]
-    false = sum(bool(result.findings) for case, result in pairs if not case.expects_finding)
+    false_alarms = sum(bool(result.findings) for case, result in pairs if not case.expects_finding)
     rate = exploration.total_runs / max(exploration.seconds, 0.001)
-    alarms = counted(false, "FALSE ALARM") if false else "no false alarm"
+    alarms = counted(false_alarms, "FALSE ALARM") if false_alarms else "no false alarm"
     attributed = f"; {selftest.attributed} findings examined" if selftest.attributed is not None else ""
     return (
         f"{exploration.total_runs:,} runs, {rate:.1f} runs/s; {sum(found)} of {len(found)} found, {alarms}{attributed}"

@@ -44,7 +44,7 @@ from rashomon.node.protocols import PROTOCOLS
 STORY = "story.txt"
 """The name of the file in a shrunk run's directory that describes the run step by step."""
 _SIZES = ("operations", "faults", "messages", "replicas", "seconds")
-_LONG_RUN = 5_000
+_LONG_RUN_OPERATIONS = 5_000
 """A run with at least this many operations is simulated only up to its first finding, to save time."""
 
 
@@ -93,7 +93,7 @@ def shrink_run(
     folder: Path,
     wanted: str | None,
     limit_seconds: float,
-    least_replicas: int,
+    min_replicas: int,
     results: Path,
     interrupt: threading.Event,
     executor: RemoteExecutor | None = None,
@@ -132,13 +132,13 @@ def shrink_run(
         kind = _choose_kind(findings, folder, wanted, spec.expected_anomalies)
         out.print(f"[bold]shrink[/]  {escape(spec.case)}  [dim]{escape(str(kind))}[/]")
         times = [finding.time_ns for finding in findings if finding.kind == kind and finding.time_ns is not None]
-        found_at_ns = min(times) if times and operations >= _LONG_RUN and not kind.is_standstill else None
+        found_at_ns = min(times) if times and operations >= _LONG_RUN_OPERATIONS and not kind.is_standstill else None
         if found_at_ns is not None:
             out.print(f"  [dim]of its {operations:,} operations, those after the first such finding are left out[/]")
         seconds_left = max(0.0, limit_seconds - (time.monotonic() - began))
         if executor is None:
             shrunk = shrink(
-                spec, kind, seconds_left, show, is_cancelled, min_replicas=least_replicas, found_at_ns=found_at_ns
+                spec, kind, seconds_left, show, is_cancelled, min_replicas=min_replicas, found_at_ns=found_at_ns
             )
         else:
             progress = counted(searches, "search", "searches")
@@ -150,11 +150,11 @@ def shrink_run(
                 seconds_left,
                 interrupt.is_set,
                 display.update,
-                least_replicas,
+                min_replicas,
                 found_at_ns,
             )
     print_sizes(out, shrunk)
-    _print_story(out, shrunk, _save(shrunk, results))
+    _print_explanation(out, shrunk, _save(shrunk, results))
     return EXIT_INTERRUPTED if interrupt.is_set() else EXIT_AS_EXPECTED
 
 
@@ -166,7 +166,7 @@ def _findings_of_run(
     A short run is simulated again. For a long run that would take too much time, so the stored results are used.
     """
     operations, findings = _saved_findings(folder)
-    if operations >= _LONG_RUN and findings:
+    if operations >= _LONG_RUN_OPERATIONS and findings:
         return operations, findings
     budget = ShrinkBudget(limit_seconds / 2 + EXTRA_SECONDS, None, is_cancelled)
     simulated = simulate(spec, statuses=False, interrupt=budget.interrupt(0.5))
@@ -238,7 +238,7 @@ def _save(shrunk: ShrinkResult, results: Path) -> Path:
     return folder
 
 
-def _print_story(out: Console, shrunk: ShrinkResult, folder: Path) -> None:
+def _print_explanation(out: Console, shrunk: ShrinkResult, folder: Path) -> None:
     out.print()
     for line in story_of(shrunk):
         out.print(str(line), markup=False, highlight=False, soft_wrap=True)

@@ -35,10 +35,10 @@ class _TolerantConsole(Console):
         self._stop_printing()
 
     def print(self, *objects: Any, **how: Any) -> None:
-        if not self.breaks_sentences and all(isinstance(one, str) for one in objects):
+        if not self.breaks_sentences and all(isinstance(item, str) for item in objects):
             how["soft_wrap"] = True
         try:
-            super().print(*(visible(one) if isinstance(one, str) else one for one in objects), **how)
+            super().print(*(visible(item) if isinstance(item, str) else item for item in objects), **how)
         except OSError:
             self._stop_printing()
 
@@ -50,9 +50,9 @@ class _TolerantConsole(Console):
     def _stop_printing(self) -> None:
         self.quiet = True
         with suppress(OSError):  # otherwise, flushing the buffer would fail again when the interpreter exits
-            nowhere = os.open(os.devnull, os.O_WRONLY)
-            os.dup2(nowhere, sys.stdout.fileno())
-            os.close(nowhere)
+            null_device = os.open(os.devnull, os.O_WRONLY)
+            os.dup2(null_device, sys.stdout.fileno())
+            os.close(null_device)
 
 
 def console(log_columns: int = 100, quiet: bool = False) -> Console:

@@ -65,17 +65,17 @@ def print_verdict(out: Console, result: RunResult) -> None:
     if result.report.exists():  # if there is no report, a note explains why
         out.print(f"    report: {result.report}", markup=False, soft_wrap=True)
     if findings:
-        place = shlex.quote(str(result.directory))
-        out.print(f"    repeat: rashomon replay {place}", markup=False, soft_wrap=True)
+        path = shlex.quote(str(result.directory))
+        out.print(f"    repeat: rashomon replay {path}", markup=False, soft_wrap=True)
         if CLUSTER_KINDS[result.cluster].is_deterministic and not result.case.endswith(" shrunk"):
-            out.print(f"    shrink: rashomon shrink {place}", markup=False, soft_wrap=True)
+            out.print(f"    shrink: rashomon shrink {path}", markup=False, soft_wrap=True)
 
 
 def _print_errors(out: Console, result: RunResult) -> None:
     """Print the first exceptions from the client's own code, and the most frequent other errors of operations."""
     kinds: Counter[tuple[str, str, bool]] = Counter()
     texts: dict[tuple[str, str, bool], str] = {}
-    mistakes = []
+    client_bugs = []
     for error in result.client_errors:
         if not error.is_mistake:
             kind = error.error, error.place, error.while_connecting
@@ -83,8 +83,8 @@ def _print_errors(out: Console, result: RunResult) -> None:
             texts.setdefault(kind, error.text)
         elif error.place not in result.reason:
             operations = counted(error.count, f"{error.f} operation")
-            mistakes.append(f"{operations} ended with {error.text}")
-    for mistake in mistakes[:3]:
+            client_bugs.append(f"{operations} ended with {error.text}")
+    for mistake in client_bugs[:3]:
         print_indented(out, f"    [yellow]mistake of the client[/]: {escape(mistake)}", "      ")
     if kinds:
         named = "; ".join(f"{count:,} {texts[kind]}" for kind, count in kinds.most_common(4))
