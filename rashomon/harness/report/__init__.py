@@ -1,11 +1,11 @@
-"""Reports of runs: HTML pages for people, JUnit files for CI servers.
+"""Writes the reports of runs: HTML pages for people, and JUnit files for CI servers.
 
-    write_report(folder)             # report.html and junit.xml of one run, from the files in its folder
-    write_index(campaign_folder)     # index.html: a table of all its runs
-    write_junit(campaign_folder)     # junit.xml: one test case for each of its runs
+    write_report(run_directory)         # report.html and junit.xml of one run
+    write_index(campaign_directory)     # index.html, a table of all runs of a campaign
+    write_junit(campaign_directory)     # junit.xml, with one test case for each run
 
-A report is a single HTML file that opens from disk and loads nothing else. It can be written for every run, also for one that
-failed, was interrupted or never began.
+A report is a single HTML file that opens from disk and loads nothing else. It can be written for every run, including a
+run that failed, was interrupted or never started.
 """
 
 from __future__ import annotations
@@ -35,10 +35,10 @@ def write_report(folder: Path) -> Path:
 
 
 def make_report(folder: Path) -> tuple[Path, Summary]:
-    """Write `report.html` and `junit.xml` into the folder of a run; return the path of the report, and its summary.
+    """Write `report.html` and `junit.xml` into a run directory. Return the path of the report, and the run's summary.
 
-    Reads `run.yaml`, `history.jsonl`, `statuses.jsonl`, `results.json` and the logs. Files may be missing or damaged: the
-    report then says so. Raises `OSError` if the report can't be written.
+    The inputs are `run.yaml`, `history.jsonl`, `statuses.jsonl`, `results.json` and the logs. If one of them is missing
+    or damaged, the report says so. Raises `OSError` if the report cannot be written.
     """
     run = read_run_folder(folder)
     page, summary = report_page(run)
@@ -47,16 +47,16 @@ def make_report(folder: Path) -> tuple[Path, Summary]:
 
 
 def write_index(campaign_folder: Path) -> Path:
-    """Write `index.html`, a table of all runs of a campaign, into its folder; return the path."""
+    """Write `index.html`, a table of all runs of a campaign, into the campaign's directory. Return the path of the page."""
     return write_atomically(campaign_folder / "index.html", index_page(campaign_folder, run_folders(campaign_folder)))
 
 
 def write_junit(campaign_folder: Path, runs: Sequence[Path] | None = None) -> Path:
-    """Write `junit.xml` into the folder of a campaign; return the path.
+    """Write `junit.xml` into a campaign's directory, and return its path.
 
-    `runs` are the folders of runs that have just ended, such as those of one `rashomon run`. Each takes the place of an earlier
-    run of the same case; the other cases in the file stay, since several commands may share the cases of a campaign. None means
-    all runs of the campaign.
+    `runs` are the directories of runs that have just finished. Each replaces the earlier run of the same case in the
+    file. Other cases are kept, because several commands may each run a part of the campaign. If `runs` is None, the
+    file lists all runs of the campaign.
     """
     path = campaign_folder / "junit.xml"
     if runs is None:
@@ -70,8 +70,8 @@ def write_junit(campaign_folder: Path, runs: Sequence[Path] | None = None) -> Pa
 
 @contextmanager
 def _locked(folder: Path) -> Iterator[None]:
-    """Keep other commands from doing the same in the folder, but wait for none longer than `_LOCK_SECONDS`."""
-    if sys.platform == "win32":  # a folder can't be locked there
+    """Lock a directory against other Rashomon processes. After waiting for `_LOCK_SECONDS`, continue without the lock."""
+    if sys.platform == "win32":  # Windows cannot lock a directory
         yield
         return
     import fcntl  # not on Windows

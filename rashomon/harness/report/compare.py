@@ -1,14 +1,15 @@
-"""Puts two runs side by side on one time axis, and finds the event at which they part.
+"""Aligns two runs on one time axis, and finds the event at which they diverge.
 
-    0.100  client asks n1: write x 1              0.100  client asks n1: write x 1
+    0.100  client sends to n1: write x 1          0.100  client sends to n1: write x 1
                                                   0.102  n1 -> n2 n3: accept
-    0.102  n1 answers: ok                         0.103  n1 answers: ok
+    0.102  n1 replies: ok                         0.103  n1 replies: ok
     0.200  n1 is killed                           0.200  n1 is killed
-    1.040  n2 becomes primary                     1.190  n2 becomes leader              <- here they part
-    2.000  n2 answers: null                       2.003  n2 answers: 1
+    1.040  n2 becomes primary                     1.190  n2 becomes leader              <- the runs diverge here
+    2.000  n2 replies: null                       2.003  n2 replies: 1
 
-Two protocols send different messages from the beginning. What counts is the first answer to a client that differs. If the
-replica that gave it had taken over before, the runs part there: one still has what the other one has lost.
+Two protocols exchange different messages from the start, so only replies to clients are compared. The runs diverge at
+the first reply that differs. If the replica that sent this reply had earlier taken over as leader, they diverge at that
+failover, because one run lost data there and the other did not.
 """
 
 from __future__ import annotations
@@ -36,21 +37,21 @@ _MOST_MOMENTS = 500
 
 @dataclass(frozen=True)
 class ComparedRun:
-    """One of the two runs."""
+    """One of two runs that are shown side by side, with its verdict and its narrated events."""
 
     folder: Path
     case: str
     name: str
-    """The system, with those options of the campaign that are words: `primary-backup(replication=async)`."""
+    """The name of the system, with its non-numeric options: `primary-backup(replication=async)`."""
     verdict: str
     headline: str
     reason: str
     moments: Sequence[Line]
-    """At most the first 500."""
+    """The first 500 narrated events of the run."""
 
 
 class ComparedStep(NamedTuple):
-    """What happened in both runs at this place of the story; None where one of them has nothing like it."""
+    """One row of a comparison: the matching events of two runs. A side is None if that run has no matching event."""
 
     first: Line | None
     second: Line | None
@@ -65,13 +66,13 @@ class ComparedStep(NamedTuple):
 
     @property
     def has_other_answer(self) -> bool:
-        """Whether a client was told something else in the second run."""
+        """Whether both events are replies to a client, and the replies differ."""
         first, second = self
         return first is not None and second is not None and first.kind == "answer" and first.text != second.text
 
 
 def read_lane(folder: Path) -> ComparedRun:
-    """Read a run from its folder. Raises `BadInput` if that has links."""
+    """Read a run directory for a comparison. Raises `BadInput` if the directory contains symbolic links."""
     run = read_run_folder(folder)
     summary = summarize(run.results)
     causes = read_causes(run)
@@ -90,14 +91,14 @@ def read_lane(folder: Path) -> ComparedRun:
 
 
 def _system(case: str, workload: str) -> str:
-    """Return the beginning of the name of a case, without numbers: `primary-backup(replication=async)`."""
+    """Extract the system from the name of a case, and drop its numeric options: `primary-backup(replication=async)`."""
     return re.sub(r", \w+=[\d.]+|(?<=\()\w+=[\d.]+(, |(?=\)))", "", case.partition(f", {workload}")[0]).removesuffix(
         "()"
     )
 
 
 def align(first: Sequence[Line], second: Sequence[Line]) -> list[ComparedStep]:
-    """Return the moments of both runs in rows: what both have stands in one row, everything else in one of its own."""
+    """Align the events of two runs in rows. Matching events share a row, and every other event gets a separate row."""
     rows: list[ComparedStep] = []
     matcher = SequenceMatcher(None, [_event(moment) for moment in first], [_event(moment) for moment in second], False)
     for same, from_first, to_first, from_second, to_second in matcher.get_opcodes():
@@ -114,14 +115,17 @@ def align(first: Sequence[Line], second: Sequence[Line]) -> list[ComparedStep]:
 
 
 def _event(moment: Line) -> tuple[str, str]:
-    """Return what makes two moments the same event, whatever came of it: an answer may differ, and a new leader too."""
+    """Return the key by which events of two runs are matched. It ignores a reply's content and a new leader's name."""
     if moment.kind == "answer":
         return moment.kind, moment.replica
     return moment.kind, "" if moment.kind == "role" else moment.text
 
 
 def find_parting(rows: Sequence[ComparedStep]) -> int | None:
-    """Return the row at which the runs part; None if all clients were answered the same."""
+    """Return the index of the row at which two runs diverge, or None if they do not.
+
+    If no pair of replies differs, this is the first request, reply, fault or leader change that only one run has.
+    """
     differing = next((number for number, row in enumerate(rows) if row.has_other_answer), None)
     if differing is None:
         kinds = ("request", "answer", "fault", "role")
@@ -136,7 +140,7 @@ def find_parting(rows: Sequence[ComparedStep]) -> int | None:
 
 
 def comparison_page(title: str, lanes: tuple[ComparedRun, ComparedRun], folder: Path) -> str:
-    """Return the HTML page that shows both runs, and has links from `folder` to their reports."""
+    """Return the HTML page that shows two runs side by side. Its links to their reports are relative to `directory`."""
     rows = align(lanes[0].moments, lanes[1].moments)
     return render(
         "compare.html",

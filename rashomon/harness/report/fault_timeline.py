@@ -1,4 +1,4 @@
-"""What happened during a run besides operations: the roles of replicas, and notes. Faults are in `history.faults`."""
+"""Reads the replicas' roles and the harness's notes for a report's timeline. Faults are read by `history.faults`."""
 
 from __future__ import annotations
 
@@ -13,37 +13,37 @@ from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.report.text import as_integer, plain_text
 
 _LONGEST_VALID_NS = 2_500_000_000
-"""A status is valid until the next one, but no longer than this (nanoseconds)."""
+"""A sampled replica status is assumed to hold until the next sample, but for at most this many nanoseconds."""
 
 NO_MEMBER = "no member"
-_LAST_VALID_NS = 500_000_000  # of the last status of a replica
+_LAST_VALID_NS = 500_000_000  # how long the final status sample of a replica is assumed to hold
 
 
 @dataclass(frozen=True)
 class RoleInterval:
-    """A time during which the status of a replica didn't change, in nanoseconds."""
+    """A period during which a replica's state, role, leader and term did not change. Times are in nanoseconds."""
 
     replica: str
     began: int
     ended: int
     state: str
-    """`up`, `down` or `paused`."""
+    """The state of the replica's process: `up`, `down` or `paused`."""
     role: str
-    """Empty if unknown; `no member` if it doesn't count now."""
+    """The role that the replica reported. It is empty if unknown, and `no member` if the replica is not a cluster member."""
     is_leader: bool
     """Whether the replica reported itself as the leader."""
     leader: str
     term: str
     commit_index: int | None
-    """At the end of the interval."""
+    """The replica's commit index at the end of the interval."""
 
 
 def read_roles(
     statuses: Iterable[dict[str, Any]], end: int, faults: Sequence[RecordedInjection] = ()
 ) -> list[RoleInterval]:
-    """Join the sampled statuses of each replica into intervals, up to the end of the run.
+    """Merge the status samples of each replica into intervals, up to the time `end`.
 
-    A replica that a fault has stopped is drawn so from then on, not only from the next sample on.
+    If a fault kills or pauses a replica, the new state starts at the time of the fault rather than at the next sample.
     """
     samples: dict[str, list[dict[str, Any]]] = {}
     for status in statuses:
@@ -57,7 +57,7 @@ def read_roles(
 
 
 def _timed(samples: Sequence[dict[str, Any]], faults: Sequence[RecordedInjection]) -> Iterator[dict[str, Any]]:
-    """Yield the samples of a replica, each first one of a state with the time of the fault that brought it about."""
+    """Yield the status samples of a replica. If a fault changed its state, move that sample back to the time of the fault."""
     yield from samples[:1]
     for earlier, sample in pairwise(samples):
         state = sample.get("state")
@@ -116,7 +116,7 @@ class Note:
 
 
 def read_notes(events: Iterable[Event]) -> list[Note]:
-    """All notes, in the order of the history."""
+    """Return the notes that the harness recorded in a history, in order."""
     return [
         Note(time, plain_text(event.get("value") or "", 400), plain_text(event.get("replica") or "", 40))
         for event in events
@@ -125,7 +125,7 @@ def read_notes(events: Iterable[Event]) -> list[Note]:
 
 
 def final_reads_begin(notes: Iterable[Note]) -> int | None:
-    """When the final reads began (nanoseconds); None if they didn't."""
+    """Return the time in nanoseconds at which the final reads began, or None if the run had none."""
     return next((note.time for note in notes if note.text == FINAL_READS), None)
 
 

@@ -1,12 +1,12 @@
-"""Draws the operations of a finding as bars on a time axis, one lane for each client.
+"""Renders the operations of a finding as bars on a time axis, with one lane for each client.
 
     faults     |=== #1 kill: n1 ======== ...
     process 3   |write 17|                      the operations that prove the finding, with labels
     process 8                       |read 12|
-    process 5        ||     |-|                 other operations on the same key, in grey
-                2.1 s      ... 5 s ...  7.2 s   long pauses are left out
+    process 5        ||     |-|                 other operations on the same key, in gray
+                2.1 s      ... 5 s ...  7.2 s   long idle periods are omitted
 
-The picture is plain HTML, with positions in percent of its width: it needs no script and can be selected and printed.
+The picture is plain HTML, with positions in percent of its width. It needs no script, and can be selected and printed.
 """
 
 from __future__ import annotations
@@ -26,53 +26,58 @@ _MOST_AROUND = 80
 _MOST_OTHER_LANES = 4
 _MOST_FAULTS = 8
 _LEAST_WIDTH_PX = 620
-"""The least width of the time axis in pixels (see `.picture` in report.css). Labels that don't overlap there never do."""
+"""The minimum width of the time axis in pixels (see `.picture` in report.css). Labels are laid out to fit this width."""
 
 _MOST_FAULT_LETTERS = 46
-_BREAK_FACTOR = 5  # a pause is left out if it is this many times as long as everything else
-_BREAK_PERCENT = 7.0  # the width of a pause that is left out
-_LEAST_SHARE = 0.12  # of the width, for each interval between two breaks
-_LEAST_TICK_PERCENT = 9.0  # between two ticks of the axis
+_BREAK_FACTOR = 5  # an idle period is omitted if it is this many times as long as everything else
+_BREAK_PERCENT = 7.0  # the width of the break that replaces an omitted idle period
+_LEAST_SHARE = 0.12  # the minimum relative width of an interval between two breaks
+_LEAST_TICK_PERCENT = 9.0  # the minimum distance between two ticks of the axis
 _LETTER_PX = 7.4
 
-# As in report.css, from the top of a picture:
+# These vertical sizes must match report.css.
 _PICTURE_PADDING_PX = 10
 _LANE_PADDING_PX = 4
 _ROW_PX = {"faults": 24, "proof": 36, "other": 20}
 _TO_MIDDLE_PX = 11
-"""From the lower end of a row to the middle of its bars."""
+"""The distance in pixels from the bottom of a row to the middle of its bars."""
 _HALF_BAR_PX = 6
 
 
 @dataclass(frozen=True)
 class Bar:
-    """An operation or a fault. `left` and `width` are percentages of the width of the picture."""
+    """The bar of an operation or a fault in a finding's picture. `left` and `width` are percentages of the picture's
+    width.
+    """
 
     left: float
     width: float
     outcome: str
     open: bool
-    """Whether its end is unknown: it may take effect at any later time."""
+    """Whether the operation has no known end, so that it may take effect at any later time."""
     title: str
     label: str = ""
     label_from_right: bool = False
     name: str = ""
-    """Of a transaction, so that arrows find it."""
+    """The name of the bar's transaction, such as `T1`, by which dependency arrows refer to it. Empty for other bars."""
 
 
 @dataclass(frozen=True)
 class Lane:
-    """The operations of one client, or all faults. Has several rows where labels would overlap."""
+    """A horizontal band of a finding's picture, for one client or for all faults. It has several rows if labels would
+    overlap.
+    """
 
     label: str
     kind: str
     """`faults`, `proof` (a client with operations of the finding) or `other` (a client with other operations on the key)."""
     rows: list[list[Bar]]
+    """The type of lane: `faults`, `proof` (a client with operations of the finding) or `other` (any other client)."""
 
 
 @dataclass(frozen=True)
 class Band:
-    """The time of a fault, as a coloured background."""
+    """The shaded background that marks the duration of a fault in a finding's picture."""
 
     left: float
     width: float
@@ -81,7 +86,7 @@ class Band:
 
 @dataclass(frozen=True)
 class Gap:
-    """A pause that the time axis leaves out. The label says how long it was."""
+    """An idle period that is omitted from the time axis. The label gives its duration."""
 
     left: float
     width: float
@@ -90,8 +95,11 @@ class Gap:
 
 @dataclass(frozen=True)
 class DependencyArrow:
-    """From a transaction to one that must come after it. `left` and `right` are percentages of the width, `top` and `bottom`
-    pixels; it begins at `left` and `top`."""
+    """An arrow from a transaction to another transaction that must follow it.
+
+    The arrow starts at (`left`, `top`) and ends at (`right`, `bottom`). Horizontal positions are percentages of the
+    picture's width, and vertical positions are pixels.
+    """
 
     left: float
     top: float
@@ -102,7 +110,7 @@ class DependencyArrow:
 
 @dataclass(frozen=True)
 class Picture:
-    """Everything that is drawn. Ticks are positions on the time axis with their labels."""
+    """The layout of a finding's picture. Each tick is a position on the time axis together with its label."""
 
     lanes: list[Lane]
     bands: list[Band]
@@ -135,9 +143,10 @@ def read_findings(
     end: int,
     allowed: bool = False,
 ) -> list[FindingView]:
-    """The findings of all checkers. Their pictures also show other `operations` on the same key, and the `faults`.
+    """Prepare the findings of all checkers for display. Each picture also shows `faults`, and `operations` on the same
+    key.
 
-    With `allowed`: the anomalies that are no violations.
+    If `allowed` is set, return the anomalies that the isolation level allows instead of the violations.
     """
     found = [(check, finding) for check in checks for finding in (check.allowed if allowed else check.findings)]
     return [
@@ -179,7 +188,7 @@ def _view(
 def draw_picture(
     proof: Sequence[DisplayedOperation], around: Sequence[DisplayedOperation], faults: Sequence[RecordedInjection]
 ) -> Picture:
-    """Draw the operations in `proof` with labels, and those in `around` that overlap in time in grey."""
+    """Lay out a finding's picture. Operations in `proof` get labels. Those in `same_key` are gray, and shown if in range."""
     axis = _TimeAxis(proof)
     proving = {(operation.process, operation.call) for operation in proof}
     others = [
@@ -187,7 +196,7 @@ def draw_picture(
         for operation in around
         if (operation.process, operation.call) not in proving and axis.shows(operation.call, _certain_end(operation))
     ][:_MOST_AROUND]
-    # Also faults during a pause that is left out: they are often the cause.
+    # Include faults that occurred during an omitted idle period, because they are often the cause.
     shown = [
         fault for fault in faults if fault.began < axis.ended and (fault.ended is None or fault.ended > axis.began)
     ]
@@ -208,9 +217,11 @@ def draw_picture(
 
 
 def _arrows(lanes: Sequence[Lane], proof: Sequence[DisplayedOperation]) -> list[DependencyArrow]:
-    """Return the arrows between transactions, each at another place along the bars."""
+    """Return the dependency arrows between transactions. Each attaches to its bars at a different offset, to avoid
+    overlap.
+    """
     places: dict[str, tuple[Bar, float]] = {}
-    """By name, the bar and where its middle is."""
+    """For each transaction name, its bar and the vertical position of the bar's middle."""
     top = float(_PICTURE_PADDING_PX)
     for lane in lanes:
         height = _ROW_PX[lane.kind]
@@ -238,7 +249,7 @@ def _operations_of(process: str, operations: Sequence[DisplayedOperation]) -> li
 
 
 def _certain_end(operation: DisplayedOperation) -> int | None:
-    """When the operation ended; None for an unknown outcome, which may take effect at any later time."""
+    """Return when an operation ended, or None if its outcome is unknown and it may still take effect later."""
     return None if operation.outcome == "info" else operation.returned
 
 
@@ -252,10 +263,10 @@ def _fault_bar(band: Band) -> Bar:
 
 
 class _TimeAxis:
-    """Converts nanoseconds to percent of the width.
+    """Maps times in nanoseconds to horizontal positions in percent.
 
-    Operations of a finding often take milliseconds and are many seconds apart. So long pauses between them are drawn as narrow
-    breaks; elsewhere the axis is linear.
+    The operations of a finding often take milliseconds, but lie many seconds apart. Long idle periods between them are
+    therefore compressed into short breaks. The rest of the axis is linear.
     """
 
     def __init__(self, proof: Sequence[DisplayedOperation]) -> None:
@@ -269,7 +280,7 @@ class _TimeAxis:
         self._times, self._positions = self._known_positions()
 
     def _known_positions(self) -> tuple[list[float], list[float]]:
-        """Times and their positions. The axis is linear between two neighbours."""
+        """Return the times at which the axis's intervals begin and end, and their positions. Other times are interpolated."""
         even = sum(ended - began for began, ended in self.intervals)
         # Widths are proportional to durations, but short intervals stay visible.
         shares = [max((ended - began) / even, _LEAST_SHARE) for began, ended in self.intervals]
@@ -291,7 +302,7 @@ class _TimeAxis:
         return round(p0 + (time - t0) / (t1 - t0) * (p1 - p0), 3)
 
     def shows(self, began: int, ended: int | None) -> bool:
-        """Whether an operation lies at least partly outside the breaks."""
+        """Return whether any part of a time span is visible, rather than outside the axis or inside a break."""
         return any(
             began <= interval_end and (ended is None or ended >= interval_began)
             for interval_began, interval_end in self.intervals
@@ -302,7 +313,7 @@ class _TimeAxis:
         return left, round((100.0 if ended is None else self.percent(ended)) - left, 3)
 
     def gaps(self) -> list[Gap]:
-        """The breaks of the axis, each labelled with the duration that it leaves out."""
+        """Return the breaks in the axis, each labeled with the omitted duration."""
         return [
             Gap(
                 self.percent(began),
@@ -313,7 +324,7 @@ class _TimeAxis:
         ]
 
     def ticks(self) -> list[tuple[float, str]]:
-        """Round times with their labels, far enough apart."""
+        """Return the position and label of each tick. Ticks lie at round times, and far enough apart to be readable."""
         step = _round_step(sum(ended - began for began, ended in self.intervals) / 6)
         decimals = next(digits for digits in range(10) if step * 10**digits % 10**9 == 0)
         ticks: list[tuple[float, str]] = []
@@ -327,7 +338,7 @@ class _TimeAxis:
 
 
 def _merge(spans: Sequence[tuple[float, float]], gap: float = 0) -> list[tuple[float, float]]:
-    """Sort the spans, and join those that are at most `gap` apart."""
+    """Sort time spans, and merge spans that are at most `gap` apart."""
     merged: list[tuple[float, float]] = []
     for began, ended in sorted(spans):
         if merged and began - merged[-1][1] <= gap:
@@ -338,7 +349,7 @@ def _merge(spans: Sequence[tuple[float, float]], gap: float = 0) -> list[tuple[f
 
 
 def _longest_even_gap(busy: Sequence[tuple[float, float]]) -> float:
-    """The longest gap that is drawn at its full length. Longer gaps become breaks."""
+    """Return the longest idle period that is shown to scale. Longer idle periods become breaks in the axis."""
     even = sum(ended - began for began, ended in busy) + 200_000
     longest = 0.0
     for gap in sorted(later[0] - earlier[1] for earlier, later in pairwise(busy)):
@@ -370,20 +381,20 @@ def _bar(axis: _TimeAxis, operation: DisplayedOperation, label: str = "") -> Bar
 
 
 def _label_width(label: str) -> float:
-    """The width of a label in percent, when the picture has its least width."""
+    """Return the width of a label as a percentage of the picture's minimum width."""
     return len(label) * _LETTER_PX / _LEAST_WIDTH_PX * 100
 
 
 def _from_right(left: float, width: float, label: str) -> bool:
-    """Whether to align the label with the right end of its bar, since it would leave the picture otherwise.
+    """Return whether to align a label with the right end of its bar, because it would otherwise overflow the picture.
 
-    A label that fits on neither side takes the side with more room.
+    If the label fits on neither side, it takes the side with more room.
     """
     return left + _label_width(label) > 100 and left + width > 100 - left
 
 
 def _rows(bars: Iterable[Bar]) -> list[list[Bar]]:
-    """Put each bar into the first row where its label overlaps no other."""
+    """Distribute bars over rows. Each bar goes into the first row where it and its label overlap nothing else."""
     rows: list[list[Bar]] = []
     taken: list[float] = []
     for bar in sorted(bars, key=lambda bar: bar.left):

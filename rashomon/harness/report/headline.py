@@ -1,11 +1,11 @@
-"""The headline of a report: what happened and why, in at most ten words.
+"""Writes the headline of a report, which says in a few words what happened and why.
 
     A write was lost: n2 took over without it
-    An old value was read: n1 was cut off
+    Stale read: n1 was cut off
     n1 acknowledged a write while it was cut off
 
-The cause is named only if the run shows it: who led when the lost value was missed, and which fault was active. Of a system
-whose roles aren't known, the headline says only what clients saw.
+A cause is named only if the run shows it: which replica was the leader when the value went missing, and which fault was
+active. If a system's roles are unknown, the headline says only what the clients observed.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from rashomon.harness.report.text import as_dictionary, as_integer
 from rashomon.harness.run_result import RunResult
 
 _MOST_FINDINGS = 50
-"""A page shows no more, and says how many there are."""
+"""The maximum number of findings that a report shows. The report also states the total number."""
 _LOST = {
     "lost write": "A write",
     "lost element": "An element",
@@ -36,32 +36,35 @@ _LOST = {
     "lost mail": "A mail",
 }
 _WRITES = ("write", "cas", "put", "delete")
-"""The functions of registers and keys. What is gone of these is always the last that was written."""
+"""The operations that overwrite a key. If some of them are lost, these are always the last writes to that key."""
 
 
 @dataclass(frozen=True)
 class Accident:
-    """Findings with one cause, however many keys it cost."""
+    """A group of findings that have the same cause, possibly on different keys."""
 
     cause: str
-    """Empty if the run doesn't show the cause: then it is one finding alone."""
+    """A short description of the common cause. If the cause is unknown, this is empty and the group has a single finding."""
     findings: list[FindingView]
 
 
 @dataclass(frozen=True)
 class Causes:
-    """What a run shows of the causes of its findings."""
+    """The findings, roles and faults of a run, from which the causes of the findings are inferred."""
 
     findings: list[FindingView]
     intervals: list[RoleInterval]
     faults: list[RecordedInjection]
     gone_keys: Collection[str] = ()
-    """The keys of which acknowledged operations are gone for certain."""
+    """The keys on which acknowledged operations were certainly lost."""
     end: int = 0
-    """The last moment of the run, in nanoseconds."""
+    """The time of the run's last event, in nanoseconds."""
 
     def of(self, finding: FindingView) -> str:
-        """Return what happened and why, in the same words for all findings with this cause; empty if it isn't known."""
+        """Describe what happened in a finding and why, or return an empty string if the cause is unknown.
+
+        Findings with the same cause get exactly the same description.
+        """
         if not finding.operations:
             return ""
         last = max(finding.operations, key=lambda operation: operation.call)
@@ -73,7 +76,7 @@ class Causes:
                 return f"{write.replica} acknowledged a write while it {how}"
             is_lost = finding.anomaly in _LOST and finding.key in self.gone_keys
             if not is_lost and (how := self._cut_off(last.replica, last.call)):
-                # A lease may survive each of the two faults alone.
+                # Name both faults, because a lease may tolerate each of them alone.
                 if any(traits.category == "clock" for _, traits in self._active_faults(last.replica, last.call)):
                     return f"Old value read: {last.replica} {how}, its clock wrong"
                 return f"An old value was read: {last.replica} {how}"
@@ -82,7 +85,7 @@ class Causes:
         return ""
 
     def accidents(self) -> list[Accident]:
-        """Return the findings by their causes, in the order of the first of each."""
+        """Group the findings by cause. The groups are ordered by their first finding."""
         found: dict[str, Accident] = {}
         for finding in self.findings:
             cause = self.of(finding)
@@ -90,7 +93,10 @@ class Causes:
         return list(found.values())
 
     def followers_that_acknowledged(self) -> list[str]:
-        """Return the replicas that acknowledged all that is lost, if another one led each time; else nothing."""
+        """Return the replicas that acknowledged the lost writes, if each of them was a follower at that time.
+
+        The result is empty if a leader acknowledged any of the lost writes, or if the leader is unknown.
+        """
         found = set()
         for finding in self.findings:
             if finding.anomaly not in _LOST and finding.key not in self.gone_keys:
@@ -106,7 +112,7 @@ class Causes:
         return sorted(found)
 
     def _cut_off(self, replica: str | None, time: int | None) -> str:
-        """Return how a fault kept the replica from the others at this time: `was cut off`; empty if none did."""
+        """Describe how a fault isolated a replica at the given time, such as `was cut off`. Empty if no fault did."""
         for fault, traits in self._active_faults(replica, time):
             if traits.outage_phrase is None or traits.target_state == "down":  # a dead replica sends no responses
                 continue
@@ -125,23 +131,31 @@ class Causes:
         ]
 
     def _has_no_majority(self, replica: str, partition: RecordedInjection) -> bool:
-        """Whether the replica reaches no majority. In a ring, all replicas are targets, and each reaches one."""
+        """Return whether a partition separates a replica from the majority.
+
+        Being a target of the partition is not enough. In a ring partition, every replica is a target but still reaches
+        a majority.
+        """
         ends = [set(link.split("->")) - {CLIENT} for link in partition.links]
         lost = {end for link in ends if replica in link for end in link} - {replica}
         replicas = {interval.replica for interval in self.intervals}.union(*ends)
         return 0 < len(replicas) <= 2 * len(lost)
 
     def _stayed_leader(self, lost: DisplayedOperation, last: DisplayedOperation) -> str | None:
-        """Return who missed the lost value as a leader, if it had led on, cut off, while another replica acknowledged it."""
+        """Return the replica that served `last`, if it remained a leader while isolated and another replica
+        acknowledged `lost`.
+        """
         leading = [one for one in self.intervals if one.is_leader and one.replica == last.replica != lost.replica]
         times = (lost.returned or 0, last.returned or 0)
         has_led = all(any(one.began <= time <= one.ended for one in leading) for time in times)
         return last.replica if has_led and self._cut_off(last.replica, lost.returned) else None
 
     def _successor(self, operations: Sequence[DisplayedOperation], last: DisplayedOperation) -> str | None:
-        """Return who led when the lost value was missed, if it had taken over from another leader since it was acknowledged.
+        """Return the replica that was the leader when `last` missed a write, if it took over after that write was
+        acknowledged.
 
-        Nobody, if several led at one of these times, and have no terms: each may lead a part of the keys.
+        Returns None if several replicas without terms were leaders at either time, because each of them may lead a
+        different shard.
         """
         lost = _acknowledged(operations)
         if lost is None or last.returned is None:
@@ -159,7 +173,7 @@ class Causes:
 
 
 def read_causes(run: RunFolder, operations: Sequence[DisplayedOperation] = ()) -> Causes:
-    """Return the findings of a run, its faults, and who led. The pictures of findings show the `operations` around them."""
+    """Read the findings, faults and roles of a run. The findings' pictures also show nearby `operations`."""
     end = last_time([*run.events, *run.statuses])
     faults = find_injections(run.events)
     findings = read_findings(run.results.checks, operations, faults, end)[:_MOST_FINDINGS]
@@ -188,15 +202,15 @@ def headline(summary: Summary, causes: Causes) -> str:
 
 
 def _gone_by_key(result: RunResult) -> dict[str, int]:
-    """Return how many acknowledged operations of each key are gone, as `results.json` says."""
+    """Return the number of acknowledged operations that were lost on each key, according to the checkers' statistics."""
     gone = [as_dictionary(check.statistics.get("gone")) for check in result.checks]
     return {key: as_integer(count) or 0 for found in gone for key, count in as_dictionary(found.get("by_key")).items()}
 
 
 def _gone_writes(operations: Sequence[DisplayedOperation], gone: Mapping[str, int]) -> set[int | None]:
-    """Return the indexes of the writes that are gone: of each key the last ones that were acknowledged."""
+    """Return the history indexes of the lost writes. On each key, these are the last acknowledged writes."""
     changes: dict[str, list[int | None]] = {}
-    for one in operations:  # in the order of their calls
+    for one in operations:  # ordered by invocation time
         if one.key is None or one.key not in gone:
             continue
         if one.outcome == "ok" and one.f in _WRITES and one.result != "false":
@@ -205,7 +219,7 @@ def _gone_writes(operations: Sequence[DisplayedOperation], gone: Mapping[str, in
 
 
 def _named_as_lost(finding: FindingView, lost: Collection[int | None]) -> FindingView:
-    """Call a stale read a lost write, if what it missed is gone in the end too."""
+    """Rename a stale read to a lost write if the write that it missed is also missing from the final reads."""
     missed = _acknowledged(finding.operations) if finding.anomaly == "stale read" else None
     if missed is None or missed.index not in lost:
         return finding
@@ -213,7 +227,9 @@ def _named_as_lost(finding: FindingView, lost: Collection[int | None]) -> Findin
 
 
 def why_lost(finding: FindingView, steps: Iterable[Mapping[str, Any]]) -> str:
-    """Return how the write could be lost, if the trace of a simulated run shows it: nobody else had it on disk."""
+    """Explain a lost write if the simulator's trace shows that only the acknowledging replica had stored it. Otherwise
+    empty.
+    """
     lost = _acknowledged(finding.operations) if finding.anomaly in _LOST else None
     if lost is None or lost.replica is None:
         return ""
@@ -222,12 +238,12 @@ def why_lost(finding: FindingView, steps: Iterable[Mapping[str, Any]]) -> str:
 
 
 def _acknowledged(operations: Sequence[DisplayedOperation]) -> DisplayedOperation | None:
-    """Return the operation of a finding that was lost: the last one that was acknowledged."""
+    """Return the last acknowledged write among a finding's operations. This is the write that was lost or missed."""
     changes = [one for one in operations if one.outcome == "ok" and one.value is not None]
     return max(changes, key=lambda operation: operation.returned or 0, default=None)
 
 
 def _first_clause(sentence: str) -> str:
-    """`at least 10 acknowledged writes are gone: ...` -> `At least 10 acknowledged writes are gone`."""
+    """Return the beginning of a sentence, up to its first colon, semicolon or parenthesis, with a capital first letter."""
     clause = sentence.partition(":")[0].partition(";")[0].partition(" (")[0]
     return f"{clause[:1].upper()}{clause[1:]}"

@@ -12,11 +12,11 @@ from rashomon.harness.report.run_folder import is_run_folder
 from rashomon.harness.report.summary import read_summary
 
 COMPARISON = "compare.html"
-"""The page of `rashomon compare`, beside the runs that it shows."""
+"""The name of the page that `rashomon compare` writes into the directory of the campaign."""
 
 
 def run_folders(campaign_folder: Path) -> list[Path]:
-    """The folders of a campaign's runs, newest first: their names begin with a timestamp."""
+    """Return the run directories of a campaign, newest first. Their names start with a timestamp."""
     return sorted(
         (path for path in campaign_folder.iterdir() if not path.is_symlink() and is_run_folder(path)),
         key=lambda path: path.name,
@@ -25,7 +25,7 @@ def run_folders(campaign_folder: Path) -> list[Path]:
 
 
 def index_page(campaign_folder: Path, folders: Sequence[Path]) -> str:
-    """The HTML page with a table of these runs of the campaign."""
+    """Return the HTML page that lists the given runs of a campaign."""
     runs = [(read_summary(folder), _link(campaign_folder, folder)) for folder in folders]
     return render(
         "index.html",
@@ -40,6 +40,6 @@ def index_page(campaign_folder: Path, folders: Sequence[Path]) -> str:
 
 
 def _link(campaign_folder: Path, folder: Path) -> str | None:
-    """The relative URL of the run's report; None if the run has no report."""
+    """Return the relative URL of a run's report, or None if the run has no report."""
     report = folder / "report.html"
     return quote(report.relative_to(campaign_folder).as_posix()) if report.is_file() else None

@@ -1,8 +1,8 @@
-"""JUnit files, in which a CI server shows each run as a test case.
+"""Writes JUnit files, in which a CI server shows each run as a test case.
 
-the verdict is the expected one             passed
-the run failed, or its verdict is unknown   error
-any other verdict, or another anomaly       failure, with the sentences of the findings
+- A run with the expected verdict passes.
+- A run that failed, or whose verdict is unexpectedly `unknown`, is an error.
+- A run with any other verdict, or with an unexpected anomaly, is a failure. Its text lists the findings.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ def write_junit_file(path: Path, name: str, runs: Iterable[Summary]) -> Path:
 
 
 def read_folder_names(path: Path) -> list[str]:
-    """Return the folders of the runs in a JUnit file that `write_junit_file` wrote; none if there is no such file."""
+    """Return the names of the run directories in a file from `write_junit_file`. Empty if the file is missing or damaged."""
     try:
         properties = ElementTree.parse(path).iter("property")
         names = [str(one.get("value")) for one in properties if one.get("name") == "folder"]
@@ -48,7 +48,7 @@ def read_folder_names(path: Path) -> list[str]:
 
 
 def valid_xml(text: str) -> str:
-    """The text without the characters that XML doesn't allow."""
+    """Remove the characters that XML does not allow."""
     return _ILLEGAL.sub("", text)
 
 

@@ -1,10 +1,10 @@
-"""What the replicas wrote into their logs, on the time axis of the run.
+"""Places the lines of the replicas' logs on the time axis of a run.
 
-`log-times.jsonl` (see `rashomon.harness.engine.monitor`) says how long each log was at which time, so a line was written at the
-first time at which the log contained it. Lines from before the run began are left out.
+`log-times.jsonl` (see `rashomon.harness.engine.monitor`) samples the size of each log over time. A line gets the time
+of the first sample that includes it. Lines from before the run began are omitted.
 
-A page shows at most `MOST_LINES`. Of more, those stay that say something new, or come soon after a fault or its healing:
-lines that differ only in numbers count as the same one.
+A report shows at most `MAX_LINES` lines. If there are more, it prefers rare lines, and lines that closely follow a
+fault or its healing. Lines that differ only in numbers count as repetitions.
 """
 
 from __future__ import annotations
@@ -27,18 +27,18 @@ _MOST_UNFOLDED = 60
 _FEWEST_FOLDED = 3
 _MOST_CHARACTERS = 400
 MOST_BYTES = 4_000_000
-"""Of each log; the rest is not read."""
+"""The maximum number of bytes that are read from each replica's log. The rest is ignored."""
 _SOON_NS = 3_000_000_000
-"""How long after the begin or the end of a fault a line may be its consequence."""
+"""A log line within this many nanoseconds after a fault begins or ends is treated as a possible consequence of the fault."""
 
 _VARIABLE = re.compile(r"\b[0-9a-fA-F]{8,}\b|\d+")
 _TIMESTAMP = re.compile(
-    r"^(\d+:[A-Z] |\W*)"  # logs of Redis begin with the process and its role
+    r"^(\d+:[A-Z] |\W*)"  # Redis starts each line with its process ID and role
     r"([a-z]*)"  # etcd writes `raft2026/12/23`
     r"(\d{4}[-/]\d\d[-/]\d\d[T ]|\d{1,2} [A-Z][a-z]{2} \d{4} |[A-Z][a-z]{2} +\d{1,2} )?"
     r"\d\d:\d\d:\d\d([.,]\d+)?( ?(Z|[+-]\d\d:?\d\d|UTC)\b)?[\]\s|*#:-]*"
 )
-"""At the beginning of a line. The second group is no part of the time."""
+"""Matches a timestamp at the start of a log line. The second group is a prefix such as `raft`, which must be kept."""
 
 
 @dataclass(frozen=True)
@@ -49,26 +49,26 @@ class LogLine:
     replica: str
     text: str
     rank: int = 0
-    """The order in which lines get a place on the page: the lowest first."""
+    """The line's priority for display. Lines with a lower rank are more informative, and are shown first."""
 
 
 @dataclass
 class LogLines:
-    """The lines that a page shows, by time."""
+    """The log lines that a report shows, sorted by time."""
 
     lines: list[LogLine] = field(default_factory=list)
     left_out: int = 0
-    """How many more there are."""
+    """The number of log lines that were read but are not shown."""
     unread: list[str] = field(default_factory=list)
-    """The replicas whose logs are too long to be read as a whole."""
+    """The replicas whose logs are too long to be read completely."""
 
 
 @dataclass(frozen=True)
 class Entry:
-    """What happened at one time: a fault, a finding, a line of a log, or several lines that are folded."""
+    """One entry in a report's chronological log: a fault, a finding, a log line, or a collapsed group of log lines."""
 
     kind: str
-    """`fault`, `finding` or `log`."""
+    """The type of entry: `fault`, `finding` or `log`."""
     time: int
     text: str
     replica: str = ""
@@ -76,7 +76,7 @@ class Entry:
 
 
 def chronicle(lines: Sequence[LogLine], events: Iterable[Entry]) -> list[Entry]:
-    """Return the lines between the faults and findings, by time. The less informative ones are folded where there are many."""
+    """Merge log lines with faults and findings in time order. Runs of less informative lines are collapsed into one entry."""
     entries: list[Entry] = []
     folded: list[LogLine] = []
 
@@ -99,7 +99,7 @@ def chronicle(lines: Sequence[LogLine], events: Iterable[Entry]) -> list[Entry]:
 
 
 def read_log_lines(run: Path, faults: Sequence[RecordedInjection], most: int = MOST_LINES) -> LogLines:
-    """Return the lines of all replicas whose times are known; none if no times were recorded."""
+    """Return the most informative log lines of all replicas, with their times. Empty if the run recorded no log times."""
     found = LogLines()
     lines: list[LogLine] = []
     for file, samples in logs_with_times(run):
@@ -108,12 +108,13 @@ def read_log_lines(run: Path, faults: Sequence[RecordedInjection], most: int = M
             found.unread.append(file.stem)
     chosen = _most_informative(lines, faults, most)
     found.left_out = len(lines) - len(chosen)
-    found.lines = sorted(chosen, key=lambda line: line.time)  # lines of one time stay in their order
+    # The sort is stable, so simultaneous lines keep their order.
+    found.lines = sorted(chosen, key=lambda line: line.time)
     return found
 
 
 def logs_with_times(run: Path) -> list[tuple[Path, list[tuple[int, int]]]]:
-    """Return each log whose times were recorded, with its samples for `timed_lines`."""
+    """Return each log file of a run that has size samples, together with its (size, time) samples."""
     times: dict[str, list[tuple[int, int]]] = {}
     try:
         for sample in SavedHistory(run / "log-times.jsonl"):
@@ -129,7 +130,7 @@ def logs_with_times(run: Path) -> list[tuple[Path, list[tuple[int, int]]]]:
 def timed_lines(
     file: Path, samples: Sequence[tuple[int, int]], is_wanted: Callable[[str], bool] = bool
 ) -> Iterator[LogLine]:
-    """Yield the lines that the log got after the first sample. `samples` are sizes with their times."""
+    """Yield the lines that were appended to a log between its first and its last sample. `samples` are (size, time) pairs."""
     place = 1
     try:
         with file.open("rb") as log:
@@ -139,15 +140,15 @@ def timed_lines(
                 while place < len(samples) and samples[place][0] < end:
                     place += 1
                 if place == len(samples):
-                    return  # written when the run was over
+                    return  # the remaining lines were written after the run
                 if is_wanted(whole := line.decode("utf-8", "replace")) and (text := readable(whole)):
                     yield LogLine(samples[place][1], file.stem, text)
     except OSError:
-        return  # what could be read is enough
+        return  # keep the lines that were read so far
 
 
 def readable(line: str) -> str:
-    """Return the line without its time, and of a JSON object the message with the other fields behind it."""
+    """Strip the colors and the timestamp from a log line. Format a JSON line as its message, followed by its other fields."""
     line = COLOUR.sub("", line).strip()
     if line.startswith("{"):
         try:
@@ -163,7 +164,7 @@ def readable(line: str) -> str:
 
 
 def kind_of(text: str) -> str:
-    """Return what lines have in common that differ only in numbers."""
+    """Replace the numbers and hexadecimal IDs in a log line with `#`, so that similar lines compare equal."""
     return _VARIABLE.sub("#", text)
 
 
@@ -171,7 +172,11 @@ _USUAL_FIELDS = {"ts", "time", "timestamp", "level", "caller", "logger"}
 
 
 def _most_informative(lines: Sequence[LogLine], faults: Sequence[RecordedInjection], most: int) -> list[LogLine]:
-    """Return at most `most` lines with their ranks: first those after a fault or a healing, and of these the rare ones."""
+    """Rank log lines and return the best `limit` of them.
+
+    A line ranks last if its replica has already logged three similar lines. Otherwise, lines soon after a fault or a
+    healing come first, and among them the rarest.
+    """
     moments = [time for fault in faults for time in (fault.began, fault.ended) if time is not None]
     kinds = [kind_of(line.text) for line in lines]
     frequency = Counter(kinds)

@@ -1,6 +1,7 @@
-"""What the logs of the replicas say about a run: their new warnings and errors, and the line with which a standstill began.
+"""Summarizes the replicas' logs: new warnings and errors, and the line that was logged when the cluster stalled.
 
-Lines that differ only in numbers are of one kind. A kind is new if no replica wrote it before the clients began.
+Lines that differ only in numbers are of the same kind. A kind is new if no replica logged it before the clients
+started.
 """
 
 from __future__ import annotations
@@ -21,9 +22,12 @@ _MOST_KINDS = 10
 _MOST_CHARACTERS = 200
 _LEVEL_CHARACTERS = 120
 _TRACEBACK = "Traceback (most recent call last):"
-"""In the middle of a line, another thread has started to write. Quoting it would also suggest that Rashomon had crashed."""
+"""Log lines are cut off at this text, which appears in the middle of a line when another thread starts to write.
+
+Quoting it in a summary would also suggest that Rashomon itself had crashed.
+"""
 _BEFORE_STALL_NS = 500_000_000
-"""The cause of a standstill may be logged a little before the last answer arrives."""
+"""The cause of a stall may be logged up to this many nanoseconds before the last successful response arrives."""
 
 _LEVEL = re.compile(
     r"(?P<minor>\b(?:INFO?|DEBUG|DBG|TRACE|NOTICE|LOG|DETAIL|STATEMENT|HINT)\b|(?i:\[(?:info|note|debug)\])"
@@ -33,25 +37,25 @@ _LEVEL = re.compile(
     r'|"s":"[WEF]"|^[WEF]\d{4} | [WECF](?: \| |> )|\.\d{3} # '  # MongoDB, glog, etcd and Tarantool, Redis
     r"|^[\w.]*(?:Error|Exception)\b"
 )
-"""The first level in a line counts: `INFO retrying after ERROR` is no warning."""
+"""Matches the first severity level in a log line, so that `INFO retrying after ERROR` does not count as a warning."""
 _BANNER = re.compile(
     r"\.\d{3} # (?:oO0Oo|\w+ version=|Configuration loaded|Server initialized"
     r"|Warning: no config file|Sentinel ID is|\+monitor )"
 )
-"""Redis logs these lines at every start, at the level of its warnings."""
+"""Matches the startup messages that Redis always logs at warning level."""
 
 
 def is_warning(line: str) -> bool:
-    """Return whether a line has the level of a warning or worse, or names an exception."""
+    """Return whether a log line has the severity of a warning or higher, or names an exception."""
     level = _LEVEL.search(COLOUR.sub("", line[:_LEVEL_CHARACTERS]))
     return level is not None and level["minor"] is None and not _BANNER.search(line[:_LEVEL_CHARACTERS])
 
 
 def new_warnings(run: Path, faults: Sequence[RecordedInjection], first_success: int = 0) -> list[LogWarning]:
-    """Return the commonest kinds of new warnings and errors.
+    """Return the most frequent kinds of warnings and errors that replicas logged only after the clients had started.
 
-    Those that began before `first_success`, the time of the first successful operation, come last: a replica may still have
-    been starting.
+    Kinds that first appeared before `first_success` (the time of the first successful operation) are listed last,
+    because a replica may still have been starting then.
     """
     logs = logs_with_times(run)
     usual = {kind_of(readable(line)) for line in _lines_before(logs) if is_warning(line)}
@@ -86,7 +90,7 @@ def new_warnings(run: Path, faults: Sequence[RecordedInjection], first_success: 
 
 
 def warning_sentences(warnings: Iterable[LogWarning]) -> list[str]:
-    """Return a sentence for each kind: `n1, n2 logged 14 times, first at 3.2 s, after kill n3: peer is unreachable`."""
+    """Format each warning as a sentence: `n1, n2 logged 14 times, first at 3.2 s, after kill n3: peer is unreachable`."""
     sentences = []
     for kind in warnings:
         count, faults = kind.count, as_sentences(kind.faults)
@@ -101,8 +105,10 @@ def warning_sentences(warnings: Iterable[LogWarning]) -> list[str]:
 
 
 def line_of_stall(run: Path, replicas: Collection[str], last_success: int) -> str | None:
-    """Say which line all replicas wrote when operations stopped succeeding, and never before: the first warning, or else
-    the first line. None if there is none."""
+    """Return a sentence that quotes a line that every replica began to log when operations stopped succeeding.
+
+    If there are several such lines, the first warning is preferred. Returns None if there is no such line.
+    """
     logs = logs_with_times(run)
     lines = sorted((line for log in logs for line in timed_lines(*log)), key=lambda line: line.time)
     usual = {kind_of(readable(line)) for line in _lines_before(logs)}
@@ -121,7 +127,7 @@ def line_of_stall(run: Path, replicas: Collection[str], last_success: int) -> st
 
 
 def _lines_before(logs: Sequence[tuple[Path, Sequence[tuple[int, int]]]]) -> Iterator[str]:
-    """Yield the lines that the logs had when the clients began."""
+    """Yield the lines that the replicas had logged before the clients started."""
     for file, samples in logs:
         with file.open("rb") as log:
             yield from log.read(min(samples[0][0], MOST_BYTES)).decode("utf-8", "replace").splitlines()

@@ -1,6 +1,6 @@
-"""Operations for display, read from any history, also from one that breaks the rules of histories.
+"""Reads the operations of a history for display. Unlike the checkers' reader, it accepts malformed histories.
 
-Checkers read a history with `rashomon.harness.history.operations`, which is stricter.
+The checkers use the stricter `rashomon.harness.history.operations`.
 """
 
 from __future__ import annotations
@@ -16,36 +16,36 @@ from rashomon.harness.report.text import as_integer, as_number, plain_text, valu
 
 OUTCOMES = ("ok", "fail", "info")
 OUTCOME_NAMES = {"ok": "ok", "fail": "fail", "info": "unknown outcome"}
-"""What people read."""
+"""The name that reports show for each outcome of an operation."""
 
 
 @dataclass(frozen=True)
 class DisplayedOperation:
-    """One operation of a client. Times are nanoseconds since the run began; values are texts, ready for display."""
+    """One client operation, with its values formatted as strings for display. Times are nanoseconds since the run began."""
 
     process: str
     f: str
     key: str | None
     outcome: str
-    """`ok`, `fail` or `info`. An operation without a completion is `info`."""
+    """The outcome: `ok`, `fail` or `info`. An operation that never completed has the outcome `info`."""
     call: int
     returned: int | None
-    """When the completion was recorded; None without a completion."""
+    """The time at which the operation's completion was recorded, or None if it never completed."""
     value: str | None
     result: str | None
-    """None if there is no result; the text `null` for a result that is null."""
+    """The result as JSON text, or None if the operation has no result. A null result is the string `null`."""
     error: str | None
     replica: str | None
     index: int | None
     """The index of the invocation in the history."""
     name: str = ""
-    """What the sentence of a finding calls a transaction: `T1`."""
+    """The name that a finding's text uses for this transaction, such as `T1`. Empty for other operations."""
     before: tuple[str, ...] = ()
-    """The transactions that it must come before, by their names."""
+    """The names of the transactions that this transaction must precede."""
 
     @property
     def label(self) -> str:
-        """`write 17`, `read → 17`, `T1: r x 17; append y 18`."""
+        """A short description of the operation, such as `write 17`, `read → 17` or `T1: r x 17; append y 18`."""
         if self.f == TRANSACTION:
             return f"{self.name}: {self.value}" if self.name else self.value or ""
         text = self.f if self.value is None else f"{self.f} {self.value}"
@@ -53,7 +53,7 @@ class DisplayedOperation:
 
 
 def read_operations(events: Iterable[Event]) -> list[DisplayedOperation]:
-    """The clients' operations, ordered by the time of the call. Events that belong to no operation are skipped."""
+    """Return the client operations of a history, ordered by invocation time. Events outside any operation are skipped."""
     opened: dict[str, Event] = {}
     operations: list[DisplayedOperation] = []
     for event in events:
@@ -95,7 +95,8 @@ def operation_of_finding(described: dict[str, Any]) -> DisplayedOperation:
 
 
 def _reads(described: dict[str, Any]) -> bool:
-    # In a finding, `result` is null both for a read of null and for no result: only an `ok` without a value is a read.
+    # In a finding, a null `result` can mean a read of null or no result at all. A successful operation without a value
+    # is a read.
     return described.get("type") == "ok" and described.get("value") is None
 
 
@@ -118,7 +119,7 @@ def _operation(process: str, invoked: Event, completed: Event | None) -> Display
 
 
 def _steps(invoked: Mapping[str, Any], completed: Mapping[str, Any]) -> str | None:
-    """Return the steps of a transaction with what they read; None for any other operation."""
+    """Format the steps of a transaction, including the values that it read. Return None for any other operation."""
     if invoked.get("f") != TRANSACTION:
         return None
     return plain_text(show_steps(completed.get("result") or invoked.get("value")))
@@ -133,5 +134,5 @@ def _optional(value: Any, limit: int) -> str | None:
 
 
 def last_time(events: Iterable[Event]) -> int:
-    """The latest time in the history, in nanoseconds; 0 if it is empty."""
+    """Return the latest time in a history, in nanoseconds, or 0 if the history is empty."""
     return int(max((found for event in events if (found := as_number(event.get("time"))) is not None), default=0))

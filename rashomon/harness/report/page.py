@@ -1,4 +1,4 @@
-"""`report.html`: the report of one run, with the verdict first."""
+"""Builds `report.html`, the report of one run."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ _TIME_LETTERS = 8
 """The width of the time at the beginning of a line of `story.txt`."""
 
 MOST_OPERATIONS = 200_000
-"""A browser becomes slow beyond that. The page then shows a part of the run, and says so."""
+"""The maximum number of operations in a report. More would slow the browser down, so a longer run is shown only in part."""
 
 _SHOWN_ELSEWHERE = {
     "operations",
@@ -60,7 +60,7 @@ _SHOWN_ELSEWHERE = {
 
 @dataclass(frozen=True)
 class _Figure:
-    """A number at the top of the page. The hint says what it means."""
+    """A key figure at the top of a report, such as the longest outage. `hint` is the tooltip that explains it."""
 
     name: str
     value: str
@@ -68,7 +68,7 @@ class _Figure:
 
 
 def report_page(run: RunFolder, most_operations: int = MOST_OPERATIONS) -> tuple[str, Summary]:
-    """Return the HTML of the report, and the summary that it begins with."""
+    """Return the HTML of a run's report, and the run's summary."""
     operations = _operations_to_draw(run, most_operations)
     summary = summarize(run.results, operations)
     notes = read_notes(run.events)
@@ -130,7 +130,7 @@ def report_page(run: RunFolder, most_operations: int = MOST_OPERATIONS) -> tuple
 
 
 def _operations_to_draw(run: RunFolder, most: int) -> list[DisplayedOperation]:
-    """Return all operations, or, if there are more than `most`, those around the first finding."""
+    """Return all operations of the run. If there are more than `limit`, return those around the first finding."""
     if len(run.events) <= 2 * most:
         return read_operations(run.events)
     findings = read_findings(run.results.checks, (), (), 0)
@@ -138,14 +138,15 @@ def _operations_to_draw(run: RunFolder, most: int) -> list[DisplayedOperation]:
     if findings:
         place = bisect_left(run.events, findings[0].began, key=lambda event: as_integer(event.get("time")) or 0)
     first = max(0, min(place - most, len(run.events) - 2 * most))
-    # Operations that are cut off at the end would look as if they had never returned.
+    # Drop the operations whose completions lie outside the slice. They would look as if they had never returned.
     return [one for one in read_operations(run.events[first : first + 2 * most]) if one.returned is not None]
 
 
 def _messages(run: RunFolder, faults: list[RecordedInjection]) -> Diagram | None:
-    """Draw the messages before the first finding, or in a run with a scenario before the last.
+    """Build the sequence diagram of the messages before the first finding. For a scenario, it extends to the last
+    finding.
 
-    Returns None if the run has no trace: only simulated runs have one.
+    Returns None if the run has no trace. Only simulated runs have a trace.
     """
     known = [finding.prefix_end for finding in run.results.findings if finding.prefix_end is not None]
     count = as_integer(run.spec.get("replicas")) or 0
@@ -162,9 +163,9 @@ def _messages(run: RunFolder, faults: list[RecordedInjection]) -> Diagram | None
 
 
 def _narrative(run: RunFolder) -> list[str]:
-    """The steps of a shrunk run in words, as written by `rashomon shrink`; empty for other runs.
+    """Return the step-by-step description that `rashomon shrink` saved for this run. It is empty for other runs.
 
-    A violated invariant comes after the other steps of its time, one of which broke it.
+    Among steps with the same time, a violated invariant is moved to the end, because one of the other steps caused it.
     """
     try:
         lines = (run.path / "story.txt").read_text("utf-8", errors="replace").splitlines()
@@ -177,7 +178,7 @@ def _narrative(run: RunFolder) -> list[str]:
 
 
 def _events(faults: Sequence[RecordedInjection], findings: Sequence[FindingView]) -> Iterator[Entry]:
-    """Yield what the replicas' log lines are shown beside."""
+    """Yield the faults and findings that the report shows among the replicas' log lines."""
     for fault in faults:
         yield Entry("fault", fault.began, f"{fault.fault} begins: {fault.description or fault.targets_with_roles}")
         if fault.ended is not None:
@@ -188,7 +189,7 @@ def _events(faults: Sequence[RecordedInjection], findings: Sequence[FindingView]
 
 @dataclass(frozen=True)
 class _Check:
-    """The result of one checker."""
+    """The result of one checker, formatted for display."""
 
     checker: str
     verdict: str
@@ -209,7 +210,7 @@ def _checks(result: RunResult) -> list[_Check]:
 
 
 def _strongest_model(result: RunResult) -> list[_Figure]:
-    """What the checker `consistency` has found, if it judged the run."""
+    """Return a key figure for the strongest consistency model that holds. Empty if the `consistency` checker did not run."""
     strongest = result.statistics("consistency").get("strongest")
     if strongest is None:
         return []
@@ -243,7 +244,7 @@ def _figures(run: Summary) -> list[_Figure]:
 
 
 def _setup(result: RunResult, faults: list[RecordedInjection]) -> list[tuple[str, str, str]]:
-    """What was run: for each part its title, name and options."""
+    """Return a (title, name, options) tuple for the run's system, state machine, workload and faults."""
     bugs = [f"seeded bug: {bug}" for bug in as_sentences(result.system.bugs)]
     parts: tuple[tuple[str, str, list[str]], ...] = (
         ("System", result.system.name, [*bugs, format_options(result.system.options)]),
@@ -261,7 +262,7 @@ def _setup(result: RunResult, faults: list[RecordedInjection]) -> list[tuple[str
 
 
 def _warnings(run: RunFolder, summary: Summary) -> list[str]:
-    """Reasons to doubt the rest of the page, which the reader has to know first."""
+    """Return the warnings for the top of a report: reasons to doubt the rest of the page, which readers must see first."""
     warnings = []
     if summary.error:
         warnings.append(f"The run failed: {summary.error}")
@@ -282,7 +283,7 @@ def _warnings(run: RunFolder, summary: Summary) -> list[str]:
 
 @dataclass(frozen=True)
 class _Error:
-    """One kind of error with which operations of one function ended."""
+    """One kind of error for one type of operation, with its count, formatted for display."""
 
     count: int
     f: str
@@ -291,7 +292,7 @@ class _Error:
 
 
 def _errors(result: RunResult) -> list[_Error]:
-    """Return the kinds of errors, the most frequent first; none if an earlier version has written the results."""
+    """Return the kinds of errors that operations ended with, most frequent first. Old results do not record any."""
     return [
         _Error(
             count=error.count,
@@ -304,9 +305,10 @@ def _errors(result: RunResult) -> list[_Error]:
 
 
 def ask_about_client(result: RunResult, followers: Sequence[str] = ()) -> str:
-    """Return what users should ask about their own client before they blame the system; empty if there is nothing to ask.
+    """Return advice on what users should check in their own client before they blame the system. Empty if there is
+    none.
 
-    `followers` are the replicas that acknowledged all that is lost, if none of them led then.
+    `followers` are the replicas that acknowledged the lost writes, if none of them was the leader at the time.
     """
     system = Path(result.system.name)
     findings = result.findings
@@ -319,7 +321,7 @@ def ask_about_client(result: RunResult, followers: Sequence[str] = ()) -> str:
 
 
 def is_http(system: str) -> bool:
-    """Return whether the description has requests in place of a client; False if it is gone."""
+    """Return whether a system description defines HTTP requests rather than a client class. False if it cannot be read."""
     try:
         return described_system(system).description.http is not None
     except BadDescription:
@@ -327,12 +329,12 @@ def is_http(system: str) -> bool:
 
 
 def notes_on_client(result: RunResult) -> list[str]:
-    """Return what the checker `client` notes besides its verdict."""
+    """Return the notes that the `client` checker recorded in addition to its verdict."""
     return as_sentences(result.statistics(ClientErrors.name).get("note"))
 
 
 def _key_counts(data: dict[str, Any]) -> list[tuple[str, int]]:
-    """Each key with its number of operations. Keys with findings come first."""
+    """Return each key with its number of operations. Keys with findings come first."""
     counts = [0] * len(data["texts"]["key"])
     for place in data["operations"]["key"]:
         if place >= 0:
@@ -345,25 +347,25 @@ def _key_counts(data: dict[str, Any]) -> list[tuple[str, int]]:
 
 
 def _availability(result: RunResult) -> dict[str, Any]:
-    """The statistics of the availability checker, without those shown elsewhere on the page."""
+    """Return the statistics of the availability checker, except those that the report shows elsewhere."""
     found = result.statistics("availability")
     return {name: value for name, value in found.items() if name not in _SHOWN_ELSEWHERE}
 
 
 @dataclass(frozen=True)
 class _Recovery:
-    """How much worked during a fault, and how long it took to recover from it."""
+    """The throughput during one fault, and the time that the cluster took to recover from it."""
 
     number: str
     fault: str
     counted: str
-    """The time in which its operations were counted: while it was in effect, until the healing began. Empty if unknown."""
+    """The period from the fault taking effect until its healing began, formatted for display. Empty if unknown."""
     per_second: float | None
-    """Successful operations per second in that time."""
+    """Successful operations per second while the fault was in effect."""
     seconds: float | None
-    """From the healing to the next successful operation; None if there was none."""
+    """The time from the end of the healing to the next successful operation, or None if no operation succeeded."""
     share: float
-    """In percent of the longest recovery: the length of the bar."""
+    """The recovery time as a percentage of the run's longest recovery time. It sets the length of the bar."""
 
 
 def _counted(progress: dict[str, Any]) -> str:

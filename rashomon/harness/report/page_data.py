@@ -1,12 +1,12 @@
-"""The data that a report's scripts draw, as compact JSON.
+"""Encodes the data for a report's interactive plots as compact JSON.
 
-Times are microseconds since the run began. Operations are sorted by call and stored as columns of integers (`readModel` in
-model.js decodes them):
+Times are microseconds since the run began. Operations are sorted by invocation time and stored as columns of integers,
+which `readModel` in model.js decodes:
 
-    call, index            the difference to the operation before
-    took                   the duration; -1 without a completion
+    call, index            the difference from the previous operation
+    took                   the duration, or -1 if the operation never completed
     outcome                0: ok, 1: fail, 2: info
-    process, f, key, ...   a position in the list of texts of that name; -1 for none
+    process, f, key, ...   an index into the string table of the same name, or -1 for no value
 """
 
 from __future__ import annotations
@@ -26,14 +26,14 @@ from rashomon.harness.report.text import plain_text
 
 
 class _TextList:
-    """A list of distinct texts, in order of their first use."""
+    """A list of distinct strings in order of first use, so that each string can be stored as an index."""
 
     def __init__(self) -> None:
         self.texts: list[str] = []
         self._positions: dict[str, int] = {}
 
     def position(self, text: str | None) -> int:
-        """The position of the text, which is added if it is new; -1 for None."""
+        """Return the index of a string, adding the string if it is new. Return -1 for None."""
         if text is None:
             return -1
         found = self._positions.get(text)
@@ -54,7 +54,9 @@ def page_data(
     total: int,
     log: Sequence[LogLine] = (),
 ) -> dict[str, Any]:
-    """Everything that the timeline of a report draws. The run ended at `end` (nanoseconds), and had `total` operations."""
+    """Return all data for a report's timeline. `end` is the run's end in nanoseconds, and `total` its number of
+    operations.
+    """
     texts = {name: _TextList() for name in ("process", "f", "key", "replica", "value", "error")}
     final_reads = final_reads_begin(notes)
     return {
@@ -76,7 +78,7 @@ def page_data(
 
 
 def script_json(data: Any) -> Markup:
-    """Encode as JSON for a `<script>` element. No text in `data` can end that element or begin another."""
+    """Encode data as JSON for a `<script>` element, escaped so that no string in it can close the element or open another."""
     text = json.dumps(data, ensure_ascii=False, allow_nan=False, separators=(",", ":"))
     for character in "<>&\u2028\u2029":
         text = text.replace(character, f"\\u{ord(character):04x}")
@@ -88,7 +90,7 @@ def _micro(nanoseconds: int) -> int:
 
 
 def _covered(operations: Sequence[DisplayedOperation], total: int) -> list[int] | None:
-    """The time that the operations cover; None if they are all operations of the run."""
+    """Return the time span of the operations that the report includes, or None if it includes all operations of the run."""
     if len(operations) == total or not operations:
         return None
     return [_micro(operations[0].call), _micro(operations[-1].call)]

@@ -22,7 +22,9 @@ VERDICTS: tuple[Verdict, ...] = get_args(Verdict)
 
 
 def parse_results(directory: Path, stored: Mapping[str, Any], spec: Mapping[str, Any] | None = None) -> RunResult:
-    """Parse stored results. `spec` is the content of `run.yaml`, and supplies what they do not say about the case."""
+    """Parse stored results. `spec` is the content of `run.yaml`, and supplies any settings of the case that the results
+    lack.
+    """
     case = {**(spec or {}), **stored}
     verdict, expect = _verdict(stored.get("verdict"), "unknown"), _verdict(case.get("expect"), "valid")
     as_expected, replicas = stored.get("as_expected"), case.get("replicas")
@@ -119,7 +121,7 @@ def _sentence(stored: Mapping[str, Any]) -> str:
 
 
 def _error(stored: Mapping[str, Any]) -> ErrorCount:
-    """Parse a kind of error. Its message is stored only as the end of `text`."""
+    """Parse a stored error count. The error's message has no field in the file, so it is recovered from the end of `text`."""
     error = ErrorCount(
         f=_text(stored.get("f")),
         error=_text(stored.get("error")),

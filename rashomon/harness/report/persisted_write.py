@@ -9,9 +9,10 @@ from rashomon.harness.report.text import value_text
 
 
 def stored_before_answer(steps: Iterable[Mapping[str, Any]], f: str, key: str | None, value: str) -> tuple[str, ...]:
-    """Return who had synced a record between the request of an operation and its answer; `value` is JSON.
+    """Return the replicas that synced a journal record between an operation's request and its reply.
 
-    Nobody, if another operation was open meanwhile: the record may then be of that one.
+    `f`, `key` and `value` (as JSON text) identify the operation. The result is empty if another request arrived in
+    between, because the records could then belong to that request.
     """
     stored: list[str] = []
     unsynced: set[str] = set()

@@ -1,7 +1,7 @@
-"""Renders the templates: each page is one HTML file that contains its styles and scripts and loads nothing.
+"""Renders the HTML templates. Each page is a single file that contains its styles and scripts, and loads nothing else.
 
-Histories contain texts from anywhere. Templates therefore escape every value and make invisible characters visible. As a second
-barrier, the content security policy of a page allows only the page's own script, and loads nothing.
+Histories can contain untrusted strings, so templates escape every value and make invisible characters visible. As a
+second defense, each page's content security policy allows only its own script, and forbids loading any resource.
 """
 
 from __future__ import annotations
@@ -29,18 +29,18 @@ def render(template: str, **values: Any) -> str:
 
 
 def style(*names: str) -> Markup:
-    """The content of the page's `<style>` element: these style sheets, joined."""
+    """Return the given style sheets, concatenated for a page's `<style>` element."""
     return Markup("\n".join(_static(name) for name in names))
 
 
 def scripts() -> Markup:
-    """The content of the page's `<script>` element: all scripts, joined, in a scope of their own."""
+    """Return all scripts, concatenated and wrapped in a function scope, for a page's `<script>` element."""
     body = "\n".join(_static(name) for name in _SCRIPTS)
     return Markup(f'\n(() => {{\n"use strict";\n{body}\n}})();\n')
 
 
 def policy(script: str = "") -> str:
-    """The content security policy that allows this script and no other."""
+    """Return a content security policy that allows the given inline script and no other script."""
     allowed = "'none'"
     if script:
         allowed = f"'sha256-{base64.b64encode(hashlib.sha256(script.encode()).digest()).decode()}'"

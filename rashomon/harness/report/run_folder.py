@@ -1,7 +1,7 @@
-"""Reads the files in the folder of a run, also when some are missing or damaged.
+"""Reads the files in a run directory, even if some of them are missing or damaged.
 
-A run can be killed at any time: before the first event, in the middle of a line, after the checks. What can't be read stays
-empty, and `RunFolder.problems` has a sentence about it, which the report shows.
+A run can be killed at any time, even before its first event or in the middle of a line. If a file cannot be read, its
+field stays empty, and `RunDirectory.problems` gets a sentence that the report shows.
 """
 
 from __future__ import annotations
@@ -28,12 +28,12 @@ _LOG_TAIL_BYTES = 128 * 1024
 
 
 _RENAMED_KEYS = {"cell": "case", "protocol": "system", "flaws": "bugs", "proved": "verified", "unproved": "unverified"}
-"""Old keys of `results.json`: an index also lists earlier runs. To be removed after the next release."""
+"""Maps old keys of `results.json` to their current names, so that old runs can be listed. Remove after the next release."""
 
 
 @dataclass(frozen=True)
 class RunFolder:
-    """The contents of a run's folder. A missing file leaves its field empty."""
+    """The contents of a run directory. A missing file leaves its field empty."""
 
     path: Path
     results: RunResult
@@ -42,13 +42,17 @@ class RunFolder:
     events: Sequence[Event] = ()
     statuses: list[dict[str, Any]] = field(default_factory=list)
     logs: dict[str, str] = field(default_factory=dict)
-    """The last lines of each log, by the name of the process that wrote it: `n1`, `proxy`, `harness`."""
+    """The last lines of each log, keyed by the name of the process that wrote it, such as `n1`, `proxy` or `harness`."""
     problems: list[str] = field(default_factory=list)
     """One sentence for each file that is missing, unreadable or damaged."""
 
 
 def read_run_folder(path: Path) -> RunFolder:
-    """Read all files that a report needs. Raises `BadInput` if one of them is a link: it may be a file of the reader."""
+    """Read all files of a run that a report needs.
+
+    Raises `BadInput` if a file is a symbolic link, because it could point to a private file of the user who reads the
+    run.
+    """
     refuse_links(path)
     problems: list[str] = []
     spec_problems: list[str] = []
@@ -68,9 +72,9 @@ def read_run_folder(path: Path) -> RunFolder:
 
 
 def read_results(path: Path, problems: list[str], spec: Mapping[str, Any] | None = None) -> RunResult:
-    """Read `results.json`. If it can't be read, the verdict is `unknown` and a sentence is added to `problems`.
+    """Read `results.json`. If it cannot be read, the verdict is `unknown` and a sentence is added to `problems`.
 
-    `spec` is the content of `run.yaml`. It describes the case if the results do not.
+    `spec` is the content of `run.yaml`. It supplies any settings of the case that the results lack.
     """
     return parse_results(path, _load_results(path, problems), spec)
 
@@ -109,7 +113,7 @@ def read_spec(path: Path, problems: list[str]) -> tuple[dict[str, Any], str]:
 
 
 def is_run_folder(path: Path) -> bool:
-    """Whether this is the folder of a run: it contains at least one of the files that a run writes, and no links."""
+    """Return whether a path is a run directory: it contains at least one of a run's main files, and no symbolic links."""
     if not path.is_dir() or not any((path / name).is_file() for name in _FILES_OF_A_RUN):
         return False
     try:

@@ -1,12 +1,12 @@
-"""Draws the messages of a simulated run before a finding, as a sequence diagram.
+"""Renders the messages that precede a finding in a simulated run as a sequence diagram.
 
              clients     n1         n2
     0.100 s     |--write->|          |
     0.101 s     |         |--accept->|
     0.102 s     |         |        killed
 
-There is one lane for all clients and one for each replica. Each step has a row of its own, so distances don't show how long
-something took. Heartbeats are left out.
+All clients share one lane, and each replica has its own. Each step takes one row, so vertical distances are not
+proportional to time. Heartbeats are omitted.
 """
 
 from __future__ import annotations
@@ -28,14 +28,14 @@ from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.registry import imported_class
 
 MOST_ARROWS = 70
-"""If there are more messages, the last ones before the finding are drawn."""
+"""The maximum number of messages in a sequence diagram. If there are more, the last ones before the finding are shown."""
 _MOST_STEPS = 6_000
 _TOP, _ROW, _GAP = 44, 17, 22
 _FIRST_LANE, _LAST_LANE = 150, 160
-_WIDTH = 1120  # of the diagram, unless its lanes would then be closer or further apart than this:
+_WIDTH = 1120  # the preferred width of the diagram; the limits on the lane distance take precedence
 _LEAST_LANE_DISTANCE, _MOST_LANE_DISTANCE = 210, 330
 _NAMES_AT = 20.0
-_LONG = 900  # more than a screen
+_LONG = 900  # a taller diagram repeats the lane names at the bottom
 _LONG_PAUSE_NS = 100_000_000
 _LETTER_PX = 7.1
 
@@ -44,7 +44,7 @@ Step = dict[str, Any]
 
 @dataclass
 class MessageArrow:
-    """A message. The arrow of a lost message ends half way."""
+    """The arrow of one message in a sequence diagram. The arrow of a lost message ends halfway."""
 
     x1: float
     y1: float
@@ -57,7 +57,7 @@ class MessageArrow:
 
 @dataclass
 class Mark:
-    """An event that is no message: a replica was killed, a fault began, an invariant was violated."""
+    """An event other than a message in a sequence diagram, such as a kill, the start of a fault, or a violated invariant."""
 
     x: float
     y: float
@@ -67,7 +67,7 @@ class Mark:
 
 @dataclass
 class LaneSegment:
-    """A part of a lane, during which the replica was `up`, `paused` or `down`."""
+    """A part of a replica's lane during which the replica had one state: `up`, `paused` or `down`."""
 
     x: float
     y1: float
@@ -77,34 +77,37 @@ class LaneSegment:
 
 @dataclass
 class Diagram:
-    """The drawing, with positions in pixels."""
+    """The layout of a sequence diagram, with positions in pixels."""
 
     width: int
     height: int
     lanes: list[tuple[float, str]]
     names_at: list[float]
-    """Where the names of the lanes are written: at the top, and in a long diagram below it too."""
+    """The vertical positions of the lane names. They appear at the top, and also at the bottom of a long diagram."""
     lines: list[LaneSegment] = field(default_factory=list)
     arrows: list[MessageArrow] = field(default_factory=list)
     marks: list[Mark] = field(default_factory=list)
     times: list[tuple[float, str]] = field(default_factory=list)
     gaps: list[tuple[float, str]] = field(default_factory=list)
     left_out: int = 0
-    """How many earlier messages are not drawn."""
+    """The number of earlier messages that the diagram omits."""
     up_to: str = "first"
-    """The finding that the diagram ends with: `first` or `last`; empty if the run has none."""
+    """Which of the run's findings the diagram ends with: `first` or `last`. Empty if the run has no finding."""
 
 
 def read_diagram(
     folder: Path, protocol: str, replicas: Sequence[str], until_ns: int | None, faults: Iterable[RecordedInjection] = ()
 ) -> Diagram | None:
-    """Draw the run in `folder` up to `until_ns`. Returns None if it has no trace: only simulated runs have one."""
+    """Build the sequence diagram of a stored run up to `until_ns`. Return None if the run has no trace, as on real
+    replicas.
+    """
     steps = read_steps(folder, until_ns)
     if steps is None:
         return None
     lanes = sorted(replicas, key=replica_number)
     fault_steps = [step for step in _fault_steps(faults) if until_ns is None or step["time"] <= until_ns]
-    # A turn is judged before its output is sent: what broke an invariant belongs above the violation.
+    # The simulator checks a replica's output before sending it. Sort violations last, so that they appear below their
+    # cause.
     all_steps = sorted([*steps, *fault_steps], key=lambda step: (int(step["time"]), step["what"] == "broken"))
     drawer = _Drawer(all_steps, find_protocol(protocol), lanes)
     return drawer.draw() if lanes and drawer.steps else None
@@ -133,7 +136,7 @@ def _parse_steps(lines: Iterable[str], until_ns: int | None) -> Iterable[Step]:
 
 
 def _is_step(step: Any) -> bool:
-    """Whether the step has all that the diagram needs: the file may be damaged."""
+    """Return whether a trace step has all the fields that the diagram needs. The trace file may be damaged."""
     if not isinstance(step, dict) or type(step.get("time")) is not int or not isinstance(step.get("what"), str):
         return False
     message = step.get("message", {})
@@ -148,7 +151,7 @@ def _is_step(step: Any) -> bool:
 
 
 def _fault_steps(faults: Iterable[RecordedInjection]) -> Iterator[Step]:
-    """The beginning and the end of each fault, in the form of steps of the trace."""
+    """Yield the start and the end of each fault, in the same form as trace steps."""
     narrator = Narrator(None, detailed=True)
     for fault in faults:
         if recorded_fault_traits(fault.fault).target_state is not None:  # shown on the lane of its target instead
@@ -159,8 +162,8 @@ def _fault_steps(faults: Iterable[RecordedInjection]) -> Iterator[Step]:
 
 
 def find_protocol(name: str) -> type[Protocol] | None:
-    """Return the class of a shipped protocol, or of one that has been imported; None for other systems."""
-    if name not in PROTOCOLS:  # a report imports nothing that a run's folder names
+    """Return the class of a built-in protocol, or of a custom protocol that is already imported. Otherwise return None."""
+    if name not in PROTOCOLS:  # a report must not import code that a run directory names
         return imported_class(name, Protocol)  # type: ignore[type-abstract]
     protocol = PROTOCOLS[name]
     return protocol if issubclass(protocol, Protocol) else None
@@ -184,7 +187,7 @@ class _Drawer:
             for step in relevant
             if step["what"] == "send" and step["replica"] == CLIENT and step["message"].get("value") is None
         }
-        """Requests without a value, such as reads: the answer `null` is a result then."""
+        """The names of requests that carry no value, such as reads. A `null` in their replies is a result, and is shown."""
         sent = [position for position, step in enumerate(relevant) if step["what"] == "send"]
         first = sent[-MOST_ARROWS] if len(sent) > MOST_ARROWS else 0
         self.left_out = max(0, len(sent) - MOST_ARROWS)
@@ -226,7 +229,7 @@ class _Drawer:
         return self.diagram
 
     def _next_row(self, time_ns: int, last: int | None) -> None:
-        """Move to the next row. Write the time if it has changed, and a gap after a long pause."""
+        """Advance to the next row. Label it with the time if that has changed, and insert a gap after a long idle period."""
         if last is not None and time_ns - last > _LONG_PAUSE_NS:
             self.diagram.gaps.append((self.y + _GAP * 0.8, f"{(time_ns - last) / 1e9:.2f} s later"))
             self.y += _GAP
@@ -288,5 +291,5 @@ class _Drawer:
 
 
 def _request_name(step: Step) -> str:
-    """`p0 1`, the same for a request, `client->n1 p0 1`, and its answer, `n1->client p0 1`."""
+    """Return the name that a request and its reply share: `p0 1` for both `client->n1 p0 1` and `n1->client p0 1`."""
     return str(step["key"]).partition(" ")[2]

@@ -1,4 +1,4 @@
-"""A small web server for the results folder. It listens on loopback only."""
+"""A small web server for the results directory. It listens only on the loopback interface."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _LISTING = """<!doctype html><html lang="en"><meta charset="utf-8"><title>{{ tit
 
 
 def make_app(results: Path) -> Flask:
-    """The web application. For a folder it sends `index.html` or `report.html`, or else a list of the files."""
+    """Create the web application. For a directory, it serves `index.html`, or `report.html`, or else a file listing."""
     app = Flask(__name__)
     refuse_web_pages(app)
     root = results.resolve()
@@ -47,15 +47,17 @@ def make_app(results: Path) -> Flask:
 
 
 def _is_inside(path: Path, root: Path) -> bool:
-    """Whether it is a file or folder inside `root`, and no link that leads out of it, no device and no pipe."""
+    """Return whether a path is a regular file or a directory inside `root`, after following symbolic links."""
     try:
         return path.resolve().is_relative_to(root) and (path.is_file() or path.is_dir())
-    except (OSError, ValueError, RuntimeError):  # the name is too long or contains a NUL, or links go round in a circle
+    except (OSError, ValueError, RuntimeError):  # the name is too long or contains NUL, or the links form a cycle
         return False
 
 
 def serve_results(results: Path, port: int, ready: Callable[[str], None]) -> None:
-    """Serve until Ctrl-C. Calls `ready` with the address. Raises `OSError` if the port can't be used."""
+    """Serve the results directory until Ctrl-C, and call `ready` with the URL. Raises `OSError` if the port is
+    unavailable.
+    """
     import waitress
 
     server = waitress.create_server(make_app(results), host="127.0.0.1", port=port, threads=4)

@@ -1,4 +1,4 @@
-"""The summary of a run: used by the top of its report, the index of a campaign and the JUnit file."""
+"""The summary of a run, which is used by the header of its report, the campaign's index page and the JUnit file."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from rashomon.harness.run_result import Durations, RunResult
 
 @dataclass(frozen=True)
 class Summary:
-    """The main facts about one run. Unknown values are None, empty or "–". All texts are safe to display."""
+    """The main facts about one run. Unknown values are None, empty or "–". All strings are safe to display."""
 
     folder: str
     campaign: str
@@ -33,42 +33,44 @@ class Summary:
     as_expected: bool
     reason: str
     rests_on: str
-    """What a `valid` rests on; empty for other verdicts."""
+    """A sentence about the operations and faults that a valid run tested. Empty for other verdicts."""
     headline: str
-    """What happened and why; empty if the report wasn't written yet, or by an earlier version."""
+    """A few words on what happened and why. Empty if the report is not written yet, or was written by an earlier version."""
     kept: str
-    """Why a write that was in danger was kept; empty if that isn't proved."""
+    """A sentence that explains why a write survived a fault of the replica that acknowledged it. Empty unless this was
+    proved.
+    """
     kept_by: list[str]
-    """The replicas that kept it."""
+    """The replicas that preserved a write after a fault hit the replica that acknowledged it."""
     gone: str
-    """How many acknowledged operations are gone; empty if none certainly is."""
+    """A sentence that says how many acknowledged operations were lost. Empty if no loss is certain."""
     error: str
     interrupted: bool
     started: str
     seconds: Durations
     operations: dict[str, int]
-    """How many had each outcome: `ok`, `fail`, `info`."""
+    """The number of operations with each outcome: `ok`, `fail` and `info`."""
     success_fraction: float | None
     longest_unavailable_seconds: float | None
     faults_injected: int | None
     faults_verified: int | None
     findings: list[Finding]
     findings_total: int
-    """Can be larger than the length of `findings`."""
+    """The total number of findings in the run, which can exceed the number that are stored in `findings`."""
     replay: str
     question: str = ""
-    """What to ask about the client before the system is blamed; empty if the report wasn't written yet."""
+    """Advice on what to check in the user's client before blaming the system. Empty if the report is not written yet."""
     expected_anomalies: Sequence[str] = ()
     mismatch: str = ""
-    """How the anomalies of a violation differ from the expected ones; empty if they don't."""
+    """A sentence about how the run's anomalies differ from the expected anomalies. Empty if they match."""
     silent: str = ""
     """A sentence about the replicas that served no operation after healing; empty if there are none."""
     has_allowed: bool = False
-    """Whether anomalies occurred that the demanded isolation level allows."""
+    """Whether the run had anomalies that the required isolation level allows."""
 
     @property
     def expected(self) -> str:
-        """The expected anomalies, or else the expected verdict."""
+        """The names of the expected anomalies, or the expected verdict if the case names no anomalies."""
         return str(Expectation(self.expect, tuple(self.expected_anomalies)))
 
     @property
@@ -78,12 +80,12 @@ class Summary:
 
 
 def read_summary(folder: Path) -> Summary:
-    """Summarize the run in `folder`. Works for incomplete runs too."""
+    """Summarize a stored run, even if it is incomplete."""
     return summarize(read_results(folder, [], read_spec(folder, [])[0]))
 
 
 def summarize(result: RunResult, operations: Iterable[DisplayedOperation] = ()) -> Summary:
-    """Summarize a run. If the result has no counts of operations, `operations` are counted."""
+    """Summarize the result of a run. If the result has no operation counts, count `operations` instead."""
     folder, kept, faults = result.directory, result.kept, result.faults
     availability = result.statistics("availability")
     outcomes = result.operations.by_outcome() if result.operations.total else _count_outcomes(operations)
@@ -126,7 +128,7 @@ def summarize(result: RunResult, operations: Iterable[DisplayedOperation] = ()) 
 
 
 def silent_sentence(result: RunResult) -> str:
-    """Return `n3 served no operation after healing`; empty if every replica served one, or if that wasn't recorded."""
+    """Return a sentence such as `n3 served no operation after healing`. Empty if no such replica was recorded."""
     replicas = as_sentences(result.silent_replicas)
     return f"{', '.join(replicas)} served no operation after healing" if replicas else ""
 

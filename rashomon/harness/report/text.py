@@ -13,7 +13,7 @@ from rashomon.harness.sources import short_name
 
 
 def shorten(text: str, limit: int) -> str:
-    """Cut the text to `limit` characters, followed by its original length, unless that is no shorter."""
+    """Truncate a string to `limit` characters and append its original length, unless the result would be no shorter."""
     return min(text, f"{text[:limit]}… ({len(text):,} characters)", key=len)
 
 
@@ -29,12 +29,12 @@ def value_text(value: Any, limit: int = 300) -> str:
 
 
 def plain_text(value: Any, limit: int = 600) -> str:
-    """Format a string as it is, any other value as JSON."""
+    """Format a value for display, truncated to `limit` characters. Strings are not quoted, and other values become JSON."""
     return shorten(visible(value), limit) if isinstance(value, str) else value_text(value, limit)
 
 
 def as_number(value: Any) -> float | None:
-    """The value if it is a finite number, else None."""
+    """Return the value if it is a finite number, and None otherwise."""
     if isinstance(value, bool) or not isinstance(value, int | float):
         return None
     try:
@@ -44,28 +44,28 @@ def as_number(value: Any) -> float | None:
 
 
 def as_integer(value: Any) -> int | None:
-    """The value as a whole number if it is a finite one, else None."""
+    """Return the value truncated to an integer if it is a finite number, and None otherwise."""
     found = as_number(value)
     return None if found is None else int(found)
 
 
 def as_dictionary(value: Any) -> dict[str, Any]:
-    """The value if it is a dictionary, else an empty one."""
+    """Return the value if it is a dictionary, and an empty dictionary otherwise."""
     return value if isinstance(value, dict) else {}
 
 
 def as_dictionaries(value: Any) -> list[dict[str, Any]]:
-    """The dictionaries in the value if it is a list, else none."""
+    """Return the dictionaries in a list, skipping other entries. Return an empty list if the value is not a list."""
     return [entry for entry in value if isinstance(entry, dict)] if isinstance(value, list) else []
 
 
 def as_list(value: Any) -> list[Any]:
-    """The value if it is a list, an empty list for None, and a list of one entry for any other value."""
+    """Convert a value to a list. A list is returned unchanged, None becomes `[]`, and any other value becomes `[value]`."""
     return value if isinstance(value, list) else [] if value is None else [value]
 
 
 def as_sentences(value: Any) -> list[str]:
-    """The entries of `as_list(value)`, formatted for display."""
+    """Convert a value to a list with `as_list`, and format each entry for display."""
     return [plain_text(entry, 2000) for entry in as_list(value)]
 
 
@@ -131,12 +131,12 @@ def format_date(text: str) -> str:
 
 
 def format_options(options: Mapping[str, Any], bugs: Iterable[str] = ()) -> str:
-    """The options and bugs of a system or workload: `replication=async, sync-skipped`; empty without any."""
+    """Format the options and seeded bugs of a system or workload, such as `replication=async, sync-skipped`."""
     settings = [f"{option}={plain_text(setting)}" for option, setting in options.items()]
     return ", ".join([*settings, *map(plain_text, bugs)])
 
 
 def name_with_options(name: str, options: Mapping[str, Any] | None = None, bugs: Iterable[str] = ()) -> str:
-    """The name of a system or workload, with its options: `primary-backup(replication=async)`."""
+    """Format the name of a system or workload with its options, such as `primary-backup(replication=async)`."""
     shown, details = short_name(plain_text(name or "–")), format_options(options or {}, bugs)
     return f"{shown}({details})" if details else shown

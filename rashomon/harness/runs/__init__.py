@@ -1,1 +1,1 @@
-"""A single run and its directory: executes it, saves its results, and replays or rechecks it later."""
+"""Executes a single run, saves its files in a run directory, and later replays or rechecks it."""

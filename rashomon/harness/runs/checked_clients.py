@@ -1,4 +1,4 @@
-"""Which clients of described systems have passed `rashomon check-client` in their present form, and which have failed it."""
+"""Remembers which clients of external systems passed or failed `rashomon check-client`, until their files change."""
 
 from __future__ import annotations
 
@@ -11,15 +11,22 @@ from rashomon.harness.sources import is_described, source_of
 from rashomon.harness.spec import Named
 
 PASSED = "checked-clients-4"
-"""The folder of marks. The number is that of the check: a client that has passed an easier one is checked again."""
+"""The name of the directory that holds an empty marker file for each client that passed the check.
+
+The number is the version of the check. Increase it when the check becomes stricter, so that all clients are checked
+again.
+"""
 FAILED = f"{PASSED}-failed"
-"""The folder of those that have a mistake: a JSON list in each, the workload and the sentence that names the mistake."""
+"""The name of the directory with a JSON file for each client that failed the check: `[workload, bug description]`."""
 
 
 def mark_of(system: str, folder: str = PASSED) -> Path:
-    """Return the file that exists if the client has passed the check, or failed it."""
+    """Return the path of the file that records a client's check. Pass `FAILED` to get the file that records a failure.
+
+    The file is named after a hash of the system's files, so a changed client has no marker.
+    """
     found = source_of(system).find()
-    assert found is not None  # its campaign was read
+    assert found is not None  # the campaign that names this system was already loaded
     path = state_folder() / folder
     path.mkdir(exist_ok=True)
     return path / found[1]
@@ -35,7 +42,10 @@ def mark_failed(system: str, workload: Named, sentence: str) -> None:
 
 
 def known_failure(system: str, workload: Named) -> str | None:
-    """Return the mistake that the last check of the client has found with this workload, if its files are still the same."""
+    """Return the description of the bug that the client's last check found, or None.
+
+    The result is also None if that check used a different workload, or if the system's files have changed since.
+    """
     try:
         stated, sentence = json.loads(mark_of(system, FAILED).read_text("utf-8"))
     except (OSError, ValueError):

@@ -1,7 +1,8 @@
 """Compares the files of two simulated runs.
 
-The same version writes the same bytes. Another version may record more: new fields, new notes of the harness, other internal
-steps. The runs count as the same if the clients saw the same under the same faults. Any other difference is only noted.
+The same version of Rashomon writes the same bytes. A different version may record new fields, new notes or different
+internal steps. Two runs therefore count as the same if their clients observed the same results under the same faults.
+Any other difference is reported only as a note.
 """
 
 from __future__ import annotations
@@ -28,11 +29,14 @@ class _Line(NamedTuple):
     number: int
     text: bytes
     data: Any
-    """The parsed line; its text if it is no JSON."""
+    """The line parsed as JSON, or its raw bytes if it is not valid JSON."""
 
 
 def compare_simulated(first: Path, second: Path) -> Iterator[tuple[Label, str]]:
-    """Yield a sentence about each file that both runs have. Raises `BadInput` if a history can't be read."""
+    """Compare each file that both runs have, and yield a label and a message for it.
+
+    Raises `BadInput` if a history cannot be read.
+    """
     was_interrupted = _was_interrupted(first) or _was_interrupted(second)
     for name in (_HISTORY, *_INTERNAL_FILES):
         if name != _HISTORY and not ((first / name).exists() and (second / name).exists()):
@@ -61,7 +65,7 @@ def _compare_histories(left: list[_Line], right: list[_Line], was_interrupted: b
 
 
 def _what_happened(line: _Line) -> str:
-    """Return the part of an event that no version may change. As JSON text, in which 0 and false differ."""
+    """Return the fields of an event that must be equal in all versions, encoded as JSON so that 0 and false differ."""
     if not isinstance(line.data, dict):
         return repr(line.text)
     fields = _FAULT_FIELDS if line.data.get("process") == NEMESIS else _CLIENT_FIELDS
@@ -69,7 +73,7 @@ def _what_happened(line: _Line) -> str:
 
 
 def _compare_internals(name: str, left: list[_Line], right: list[_Line], was_interrupted: bool) -> tuple[Label, str]:
-    # Earlier versions took no samples when a role changed.
+    # Earlier versions did not take an extra status sample when a role changed, so ignore those samples.
     left, right = ([line for line in lines if _field(line, "changed") is not True] for lines in (left, right))
     for old, new in zip(left, right, strict=False):
         if not _agree_on_common_fields(old.data, new.data):
@@ -120,4 +124,4 @@ def _shorten(line: bytes) -> str:
 def _was_interrupted(folder: Path) -> bool:
     problems: list[str] = []
     result = read_results(folder, problems)
-    return result.interrupted or bool(problems) or not result.started  # without results, it ended before it wrote them
+    return result.interrupted or bool(problems) or not result.started  # a run without results was cut short

@@ -21,12 +21,16 @@ _MAX_NAME_LENGTH = 80
 
 
 def files_beside(description: Path) -> list[Path]:
-    """Return the paths that the scripts of a described system name as `$HERE/store.py`."""
+    """Return the files that the scripts of a system description refer to through `$HERE`, as in `$HERE/store.py`."""
     return sorted({description.parent / name for name in _FILE_BESIDE.findall(description.read_text("utf-8"))})
 
 
 def save_system(spec: RunSpec, folder: Path) -> None:
-    """Copy the files of a described system into the folder, and the small ones beside it that its scripts name."""
+    """Copy an external system's description and client into a directory. Do nothing for other systems.
+
+    Files of up to 1 MB are copied too, if the scripts refer to them and they are in the same directory as the
+    description.
+    """
     if (description := source_of(spec.system.name).copied_file) is None:
         return
     folder.mkdir(exist_ok=True)
@@ -36,9 +40,9 @@ def save_system(spec: RunSpec, folder: Path) -> None:
 
 
 def make_run_folder(results: Path, spec: RunSpec) -> Path:
-    """Make the folder of a run, `results/<campaign>/<timestamp>-<case>/`, and let `results/latest` point to it.
+    """Create the run directory `results/<campaign>/<timestamp>-<case>/`, and point the link `results/latest` to it.
 
-    Raises `RunFailed` if the folder can't be made.
+    Raises `RunFailed` if the directory cannot be created.
     """
     folder = make_results_folder(results, spec.campaign, spec.case)
     _point_latest(results, folder)
@@ -50,7 +54,7 @@ def campaign_folder(results: Path, campaign: str) -> Path:
 
 
 def make_results_folder(results: Path, campaign: str, name: str) -> Path:
-    """Make a folder `results/<campaign>/<timestamp>-<name>/`. Raises `RunFailed` if it can't be made."""
+    """Create the directory `results/<campaign>/<timestamp>-<name>/`. Raises `RunFailed` if that fails."""
     stamp = datetime.now(UTC).strftime("%Y%m%dT%H%M%S")
     parent = campaign_folder(results, campaign)
     try:
@@ -61,7 +65,7 @@ def make_results_folder(results: Path, campaign: str, name: str) -> Path:
 
 
 def check_results_writable(results: Path) -> None:
-    """Check, before long work, that results can be written there. Raises `RunFailed` if not."""
+    """Raise `RunFailed` if the results directory is not writable. Call this before starting any lengthy work."""
     try:
         results.mkdir(parents=True, exist_ok=True)
         with TemporaryDirectory(prefix=".room", dir=results):
@@ -75,13 +79,13 @@ def _no_folder_in(parent: Path, error: OSError) -> RunFailed:
 
 
 def _file_name(name: str) -> str:
-    """Return the name with characters that are safe in file names: `multi-paxos-register-everything-seed-1`."""
+    """Convert a name to a safe file name, such as `multi-paxos-register-everything-seed-1`."""
     words = re.sub(r"[^A-Za-z0-9._-]+", "-", name).strip("-.")
     return words[:_MAX_NAME_LENGTH].rstrip("-.") or "run"
 
 
 def _make_unique(parent: Path, name: str) -> Path:
-    """Make a folder of that name; if it exists, with a number appended."""
+    """Create a directory with the given name. If the name is taken, append a number to it."""
     number = 1
     while True:
         folder = parent / (name if number == 1 else f"{name}-{number}")
@@ -93,7 +97,7 @@ def _make_unique(parent: Path, name: str) -> Path:
 
 
 def _point_latest(results: Path, folder: Path) -> None:
-    """Let the link `results/latest` point to the folder. Where links can't be made, there is none."""
+    """Point the symbolic link `results/latest` to a run directory. Do nothing if the link cannot be created."""
     latest = results / "latest"
     fresh = results / f".latest-{os.getpid()}-{threading.get_ident()}"
     with suppress(OSError):

@@ -1,6 +1,6 @@
-"""Translates the files of a run of format 1 into the words of the present format. Nothing else knows the old words.
+"""Translates the key and value names of runs that were stored in format 1 into the names of the current format.
 
-What a key that format 1 lacks has as its default is what such runs did.
+Keys that were added after format 1 need no translation, because their defaults match the behavior of format 1.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ _KEYS = {
     "script.cues": "order",
     "script.cues.*.what": "event",
 }
-"""The present names of the keys of `run.yaml`, by their old place. `*` stands for every item of a list."""
+"""Maps the path of a renamed key in an old `run.yaml` to its current name. In a path, `*` stands for any list item."""
 
 _REPLICATION = {"all": "sync", "none": "async"}
 _VALUES = {
@@ -51,14 +51,14 @@ _VALUES = {
     },
     "script.cues.*.what": {"ask": "invoke", "answer": "complete"},
 }
-"""The present names of some values, by their old place."""
+"""Maps the path of a key in an old `run.yaml` to its renamed values, as `{old value: current value}`."""
 
 ADDED_KEYS = frozenset({"stated", "allowed", "old_copies", "uneven_ms", "until_violation", "code"})
-"""Keys that format 1 doesn't have."""
+"""The keys of `run.yaml` that were added after format 1, and that old runs may therefore lack."""
 
 
 def translate_spec(data: Any, place: str = "") -> Any:
-    """Return the content of a `run.yaml` in present words."""
+    """Translate the parsed content of a `run.yaml` from format 1 to the current format."""
     if isinstance(data, dict):
         places = {key: f"{place}.{key}" if place else key for key in data}
         return {_KEYS.get(places[key], key): translate_spec(value, places[key]) for key, value in data.items()}
@@ -68,7 +68,7 @@ def translate_spec(data: Any, place: str = "") -> Any:
 
 
 def translate_event(event: Event) -> Event:
-    """Return an event of `history.jsonl` in present words: those of a simulated run about its protocol's invariants."""
+    """Translate a history event from format 1 to the current format. Only the events about invariants have changed."""
     if event.get("process") != HARNESS:
         return event
     if event.get("f") == "witness":

@@ -10,7 +10,7 @@ from pathlib import Path
 
 @contextmanager
 def logging_to(path: Path) -> Iterator[None]:
-    """Write the log messages of harness and faults into the file, until the end of the block."""
+    """Within the block, write the log messages of the packages `harness` and `faults` to the given file."""
     handler = _QuietHandler(path, encoding="utf-8")
     handler.setFormatter(logging.Formatter("%(asctime)s %(levelname)s %(name)s: %(message)s"))
     loggers = [logging.getLogger(name) for name in ("rashomon.harness", "rashomon.faults")]
@@ -30,4 +30,4 @@ def logging_to(path: Path) -> Iterator[None]:
 
 class _QuietHandler(logging.FileHandler):
     def handleError(self, record: logging.LogRecord) -> None:
-        """Print no traceback when the log can't be written: if the disk is full, the run reports that itself."""
+        """Ignore errors while writing the log. If the disk is full, the run reports that itself."""

@@ -1,14 +1,14 @@
-"""Why did a write survive? Says which replicas kept it, and proves that by taking their disks away.
+"""Explains why a write survived a fault, by finding the replicas that had stored it.
 
-A scripted run is valid, though the replica that acknowledged a write was killed, paused or cut off. The replicas that kept the
-write are found by repeating the run:
+This applies to a valid scenario run in which a replica acknowledged a write, and was then killed, paused or partitioned
+away. The run is simulated again several times, each time with the disks of some other replicas wiped:
 
-    only n2 keeps its disk                   the write is still read: n2 had it
-    only n3 keeps its disk                   the same: n3 had it
-    n2 and n3 lose their disks               the write is not read any more
+    only n2 keeps its disk                   the write is still read, so n2 had it
+    only n3 keeps its disk                   the write is still read, so n3 had it
+    n2 and n3 lose their disks               the write is no longer read
 
-All of them together are the proof. Without it nothing is claimed: messages that were sent prove nothing, since a correct
-protocol survives the loss of any of them.
+An explanation is given only if these experiments prove it. The messages in the trace are not enough, because a correct
+protocol survives the loss of any single message.
 """
 
 from __future__ import annotations
@@ -29,23 +29,23 @@ from rashomon.harness.simulator.trace import Step
 from rashomon.harness.spec import RunSpec, ScenarioFault
 
 _MOST_REPLICAS = 7
-"""In a larger cluster nothing is claimed: each replica costs one more simulated run."""
+"""Surviving writes are not explained for larger clusters, because each replica costs one more simulated run."""
 _WIPED_SECONDS = 0.05
 
 
 class KeptWrite(NamedTuple):
-    """An acknowledged write, the accident of the replica that acknowledged it, and the replicas that kept it."""
+    """An acknowledged write, the fault that hit the replica that acknowledged it, and the replicas that preserved it."""
 
     write: HistoryOperation
     acknowledged_by: str
     accident: RecordedInjection
     kept_by: tuple[str, ...]
     stored_before_answer: tuple[str, ...]
-    """Those of them that are known to have had it on disk when the client got its answer."""
+    """The replicas in `kept_by` that are known to have synced the write to disk before the client received its reply."""
 
     @property
     def sentence(self) -> str:
-        """`n2 and n3 had the write on disk before n1 answered: one of them would have been enough`."""
+        """The explanation for users, such as `n2 and n3 had the write on disk before n1 replied`."""
         answered = f"before {self.acknowledged_by} answered"
         happened = f"when {self.acknowledged_by} {recorded_fault_traits(self.accident.fault).outage_phrase}"
         early = [replica for replica in self.kept_by if replica in self.stored_before_answer]
@@ -60,7 +60,10 @@ class KeptWrite(NamedTuple):
 
 
 def find_kept_write(spec: RunSpec, events: Sequence[Event], trace: Iterable[Step]) -> KeptWrite | None:
-    """Return the write of a valid scripted run whose survival can be explained and proved; None if there is none."""
+    """Find a write in a valid scenario run that survived a fault, and the replicas that preserved it.
+
+    Returns None if there is no such write, or if the experiments do not prove which replicas preserved it.
+    """
     if spec.scenario is None or spec.replicas > _MOST_REPLICAS:
         return None
     found = _endangered_write(events)
@@ -91,7 +94,7 @@ def find_kept_write(spec: RunSpec, events: Sequence[Event], trace: Iterable[Step
 
 
 def without_disks(spec: RunSpec, accident: RecordedInjection, replicas: Collection[str]) -> RunSpec:
-    """Return the run in which these replicas lose their disks just after the accident."""
+    """Return a copy of the spec in which the given replicas lose their disks just after `fault` takes effect."""
     assert spec.scenario is not None and accident.applied_at is not None
     at_seconds = accident.applied_at / 1e9 + 0.0001
     wipes = [
@@ -108,7 +111,7 @@ def without_disks(spec: RunSpec, accident: RecordedInjection, replicas: Collecti
 
 
 def _endangered_write(events: Sequence[Event]) -> tuple[HistoryOperation, RecordedInjection] | None:
-    """Return the first write after which the replica that acknowledged it had an accident, and which was read during that."""
+    """Find a write that was still read while the replica that acknowledged it was unavailable. Return it with the fault."""
     operations = [operation for operation in pair_events(events).operations if operation.type == "ok"]
     for accident in find_injections(events):
         if recorded_fault_traits(accident.fault).outage_phrase is None or accident.applied_at is None:
@@ -126,7 +129,7 @@ def _endangered_write(events: Sequence[Event]) -> tuple[HistoryOperation, Record
 
 
 def _later_results(events: Sequence[Event], write: HistoryOperation, accident: RecordedInjection) -> list[Any]:
-    """Return what was read of the key while the replica that acknowledged the write could not answer."""
+    """Return the results of the reads of the write's key that other replicas served while `fault` was active."""
     assert accident.applied_at is not None
     until = accident.healed_at or float("inf")
     return [
@@ -142,7 +145,7 @@ def _later_results(events: Sequence[Event], write: HistoryOperation, accident: R
 
 
 def _shows(result: Any, write: HistoryOperation) -> bool:
-    """Whether the result is what was written, or contains it, as a set or a log does."""
+    """Return whether a read's result is the written value, or is a list (such as a set or a log) that contains it."""
     written = canonical(write.value)
     return canonical(result) == written or (isinstance(result, list) and written in map(canonical, result))
 

@@ -1,9 +1,9 @@
-"""Prepares a scenario that was simulated for real replicas: writes down the order in which its events happened.
+"""Adapts a simulated scenario to real replicas, by recording the order in which its events happened in the simulator.
 
-    adapt_to_cluster(spec, "local")    # the scenario, with the order that `rashomon.harness.engine.ordering` keeps
+    adapt_to_cluster(spec, "local")    # `rashomon.harness.engine.ordering` enforces the recorded order
 
-On real replicas a scenario may show its bug only in some runs: single messages can't be lost there, and which replica is
-elected can't be decided.
+On real replicas, a scenario may reproduce its bug in only some runs. The harness cannot drop individual messages there,
+or control which replica wins an election.
 """
 
 from __future__ import annotations
@@ -23,7 +23,10 @@ _MAX_STEP_SECONDS = 10.0
 
 
 def adapt_to_cluster(spec: RunSpec, cluster: Any) -> RunSpec:
-    """Return the same run for this kind of cluster. A simulated scenario gets an order of events for real replicas."""
+    """Return a copy of the spec for another kind of cluster.
+
+    A scenario that moves from the simulator to real replicas is simulated once, to record the order of its events.
+    """
     if spec.scenario is not None and spec.cluster_kind.has_virtual_time and not CLUSTER_KINDS[cluster].has_virtual_time:
         spec = _with_order(spec)
     return spec.model_copy(update={"cluster": cluster})
@@ -41,12 +44,12 @@ def _with_order(spec: RunSpec) -> RunSpec:
     ]
     steps = sorted((step for step in steps if step.at_seconds < end), key=lambda step: step.at_seconds)
     scenario = spec.scenario.model_copy(update={"order": steps})
-    # The run ends with its last step; this is only a limit.
+    # The run ends after its last step, so the duration is only an upper limit.
     return spec.model_copy(update={"scenario": scenario, "duration_seconds": end + _MAX_STEP_SECONDS * len(steps)})
 
 
 def _election_steps(samples: Sequence[Mapping[str, Any]], leader_role: str | None) -> Iterator[ScenarioStep]:
-    """Yield a step for each sample in which a replica leads that didn't lead before."""
+    """Yield a `lead` step for each status sample in which a replica has newly become the leader."""
     leading: set[str] = set()
     for sample in samples:
         leads = leader_role is not None and sample["role"] == leader_role
@@ -64,7 +67,10 @@ def _fault_steps(events: Sequence[Event]) -> Iterator[ScenarioStep]:
 
 
 def _operation_steps(scenario: ScenarioSpec, events: Sequence[Event]) -> Iterator[ScenarioStep]:
-    """The n-th operation of a process in the history is its n-th operation in the scenario."""
+    """Yield a step for each invocation and completion of the scenario's operations.
+
+    The n-th operation of a process in the history corresponds to its n-th operation in the scenario.
+    """
     numbers: dict[int, list[int]] = {}
     for number, operation in enumerate(scenario.operations_by_time(), 1):
         numbers.setdefault(operation.process, []).append(number)

@@ -49,11 +49,11 @@ _STOP_SECONDS = 5.0
 
 CreateCluster = Callable[[str, int, System], RealCluster]
 Observe = Callable[[RealCluster], Task[None]]
-"""Returns a task that watches real replicas from the start of the clients to the end of the final reads."""
+"""A function that creates a task to observe a real cluster, from the start of the clients to the end of the final reads."""
 
 
 def create_cluster(kind: str, replicas: int, system: System) -> RealCluster:
-    from rashomon.harness.clusters.kinds import make_cluster  # not on Windows, where simulated runs work all the same
+    from rashomon.harness.clusters.kinds import make_cluster  # unavailable on Windows, which can only simulate
 
     return make_cluster(kind, replicas, system)
 
@@ -121,7 +121,8 @@ class RealRun:
         order = step_order(spec, cluster)
 
         def is_enough() -> bool:
-            # The name of an anomaly is final only after the final reads. So a case that expects one ends only its work early.
+            # The name of an anomaly can still change during the final reads. If the case expects a specific anomaly, a
+            # violation therefore ends only the work phase early, and the later phases run in full.
             return watch.found.is_set() and not (spec.expected_anomalies and phases.seconds["work"] is not None)
 
         phases = Phases(
@@ -147,7 +148,7 @@ class RealRun:
                 if self._observe is not None:
                     observers.start("observer", self._observe(cluster))
                 phases.run(triggered_streams(spec, cluster, history))
-            with suppress(NetworkError):  # the network has ended: then the run is tainted
+            with suppress(NetworkError):  # the network has failed, and the run will be marked as tainted
                 if (requests := cluster.most_requests()) is not None:
                     history.append(requests_sent(requests))
                 if system.has_own_client and self._must_try_clients(phases, watch):
@@ -167,13 +168,15 @@ class RealRun:
             self._record.seconds.update(phases.seconds, setup=setup, first_operation=first_operation)
 
     def _must_try_clients(self, phases: Phases, watch: ViolationWatch) -> bool:
-        """Whether each client is to ask a single replica, and clients got answers after the healing."""
+        """Return whether to probe the user's client: each client should use a single replica, and the cluster is
+        responding.
+        """
         is_answered = phases.seconds["recovery"] is not None or watch.found.is_set()
         is_pinned = self.spec.clients.mode == "pinned"
         return is_pinned and is_answered and not self.interrupt.is_set()
 
     def _note_leaders(self) -> None:
-        """Say if several replicas lead: then the one that matters may not have been hit."""
+        """Add a note if several replicas claimed to be the leader at once. A fault may then have hit the wrong leader."""
         with suppress(OSError), (self.folder / "statuses.jsonl").open(encoding="utf-8") as samples:
             if leaders := leaders_at_once(map(json.loads, samples)):
                 self._record.note(
@@ -182,7 +185,7 @@ class RealRun:
                 )
 
     def _save_logs(self, cluster: RealCluster, history: HistoryWriter) -> None:
-        """Save what is lost when the cluster stops."""
+        """Save the replicas' logs and the state of the network, which are lost when the cluster stops."""
         logs = self.folder / "logs"
         try:
             self._record.tainted = cluster.network.tainted
@@ -194,7 +197,7 @@ class RealRun:
             self._record.note(f"the replicas' logs could not be saved: {error}")
 
     def _explain_stall(self, cluster: RealCluster, history: HistoryWriter) -> None:
-        """Add to a standstill what the replicas logged when it began, and that their disk is full."""
+        """If the cluster stalled, record likely causes in the history: what the replicas logged then, and a full disk."""
         if self._stalled_since is None:
             return
         with suppress(OSError):
@@ -205,7 +208,7 @@ class RealRun:
                 history.append(observation(STALL_IN_LOGS, size, doubt=f"the disk of {folder} is full: free some space"))
 
     def _check_recorded_actions(self, history: HistoryWriter, until_ns: int) -> None:
-        """Judge what the replicas did, and write the result into the history, as a simulation does."""
+        """Check the replicas' action logs against the protocol's invariants, and append the result to the history."""
         files = {replica: self.folder / "logs" / f"{replica}.acts.jsonl" for replica in self.spec.replica_names}
         if not all(path.exists() for path in files.values()):
             return
@@ -228,12 +231,16 @@ class RealRun:
 
 
 def _must_follow_leader(spec: RunSpec, system: System, cluster: RealCluster) -> bool:
-    """Whether the harness has to tell clients who leads. The replicas of described systems don't; a scenario names replicas."""
+    """Return whether the harness must track the leader for the clients.
+
+    This is needed if clients should use the leader, but replicas do not redirect them, as with external systems. It is
+    not needed in a scenario, which names the replica of each operation.
+    """
     is_asked = spec.clients.mode == "leader" and spec.scenario is None
     return is_asked and not system.redirects_to_leader and cluster.leader_role is not None
 
 
 def _most_open_files(replicas: int, clients: int) -> int:
-    """Return how many files the process of the proxies may need at most: it has both ends of every connection."""
+    """Return an upper bound for the open files of the proxy process, which holds two sockets for every connection."""
     between_replicas = replicas * (replicas - 1)
     return 64 + 2 * clients * replicas + 5 * between_replicas

@@ -1,4 +1,4 @@
-"""Checks the saved history of an earlier run by all its checkers (`rashomon check FOLDER`)."""
+"""Checks the stored history of a run again, with all checkers of that run. This implements `rashomon check DIRECTORY`."""
 
 from __future__ import annotations
 
@@ -31,12 +31,14 @@ def check_run(
     verdict_only: bool = False,
     consistency: str | None = None,
 ) -> list[CheckResult]:
-    """Check the `history.jsonl` of a run by all checkers of that run.
+    """Check the `history.jsonl` of a run with all checkers of that run.
 
-    With `linearization`, the result of a valid history has an order of its operations that explains it. With `trust`, workloads
-    and checkers that aren't part of Rashomon are imported also if they have changed since the run. With `verdict_only`, a
-    history that isn't linearizable gets no findings. With `consistency` only this model is asked for, as in `check`. Raises
-    `BadInput` if the history isn't valid, or the folder isn't that of a run.
+    - `linearization`: if the history is valid, include a linearization in the result.
+    - `trust`: import the run's custom workloads and checkers even if their code has changed since the run.
+    - `verdict_only`: do not search for findings if the history is not linearizable.
+    - `consistency`: check this consistency model instead of using the run's checkers, as in `check`.
+
+    Raises `BadInput` if the history is malformed, or is not in a run directory.
     """
     events: Sequence[Event]
     try:
@@ -71,7 +73,7 @@ def check_run(
 
 
 def _import_code(spec: RunSpec, folder: Path, trust: bool) -> None:
-    """Import the workload and the checkers that aren't part of Rashomon, if `find_code_again` allows it. Raises `BadInput`."""
+    """Import the run's custom workload and checkers, after `verify_custom_code` has accepted them. Raises `BadInput`."""
     named: list[tuple[str, Registry, type]] = [(spec.workload.name, WORKLOADS, Workload)]
     named += [(name, CHECKERS, Checker) for name in spec.checks.checkers]
     for name, registry, base in named:

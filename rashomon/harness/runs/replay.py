@@ -1,8 +1,8 @@
-"""Repeating a run: reads its spec, and compares the repetition with the original.
+"""Reads the spec of a stored run for a replay, and compares the replay with the original.
 
-On real replicas the seed repeats what is planned: the schedule of faults with their targets, and the operations of each
-process. How far a process gets, and what the replicas answer, may differ. A simulated run repeats everything, so the files of
-the two runs are compared line by line (`rashomon.harness.runs.compare_simulated`).
+On real replicas, the seed determines only the plan: the fault schedule with its targets, and the operations of each
+process. The number of operations that a process completes, and their results, may differ. A simulated run repeats
+exactly, so the files of two simulated runs are compared line by line (see `rashomon.harness.runs.compare_simulated`).
 """
 
 from __future__ import annotations
@@ -35,14 +35,15 @@ from rashomon.harness.yaml_document import explain, read_document
 from rashomon.node.machine import Operation
 from rashomon.node.registry import find_code
 
-_MARGIN_NS = 2_000_000_000  # in which a run may miss an injection near its end
+_MARGIN_NS = 2_000_000_000  # a run may miss an injection that is planned this close to its end
 
 
 def read_spec(folder: Path) -> RunSpec:
-    """Return the spec of the run in the folder, to repeat that run.
+    """Read the spec of a stored run in order to replay it.
 
-    Raises `BadInput` if `run.yaml` is missing, invalid or not whole: a run in which something has its default value is another
-    run. So is one of another format, unless it is a scenario, which lists its operations.
+    Raises `BadInput` if `run.yaml` is missing, invalid or incomplete, because filling in defaults could produce a
+    different run. A run in an older format is rejected too, unless it is a scenario, which lists its operations
+    explicitly.
     """
     spec, format, missing = read_spec_of_any_format(folder)
     if format != FORMAT and spec.scenario is None:
@@ -58,9 +59,9 @@ def read_spec(folder: Path) -> RunSpec:
 
 
 def read_spec_of_any_format(folder: Path) -> tuple[RunSpec, int, list[str]]:
-    """Return the spec of the run in the folder, the number of its format, and the keys that had to be given their defaults.
+    """Read the spec of a stored run. Return the spec, its format number, and the missing keys that were given defaults.
 
-    Raises `BadInput` if `run.yaml` is missing or invalid, or if a later version wrote it.
+    Raises `BadInput` if `run.yaml` is missing or invalid, or if a newer version of Rashomon wrote it.
     """
     refuse_links(folder)
     document = read_document(folder / "run.yaml")
@@ -83,7 +84,7 @@ def read_spec_of_any_format(folder: Path) -> tuple[RunSpec, int, list[str]]:
 
 
 def _missing_keys(whole: Any, given: Any, place: str = "") -> Iterator[str]:
-    """Yield the keys that `given` lacks, as `clients.attempts`."""
+    """Yield the dotted path, such as `clients.attempts`, of each key that is in `complete` but not in `given`."""
     if isinstance(whole, dict) and isinstance(given, dict):
         for key, value in whole.items():
             if key in given:
@@ -96,7 +97,9 @@ def _missing_keys(whole: Any, given: Any, place: str = "") -> Iterator[str]:
 
 
 def check_replayable(folder: Path, trust: bool) -> None:
-    """Raise `BadInput` if the run can't be repeated, or, without `trust`, if it would run code that has changed."""
+    """Raise `BadInput` if a stored run cannot be replayed. Unless `trust` is set, also reject custom code that has
+    changed.
+    """
     spec = read_spec(folder)
     system = source_of(spec.system.name).copied_file
     if system is not None and not system.exists():
@@ -112,10 +115,11 @@ def check_replayable(folder: Path, trust: bool) -> None:
 
 
 def find_code_again(spec: RunSpec, folder: Path, names: Iterable[str], trust: bool = False) -> None:
-    """Refuse classes that aren't part of Rashomon, unless their files are where they were when the run began, and the same.
+    """Raise `BadInput` unless the named custom code has the same path and hash as when the run was recorded.
 
-    So a folder from somebody else runs no code of its own. With `trust` nothing is refused. Files that Python doesn't find are
-    looked for where they were: then `sys.path` gets their folder. Raises `BadInput`. Imports nothing.
+    This check keeps a run directory from someone else from executing its own code. `trust` disables it. If Python
+    cannot find a class, it is looked up at its recorded path, and that directory is added to `sys.path`. Nothing is
+    imported.
     """
     for name in names:
         known = spec.code.get(name)
@@ -124,7 +128,7 @@ def find_code_again(spec: RunSpec, folder: Path, names: Iterable[str], trust: bo
         if found is None and known is not None and source.is_python_class:
             found = _find_where_it_was(name, known, trust)
         if found is None or trust:
-            continue  # without a file the import will fail, and say why
+            continue  # if the file is missing, the later import reports that
         path, sha256 = found
         if source.copied_file is not None and source.copied_file.parent == SHIPPED_SYSTEMS.resolve():
             continue  # a built-in description is part of Rashomon, and may change with its version
@@ -137,7 +141,10 @@ def find_code_again(spec: RunSpec, folder: Path, names: Iterable[str], trust: bo
 
 
 def _find_where_it_was(name: str, known: CodeFile, trust: bool) -> tuple[Path, str] | None:
-    """As `find_code`, in the folder from which the run imported the class. `sys.path` keeps that folder if it is the same."""
+    """Look for a class in the directory that the run imported it from, and return the path and hash of its file.
+
+    The directory stays in `sys.path` only if the file is unchanged, or if `trust` is set.
+    """
     file = Path(known.path)
     module = file.parent if file.name == "__init__.py" else file
     folder = str(module.parents[min(name.partition(":")[0].count("."), len(module.parents) - 1)])
@@ -150,7 +157,7 @@ def _find_where_it_was(name: str, known: CodeFile, trust: bool) -> tuple[Path, s
 
 @dataclass
 class Comparison:
-    """Whether two runs did the same, with sentences for people."""
+    """The result of comparing two runs: a list of messages, each labeled `same`, `differs` or `note`."""
 
     lines: list[tuple[Label, str]] = field(default_factory=list)
 
@@ -170,10 +177,10 @@ class Comparison:
 
 
 def compare_runs(first: Path, second: Path) -> Comparison:
-    """Compare the runs in two folders: the faults, their targets, and the operations of each process.
+    """Compare two stored runs: their faults, the targets of the faults, and the operations of each process.
 
-    Two simulated runs are compared line by line, if they have the same format. If one run was ended early, only their common
-    beginning counts. Raises `BadInput` if a run can't be read.
+    Two simulated runs with the same format are compared line by line. If one run ended early, only the part that both
+    runs have is compared. Raises `BadInput` if a run cannot be read.
     """
     comparison = Comparison()
     specs = read_spec(first), read_spec(second)
@@ -202,7 +209,7 @@ Histories = tuple[list[Event], list[Event]]
 
 def _compare_faults(comparison: Comparison, specs: Specs, histories: Histories) -> None:
     plans = [planned_injections(spec) for spec in specs]
-    # A scenario with an order hits the replicas that lead now, whatever their names are.
+    # An ordered scenario targets the current leader, which may be a different replica in each run.
     same_names = not any(spec.scenario is not None and spec.scenario.order for spec in specs)
     for one, other in zip_longest(*plans):
         if one != other:
@@ -244,9 +251,10 @@ def _describe(planned: PlannedInjection | None) -> str:
 
 
 def _last_event_of_injections(events: list[Event]) -> dict[int, dict[str, Any]]:
-    """Return the last event of each injection by its number: the completion, or the invocation if there is none.
+    """Map the number of each injection to its last event: the completion, or the invocation if it never completed.
 
-    Injections that failed are left out, and those that a log or a file has triggered: no seed determines them.
+    Failed injections are omitted. So are injections that a log line or a file change triggered, because the seed does
+    not determine them.
     """
     found: dict[int, dict[str, Any]] = {}
     for event in events:
@@ -256,7 +264,7 @@ def _last_event_of_injections(events: list[Event]) -> dict[int, dict[str, Any]]:
 
 
 def _end_of_work(events: list[Event]) -> int:
-    """Return the time at which the clients' work was over, or at which the history ends."""
+    """Return the time at which the work phase ended, or the time of the last event if the history has no such mark."""
     ends = (event["time"] for event in events if event.get("process") == HARNESS and event.get("value") == WORK_OVER)
     return next(ends, events[-1]["time"] if events else 0)
 
@@ -283,10 +291,13 @@ def _compare_operations(comparison: Comparison, specs: Specs, histories: Histori
 
 
 def _planned_operations(spec: RunSpec, events: list[Event]) -> dict[tuple[int, int], Any]:
-    """Return the planned operations by process and number, without final reads: those follow from the keys that were used."""
+    """Map (process, sequence number) to the part of each operation that the seed determines.
+
+    Final reads are omitted, because they depend on which keys were used.
+    """
     workload = make_workload(spec)
     planned: dict[tuple[int, int], Any] = {}
-    numbers: Counter[int] = Counter()  # by client: its next process goes on with the next number
+    numbers: Counter[int] = Counter()  # counted per client: its next process continues the sequence
     for event in events:
         if event.get("process") == HARNESS and event.get("value") == FINAL_READS:
             break

@@ -1,12 +1,12 @@
-"""What a `valid` rests on, in one sentence, so that its reader knows how much it proves:
+"""Summarizes the evidence behind the verdict `valid`, so that readers know how much the run proves:
 
-    4,147 ok operations (1,203 during faults); 9 faults took effect (7 kill, 2 pause); never tried: network faults, faults of
-    the leader
+    4,147 ok operations (1,203 during faults); 9 faults took effect (7 kill, 2 pause); not tested: network faults, leader faults
 
-Of what was never tried, it names only what the history shows for certain. `caveats` says what makes it worth less:
+A category is listed as not tested only if the history shows that for certain. `caveats` lists outages that weaken the
+verdict:
 
-    no operation succeeded during 1 of 9 faults until the healing began: kill 6 (13.7 to 15.2 s)
-    no operation succeeded for 15.2 s in a row (5.2 to 20.4 s)
+    no operation succeeded during 1 of 9 faults, until healing began: kill #6 (13.7 to 15.2 s)
+    no operation succeeded for 15.2 s (5.2 to 20.4 s)
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from rashomon.harness.history.events import Event
 from rashomon.harness.history.faults import RecordedInjection, find_injections
 
 _SHORT_FAULT_SECONDS = 1.0
-"""In a shorter fault no operation may have had the time to succeed."""
+"""A fault shorter than this is not reported as an outage, because no operation may have had time to succeed."""
 _LONG_OUTAGE_SECONDS = 5.0
 _MOST_NAMED = 3
 NETWORK, CRASH, LEADER = "network faults", "crashes", "faults of the leader"
@@ -32,11 +32,11 @@ NETWORK, CRASH, LEADER = "network faults", "crashes", "faults of the leader"
 def rests_on(
     successes: Sequence[int], events: Sequence[Event], leader_role: str | None, tried_besides: Collection[str] = ()
 ) -> str:
-    """Return the sentence for a run.
+    """Return one sentence that says how many operations succeeded, which faults took effect, and what was not tested.
 
-    `successes` are the times at which operations succeeded, `events` those of nemesis and harness. `leader_role` is the role
-    that leads in this system, or None. `tried_besides` has those of `NETWORK`, `CRASH` and `LEADER` that the run tried without
-    an injection.
+    `successes` are the times at which operations succeeded. `events` are the events of the nemesis and the harness.
+    `leader_role` is the system's name for its leader role, or None. `also_tested` lists the categories (`NETWORK`,
+    `CRASH`, `LEADER`) that the run exercised without an injection.
     """
     injections = find_injections(events)
     total = f"{len(successes):,} ok operation{'s' * (len(successes) != 1)}"
@@ -55,7 +55,7 @@ def rests_on(
 
 
 def caveats(history: Sequence[Event]) -> list[str]:
-    """Return why a verdict proves less than its number of operations and faults suggests: a sentence for each reason."""
+    """Return warnings about long outages and failed healings, which make a verdict weaker than the run's size suggests."""
     injections = find_injections(history)
     found = []
     if measured := measure(history):
@@ -78,7 +78,7 @@ def caveats(history: Sequence[Event]) -> list[str]:
 
 
 def _windows(injections: Sequence[RecordedInjection]) -> list[tuple[int, int]]:
-    """Return from when to when at least one of the faults was in effect."""
+    """Return the time intervals during which at least one of the faults was in effect."""
     windows: list[tuple[int, int]] = []
     effects = [(one.applied_at, one.healing_at) for one in injections]
     for begin, end in sorted((begin, end) for begin, end in effects if begin is not None and end is not None):
@@ -91,7 +91,7 @@ def _windows(injections: Sequence[RecordedInjection]) -> list[tuple[int, int]]:
 
 def _never_tried(injections: Sequence[RecordedInjection], leader_role: str | None) -> Iterator[str]:
     categories = {recorded_fault_traits(injection.fault).category for injection in injections}
-    if None not in categories:  # a fault without a category may have done anything
+    if None not in categories:  # a fault without a category could belong to any category
         if categories.isdisjoint(NETWORK_CATEGORIES):
             yield NETWORK
         if "crash" not in categories:
@@ -101,6 +101,6 @@ def _never_tried(injections: Sequence[RecordedInjection], leader_role: str | Non
 
 
 def _spared_leader(injection: RecordedInjection, leader_role: str) -> bool:
-    """Return whether all replicas that the injection concerned said that they had another role."""
+    """Return whether the injection certainly missed the leader: every affected replica reported a different role."""
     roles = [injection.roles.get(replica) for replica in injection.replicas]
     return bool(roles) and None not in roles and leader_role not in roles

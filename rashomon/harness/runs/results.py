@@ -37,7 +37,7 @@ _log = logging.getLogger(__name__)
 SECONDS = tuple(duration.name for duration in fields(Durations))
 _MOST_ERRORS = 20
 MANY = 20
-"""So many operations of one function without any success are no accident."""
+"""If this many operations of one type are attempted and none succeeds, that is treated as a problem rather than bad luck."""
 _PACKAGES = ("rashomon", "flask", "requests", "urllib3", "waitress", "toxiproxy-python")
 
 
@@ -54,12 +54,12 @@ class RunRecord:
     log_warnings: list[LogWarning] = field(default_factory=list)
     injections: list[RecordedInjection] = field(default_factory=list)
     rests_on: str | None = None
-    """What the verdict rests on, if it is `valid`."""
+    """A sentence about the operations and faults that the run tested. It is shown if the verdict is `valid`."""
     caveats: list[str] = field(default_factory=list)
     headline: str = ""
     question: str = ""
     kept: SurvivingWrite | None = None
-    """Which replicas kept a write that was in danger, if that is proved."""
+    """The replicas that preserved a write after a fault hit the replica that acknowledged it. None unless this was proved."""
     checks: list[CheckResult] = field(default_factory=list)
     audit: list[str] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
@@ -91,7 +91,9 @@ class RunRecord:
         return history
 
     def read(self, history: Sequence[Event]) -> None:
-        """Take operations, faults and notes from the history."""
+        """Extract the operation counts, errors, faults and notes from the history, and the warnings from the replicas'
+        logs.
+        """
         self.operations = count_operations(history)
         self.errors = count_errors(history)
         others: list[Event] = []
@@ -166,12 +168,14 @@ class RunRecord:
         network, tried = spec.simulation, set()
         if network.lost or network.duplicated or network.late or network.overtaking or spec.scenario:
             tried.add(NETWORK)
-        if spec.cluster_kind.has_virtual_time and network.liveness_seconds:  # the test of liveness kills replicas
+        if spec.cluster_kind.has_virtual_time and network.liveness_seconds:  # the liveness test kills replicas
             tried |= {CRASH, LEADER}
         return rests_on(successes, others, leader_role, tried)
 
     def _verdict(self, succeeded: int) -> tuple[Verdict, str]:
-        """Return the verdict and its reason. If the history can't be trusted it is `unknown`, whatever the checkers found."""
+        """Return the verdict and its reason. If the history cannot be trusted, the verdict is `unknown` despite any
+        findings.
+        """
         if self.error is not None:
             return "unknown", f"the run failed: {self.error}"
         if self.audit:
@@ -204,7 +208,7 @@ def count_faults(injections: Iterable[RecordedInjection]) -> FaultCounts:
 
 
 def notes_in(events: Iterable[Event]) -> list[str]:
-    """Return the notes of the harness in a history, without those that mark the phases of the run."""
+    """Return the notes that the harness wrote into a history, except the notes that mark the phases of the run."""
     notes = [
         str(event.get("value")) for event in events if event.get("process") == HARNESS and event.get("f") == "note"
     ]
@@ -212,7 +216,7 @@ def notes_in(events: Iterable[Event]) -> list[str]:
 
 
 def versions() -> dict[str, str]:
-    """Return the versions of Python, of the system and of the packages that matter."""
+    """Return the versions of Python, the operating system and the main packages."""
     known = {"python": platform.python_version(), "system": platform.platform(terse=True)}
     for package in _PACKAGES:
         try:
@@ -223,7 +227,7 @@ def versions() -> dict[str, str]:
 
 
 def write_results(result: RunResult) -> None:
-    """Write `results.json`, completely or not at all. Raises `RunFailed` if it can't be written."""
+    """Write `results.json` atomically. Raises `RunFailed` if the file cannot be written."""
     path = result.directory / "results.json"
     try:
         write_atomically(path, json.dumps(result.as_json(), indent=1, ensure_ascii=False) + "\n")

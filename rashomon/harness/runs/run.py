@@ -1,21 +1,22 @@
 """Executes one run, from the setup of the cluster to the report.
 
-    folder = make_run_folder(Path("results"), spec)
-    results = run(spec, folder, NoProgress(), threading.Event())
+    directory = make_run_directory(Path("results"), spec)
+    results = run(spec, directory, NoProgress(), threading.Event())
 
-The steps, and the files that they leave in the folder:
+A run has these steps, which write these files to the run directory:
 
     save the spec                                                   run.yaml
-    start the cluster; clients and nemesis work (`phases`)          history.jsonl, statuses.jsonl
-    save the replicas' logs, stop the cluster                       logs/
+    start the cluster, and run the clients and the nemesis          history.jsonl, statuses.jsonl
+    save the replicas' logs, and stop the cluster                   logs/
     validate and check the history                                  results.json
+    save the trace (simulated runs with findings or a scenario)     trace.jsonl
     write the report                                                report.html, junit.xml
-    of a simulated run with findings, or a scenario: its trace      trace.jsonl
 
-`real.py` and `simulated.py` have the steps that depend on the kind of cluster, and `directories.py` creates the directory.
+`real.py` and `simulated.py` contain the steps that depend on the kind of cluster. `directories.py` creates the
+directory, and the harness writes its own log to `harness.log`.
 
-`harness.log` is the harness's own log. However a run ends (an exception, a full disk, Ctrl-C), all faults are healed, the
-cluster is stopped, and the recorded part of the history is checked and reported.
+Even after an exception, a full disk or Ctrl-C, all faults are healed, the cluster is stopped, and the recorded part of
+the history is checked and reported.
 """
 
 from __future__ import annotations
@@ -52,7 +53,7 @@ from rashomon.node.registry import UnknownName
 
 _log = logging.getLogger(__name__)
 
-_SIGNAL_SECONDS = 0.5  # how late Ctrl-C may be noticed
+_SIGNAL_SECONDS = 0.5  # the maximum delay before Ctrl-C is noticed
 
 
 class NoProgress:
@@ -74,13 +75,13 @@ def run(
     simulate: Simulate = simulate_here,
     observe: Observe | None = None,
 ) -> RunResult:
-    """Execute a run; returns the result, which is also saved as `results.json`.
+    """Execute a run and return its result, which is also saved as `results.json`.
 
-    Setting `interrupt` ends the work early; the run is still healed, checked and reported. Set during the checks, it ends
-    them. A `KeyboardInterrupt` in the calling thread sets it; a second one also ends the checks, and is raised again when
-    everything is cleaned up.
+    Setting `interrupt` ends the work phase early. The faults are still healed, and the history is checked and reported.
+    If `interrupt` is set while the checkers are running, it cancels them. A `KeyboardInterrupt` in the calling thread
+    sets `interrupt`. A second one also cancels the checkers, and is re-raised after the cleanup.
 
-    Raises `RunFailed` or `BadInput` if the run itself failed, after writing all files that are possible.
+    If the run itself fails, this function writes as many files as it can, and then raises `RunFailed` or `BadInput`.
     """
     try:
         folder.mkdir(parents=True, exist_ok=True)
@@ -99,7 +100,7 @@ def run(
 
 
 class _Run:
-    """Executes one run. `execute` raises no error of the run, but keeps the first error as `failure`."""
+    """Executes one run. Instead of raising errors, `execute` stores the first error in `failure`."""
 
     def __init__(
         self,
@@ -151,7 +152,9 @@ class _Run:
 
     @contextmanager
     def _keep_failure(self) -> Iterator[None]:
-        """Turn an exception of the block into `failure`, if it is the first one, so that the run goes on to its next step."""
+        """Catch any exception in the block, so that the run continues with its next step. Store the first one in
+        `failure`.
+        """
         try:
             yield
         except RashomonError as error:
@@ -174,7 +177,7 @@ class _Run:
             self.failure = error
             self._record.error = str(error)
 
-    # ---- from the spec
+    # ---- creating the parts that the spec names
 
     def _workload(self) -> Workload:
         try:
@@ -192,7 +195,7 @@ class _Run:
         except UnknownName as error:
             raise BadInput(str(error)) from error
 
-    # ---- afterwards
+    # ---- checking and reporting
 
     def _check(self, checkers: Sequence[Checker], options: CheckOptions) -> None:
         show_phase(self.progress, "checking")
@@ -222,7 +225,7 @@ class _Run:
 
             summary = make_report(self.folder)[1]
             record.headline, record.question = summary.headline, summary.question
-        except Exception as error:  # the results are saved already
+        except Exception as error:  # the results are already saved
             _log.exception("no report")
             self._record.note(f"the report could not be written: {type(error).__name__}: {error}")
         record.seconds["report"] = round(time.monotonic() - began, 3)
@@ -238,7 +241,7 @@ class _Run:
 
 
 def _execute_in_thread(execution: _Run, interrupt: threading.Event) -> None:
-    """Execute the run in a thread of its own, so that Ctrl-C can't stop it half way through the clean-up."""
+    """Execute the run in a separate thread, so that Ctrl-C cannot abort it in the middle of the cleanup."""
     ended = threading.Event()
 
     def execute() -> None:
@@ -250,10 +253,11 @@ def _execute_in_thread(execution: _Run, interrupt: threading.Event) -> None:
     thread = threading.Thread(target=execute, name="run")
     thread.start()
     interrupted_twice = False
-    # Not `thread.join()`: before Python 3.13, after an interrupted `join` a running thread counts as ended.
+    # Avoid `thread.join()` here. Before Python 3.13, an interrupted `join` marks a running thread as ended.
     while not ended.is_set():
         try:
-            # With a limit: Python handles signals in this thread alone, and one that another thread took doesn't wake it.
+            # Use a timeout. Python runs signal handlers only in the main thread, and a signal that is delivered to
+            # another thread does not wake this one.
             ended.wait(_SIGNAL_SECONDS)
         except KeyboardInterrupt:
             if interrupt.is_set():

@@ -14,8 +14,8 @@ from rashomon.harness.simulator.run import SimulationResult, simulate, write_res
 from rashomon.harness.spec import RunSpec
 
 _MOST_TOLD = 200
-"""A longer scenario has a trace only if it has a finding."""
-_TRACE_AFTER_NS = 1_000_000_000  # how long the trace of a simulated run goes on after its first finding
+"""A scenario with more operations than this gets a trace only if it has a finding."""
+_TRACE_AFTER_NS = 1_000_000_000  # how long the trace continues after the last event of interest
 
 Simulate = Callable[[RunSpec, ProgressDisplay, threading.Event], SimulationResult]
 
@@ -46,9 +46,11 @@ class SimulatedRun:
         )
 
     def save_trace(self) -> None:
-        """Repeat a simulated run to save its trace, up to the first finding. A short scenario is told to its end.
+        """Simulate the run again with tracing enabled, and save the trace.
 
-        If that is valid, the trace also shows which replicas kept a write, see `rashomon.harness.runs.kept_write`.
+        A randomized run is traced up to its first finding. A short scenario is traced to its last successful operation
+        or finding. If a scenario is valid, this method also determines which replicas preserved a write (see
+        `rashomon.harness.runs.surviving_write`).
         """
         record, scenario = self._record, self.spec.scenario
         if self.interrupt.is_set():

@@ -1,9 +1,10 @@
-"""Triggered faults on real replicas: injected when a replica writes a certain line into its log, or changes a certain file.
+"""Injects faults when a real replica logs a certain line or changes a certain file.
 
-    watch ........ the event -- after_ms -- inject ==== for_seconds ==== heal -- cooldown_seconds -- watch ...
+    watch ........ trigger event -- after_ms -- inject ==== for_seconds ==== heal -- cooldown_seconds -- watch ...
 
-Each stream is one task, and watches nothing while its fault is active. So an event that comes a thousand times a second
-causes one fault at a time. Triggers of simulated replicas are in `rashomon.harness.simulator.triggers`.
+Each fault stream is one task, which stops watching while its fault is active. Even an event that occurs a thousand
+times per second therefore causes only one fault at a time. Triggers for simulated replicas are in
+`rashomon.harness.simulator.triggers`.
 """
 
 from __future__ import annotations
@@ -33,16 +34,18 @@ from rashomon.harness.workloads.client_process import Task, Wait
 
 POLL_SECONDS = 0.002
 _ASK_AGAIN_SECONDS = 0.1
-"""After a replica has said that it doesn't lead: it is not asked for each line of a flood."""
+"""How long to remember that a replica is not the leader, so that a flood of log lines does not cause a query for each
+line.
+"""
 _MOST_KINDS = 500
-"""Of events that are remembered, to name the nearest ones."""
+"""How many kinds of non-matching events are remembered, to suggest similar events if a trigger never fires."""
 _MOST_LOOKED_AT = 20_000
 _NEAREST = 3
 _MOST_CHARACTERS = 160
 
 
 def triggered_streams(spec: RunSpec, cluster: RealCluster, history: History) -> list[Callable[[Nemesis], Task[None]]]:
-    """Return a task for each stream of the run that waits for a log or a file."""
+    """Return a task for each fault stream of the run that is triggered by a log line or a file change."""
     return [
         _TriggeredStream(name, stream, spec, cluster, history).run
         for name, stream in named_streams(spec.nemesis.streams)
@@ -51,7 +54,9 @@ def triggered_streams(spec: RunSpec, cluster: RealCluster, history: History) -> 
 
 
 def contains(text: str, pattern: str) -> bool:
-    """Return whether the pattern is in the text; `*` stands for any characters. Unlike a regular expression, it can't hang."""
+    """Return whether `text` contains `pattern`, in which `*` matches any characters. Unlike a regex, this never
+    backtracks.
+    """
     start = 0
     for piece in pattern.split("*"):
         if (start := text.find(piece, start)) < 0:
@@ -72,9 +77,9 @@ class _TriggeredStream:
         self._rng = random.Random(subseed(spec.seed, name, "moments"))
         self._injected = 0
         self._unused = 0
-        """How many events matched, and caused no fault."""
+        """The number of events that matched the trigger, but did not cause a fault."""
         self._others: dict[str, str] = {}
-        """An example of each kind of the events that didn't match."""
+        """One example of each kind of event that did not match the trigger."""
         self._looked_at = 0
         self._follows_until: dict[str, float] = {}
 
@@ -83,7 +88,7 @@ class _TriggeredStream:
         delay_seconds = self._stream.first_seconds
         try:
             while not (yield Wait(delay_seconds)):
-                with ExitStack() as stack:  # closed after the fault, since that takes milliseconds
+                with ExitStack() as stack:  # closing the watches takes milliseconds, so do it after the fault
                     watches = {name: stack.enter_context(closing(self._watch(name))) for name in self._cluster.replicas}
                     event = yield from self._wait_for_event(watches)
                     if event is None or (yield Wait(self._trigger.after_ms / 1000)):
@@ -106,7 +111,11 @@ class _TriggeredStream:
         return LogWatch(log) if self._trigger.log else FolderWatch(folder)
 
     def _wait_for_event(self, watches: dict[str, LogWatch | FolderWatch]) -> Task[tuple[str, str, int] | None]:
-        """Returns the replica, what it did, and a time that was before that; None if the run ends first."""
+        """Wait for a trigger event. Return None if the run ends first.
+
+        Otherwise, return the replica, a description of the event, and the latest time that is known to precede the
+        event.
+        """
         polled_at = dict.fromkeys(watches, self._history.now())
         while not (yield Wait(POLL_SECONDS)):
             for replica, watch in watches.items():
@@ -120,7 +129,9 @@ class _TriggeredStream:
         return None
 
     def _matching(self, watch: LogWatch | FolderWatch) -> Iterator[str]:
-        """Yield the new events that match, as `wrote "snapshot written"` or `replaced data/dump`."""
+        """Yield a description of each new event that matches the trigger, such as `wrote "snapshot"` or
+        `replaced data/dump`.
+        """
         trigger = self._trigger
         if isinstance(watch, LogWatch):
             for line in watch.poll():
@@ -143,14 +154,17 @@ class _TriggeredStream:
 
     def _counts(self, replica: str) -> bool:
         """Return whether an event of this replica triggers the fault."""
-        if self._cluster.state(replica) == "down":  # then another fault has changed its files
+        if self._cluster.state(replica) == "down":  # the replica is down, so another fault changed its files
             return False
         if self._trigger.of == "leader" and not self._leads(replica):
             return False
         return self._rng.random() < self._trigger.share
 
     def _leads(self, replica: str) -> bool:
-        """The replica is asked only if it didn't lead when it was asked last: the event may be its election."""
+        """Return whether a replica is the leader.
+
+        If its last status says that it is not, query it again, because the trigger event may be its election.
+        """
         role = self._cluster.leader_role
         if (self._cluster.last_status(replica) or {}).get("role") == role:
             return True
@@ -210,12 +224,14 @@ class _TriggeredStream:
 
 
 def _shown(text: str) -> str:
-    """Secrets go first: a part of one would not be recognized."""
+    """Prepare an event for display. Secrets are redacted before truncation, because a partial secret would not be
+    recognized.
+    """
     return readable(redact(text))[:_MOST_CHARACTERS]
 
 
 def _nearest(pattern: str, events: Sequence[str]) -> list[str]:
-    """Return the events that have the longest parts of the pattern, the best first."""
+    """Return the events that share the longest substrings with the pattern, best match first."""
     words = re.sub(r"\W+", " ", pattern).lower()
 
     def likeness(event: str) -> int:
@@ -226,7 +242,7 @@ def _nearest(pattern: str, events: Sequence[str]) -> list[str]:
 
 
 class _WithoutQuestions:
-    """A cluster that tells roles and members as they were reported last. To ask the replicas would delay the fault."""
+    """Wraps a cluster so that roles and members come from the last known status. Querying replicas would delay the fault."""
 
     def __init__(self, cluster: RealCluster) -> None:
         self._cluster = cluster

@@ -1,12 +1,13 @@
-"""What only single operations show, between which nothing else happens: the replicas that a client of the user's own asks.
+"""Probes a user's client on an idle cluster, to find out which replicas it really contacts.
 
-These mistakes feign or hide that replicas disagree, and with a single replica they do no harm:
+The following client bugs hide or fake disagreement between replicas. `rashomon check-client` cannot detect them,
+because they are harmless with a single replica:
 
-    a read asks every replica, and returns the newest value        no replica seems to be late
-    a read asks again until it finds something                     the same
-    the key has the replica's name, as in `f"{host}/{key}"`        what is written through n1 is never found through n2
+    a read queries every replica and returns the newest value      hides stale replicas
+    a read is retried until it finds a value                       hides stale replicas
+    the key contains the replica's name, as in `f"{host}/{key}"`   a value written through n1 is never visible through n2
 
-The checker `client` makes notes of what is found here.
+The `client` checker reports the observations of these probes as notes.
 """
 
 from __future__ import annotations
@@ -27,22 +28,25 @@ from rashomon.node.protocol import Outcome
 _WRITES = ("write", "append", "add", "enqueue")
 _READS = ("read", "dequeue")
 _SEEN_SECONDS = 2.0
-"""A value that isn't found for so long through another replica is not on its way there."""
+"""If a written value is not visible through another replica after this time, the probe assumes that it never will be."""
 _PAUSE_SECONDS = 0.02
 _TIMES = 12
-"""How often an operation is sent to each replica, to see which ones it reaches."""
+"""How many operations are sent to each replica, to find out which replicas receive the client's requests."""
 _LEAST_REQUESTS = 3
-"""Of these operations, so many go to another replica even if they take three in turn."""
+"""A replica counts as contacted if it receives this many requests. A client that rotates among three replicas reaches
+that.
+"""
 
 _FEW_TIMES = 3
 _REPEATED = 3
-"""A read that finds nothing may need some more requests, but not so many times as many."""
+"""A client is assumed to retry reads if a missing key costs this many times as many requests as an existing key."""
 
 
 def try_clients(cluster: RealCluster, functions: Collection[str], timeout_seconds: float) -> Iterator[Event]:
-    """Send a few operations with `functions` of the workload, and yield events for what is strange.
+    """Send a few operations from the workload's `functions`, and yield a history event for each suspicious client
+    behavior.
 
-    To be called when all clients have stopped, and all faults are healed. Writes only to keys that no workload uses.
+    Call this after all clients have stopped and all faults are healed. It writes only to keys that no workload uses.
     """
     write = next((f for f in _WRITES if f in functions), None)
     read = next((f for f in _READS if f in functions), None)
@@ -62,7 +66,7 @@ class _Trial:
         self._write, self._read = write, read
         self._numbers = itertools.count(1)
         self._replicas = [replica for replica in cluster.replicas if self._send(read, replica).type == "ok"]
-        """Those that answer: each of the others would cost the whole `timeout` every time."""
+        """The replicas that respond. Probing an unresponsive replica would cost a full timeout for every operation."""
 
     def _send(self, f: str, replica: str, key: str = PROBE_KEY) -> Outcome:
         number = next(self._numbers)
@@ -70,10 +74,12 @@ class _Trial:
         return self._connections.send(replica, operation, RequestId("try", number))
 
     def find_asked(self, f: str) -> tuple[str, str, list[str]] | None:
-        """Return the function, a replica, and the replicas that its operations were sent to; None if nothing is strange.
+        """Detect whether operations of type `f` reach replicas other than the one that they were addressed to.
 
-        Of several replicas, it is the one whose operations reach the most others. Many clients write to the leader only, which
-        hides nothing; but those of a client that copies values itself also go from the leader to others.
+        Returns `f`, the replica whose operations reach the most other replicas, and the replicas that were reached.
+        Returns None if nothing is suspicious. Forwarding writes to the leader is harmless. Writes are therefore
+        reported only if even the leader's writes reach other replicas, which suggests that the client replicates values
+        itself.
         """
         asked = {replica: self._asked(f, replica) for replica in self._replicas}
         others = {replica: len({*names} - {replica}) for replica, names in asked.items() if names}
@@ -83,29 +89,31 @@ class _Trial:
         return f, replica, asked[replica]
 
     def _asked(self, f: str, replica: str) -> list[str]:
-        """Return the replicas that get requests because of operations meant for `replica`; none if that isn't known."""
+        """Return the replicas that receive requests when operations are addressed to `replica`. Empty if this is unknown."""
         requests = self._requests(f, replica, PROBE_KEY, _TIMES)
         return [name for name, count in requests.items() if count >= _LEAST_REQUESTS]
 
     def _requests(self, f: str, replica: str, key: str, times: int) -> Mapping[str, int]:
-        """Return how many requests so many operations cause at each replica, at least; empty if that isn't known."""
-        if self._send(f, replica, key).type != "ok":  # the first one may also look for the leader
+        """Send `times` operations, and estimate how many requests they caused at each replica. Empty if this is unknown."""
+        if self._send(f, replica, key).type != "ok":  # warm up: the first operation may search for the leader
             return {}
         before, began = self._cluster.most_requests(), time.monotonic()
         if before is None or any(self._send(f, replica, key).type != "ok" for _ in range(times)):
             return {}
         during, seconds = self._cluster.most_requests() or before, time.monotonic() - began
-        time.sleep(seconds)  # libraries send something besides, such as heartbeats
+        time.sleep(seconds)  # measure background traffic, such as heartbeats
         after = self._cluster.most_requests() or during
         return {name: during[name] - before[name] - 2 * (after[name] - during[name]) for name in before}
 
     def compare_replicas(self) -> Iterator[Event]:
-        """Write through one replica, and read through the others, until something is strange."""
+        """Write through one replica and read through each other replica. Yield the first suspicious behavior, if there
+        is any.
+        """
         writer = next((replica for replica in self._replicas if self._send(self._write, replica).type == "ok"), "")
         for number, replica in enumerate(self._replicas):
             if writer in ("", replica):
                 continue
-            key = f"{PROBE_KEY}-{number}"  # may be written only once
+            key = f"{PROBE_KEY}-{number}"  # use a new key, since a key may be writable only once
             nothing = self._send(self._read, replica, key)
             without = sum(self._requests(self._read, replica, key, _FEW_TIMES).values())
             if nothing.type != "ok" or self._send(self._write, writer, key).type != "ok":

@@ -1,4 +1,4 @@
-"""Judges the history of a run while it grows, for cases that end at their first violation."""
+"""Checks the history while the run is still in progress, for cases that stop at their first violation."""
 
 from __future__ import annotations
 
@@ -17,14 +17,15 @@ from rashomon.harness.history.events import Event, SavedHistory
 from rashomon.harness.spec import RunSpec
 
 _PAUSE_SECONDS = 0.5
-_MOST_OF_THE_TIME = 0.2  # may go into judging: it takes processor time from the clients
+_MOST_OF_THE_TIME = 0.2  # of the elapsed time; checking competes with the clients for the processor
 
 
 class ViolationWatch:
-    """Sets `found` when no order explains the operations so far: then none explains the whole history either.
+    """Periodically checks a run's growing history in a thread, and sets the event `found` at the first violation.
 
-    The same holds for transactions that fit no level, or not the one that is demanded. If the case expects certain
-    anomalies, only these count: a stale read may come long before the same fault loses a write.
+    It checks only linearizability and transaction isolation. If a prefix of the history violates these, so does the
+    complete history. If the case expects specific anomalies, only those anomalies count: a fault may cause a stale read
+    long before it loses a write.
     """
 
     def __init__(self, spec: RunSpec, history: Path) -> None:
@@ -42,11 +43,11 @@ class ViolationWatch:
             self._thread.join()
 
     def _checkers(self) -> list[Checker]:
-        """Return new checkers of the run whose violations are final."""
+        """Create those checkers of the run whose violations cannot be undone by later operations."""
         checkers: list[Checker] = [
             checker for checker in make_checkers(self._spec) if isinstance(checker, Linearizable | Isolation)
         ]
-        if self._spec.expected_anomalies:  # only findings have names
+        if self._spec.expected_anomalies:  # anomaly names require a full check with findings
             return checkers
         return [Linearizable(verdict_only=True) if isinstance(one, Linearizable) else one for one in checkers]
 
@@ -62,7 +63,11 @@ class ViolationWatch:
             pause = max(_PAUSE_SECONDS, (time.monotonic() - began) / _MOST_OF_THE_TIME)
 
     def _is_found(self, history: Sequence[Event], options: CheckOptions) -> bool:
-        """Return whether the history has the awaited violation. The client's errors are only examined once it seems to."""
+        """Return whether the history contains a violation that should end the run.
+
+        A candidate is checked again together with the client's errors, because a bug in the client could have caused
+        it.
+        """
         if not self._shows_violation(self._checkers(), history, options):
             return False
         if ClientErrors.name not in checker_names(self._spec):

@@ -1,10 +1,10 @@
-"""Selects the events for a step-by-step account of a small simulated run.
+"""Selects the events for a step-by-step description of a small simulated run.
 
     1.931  n2 -> n1 n3: prepare ballot 2.2
     1.932  n3 persists: promise ballot 2.2
     3.600  n3 is paused
 
-The protocol's `background_messages` are left out, and repeated lines are counted.
+The protocol's `background_messages` are omitted. A repeated line is shown once, with a count.
 """
 
 from __future__ import annotations
@@ -21,14 +21,14 @@ from rashomon.harness.report.narration.narrator import Delivery, Fields, Line, N
 from rashomon.harness.report.narration.relevance import is_background, is_replica_event, is_send_between_replicas
 from rashomon.node.protocol import Protocol
 
-MAX_LINES = 80  # of a longer account the beginning is left out
+MAX_LINES = 80  # a longer description loses its beginning
 
 _MILESTONES = ("request", "answer", "fault", "violation")
-"""Equal lines are merged only if no line of these kinds lies between them."""
+"""The kinds of lines that start a new section of the description. Repeated lines are merged only within a section."""
 
 
 class _Append(NamedTuple):
-    """A record that a replica writes. It becomes a line together with equal records of other replicas."""
+    """A journal record that a replica writes. Equal records of several replicas are later combined into one line."""
 
     time_ns: int
     replica: str
@@ -51,7 +51,9 @@ def narrate_details(
 
 
 def _select_faults(events: Sequence[Event], narrator: Narrator) -> Iterator[Line]:
-    """Yield the faults of links, disks and clocks. Kills, pauses and wipes are steps in the trace."""
+    """Yield a line for each start and end of a link, disk or clock fault. Kills, pauses and wipes are already in the
+    trace.
+    """
     for injection in find_injections(events):
         if recorded_fault_traits(injection.fault).target_state is not None or injection.applied_at is None:
             continue
@@ -96,7 +98,10 @@ def _without_start_logs(steps: Sequence[Fields]) -> Iterator[Fields]:
 def _select_step(
     step: Fields, open_requests: dict[tuple[str, str, int], Fields], narrator: Narrator
 ) -> Line | _Append | None:
-    """Return the entry for a step that is no message, if it is worth showing. `open_requests` has unanswered operations."""
+    """Return the entry for a trace step other than a message, or None if the step is not worth showing.
+
+    `pending_requests` tracks the operations that have not received a reply yet.
+    """
     time_ns, what, replica = step["time"], step["what"], step["replica"]
     if is_replica_event(step):
         return narrator.replica_event(time_ns, replica, what, step.get("why", ""))
@@ -125,7 +130,7 @@ def _join_appends(entries: Iterable[Line | _Append], narrator: Narrator) -> Iter
 
 
 def _count_repeated_lines(lines: Iterable[Line], narrator: Narrator) -> list[Line]:
-    """Show each text once between two milestones, with the number of its repetitions."""
+    """Merge repeated lines within each section (see `_MILESTONES`) into one line that shows their count."""
     shown: list[Line] = []
     indexes: dict[str, int] = {}
     counts: Counter[int] = Counter()

@@ -1,12 +1,12 @@
-"""The wording of the events of a run. Which events are shown is decided by the callers.
+"""The wording of the events in a run's trace. The callers decide which events to show.
 
-Each event has one phrase, which a detailed narrator extends:
+Each event has a brief phrase, which a detailed narrator extends:
 
-    brief                       detailed
-    client asks n1: read x      p0 asks n1: read x
-    n1 -> n2 n3: accept         n1 -> n2 n3: accept: slot 7 is p3's write x 17 (ballot 3.1); lost on the way to n3
-    n2 n3 persist: promise      n2 n3 persist: promise ballot 3.1
-    n1 is killed                n1 is killed, and loses what it had not synced
+    brief                         detailed
+    client sends to n1: read x    p0 sends to n1: read x
+    n1 -> n2 n3: accept           n1 -> n2 n3: accept: slot 7 is p3's write x 17 (ballot 3.1); lost on the way to n3
+    n2 n3 persist: promise        n2 n3 persist: promise ballot 3.1
+    n1 is killed                  n1 is killed, and loses its unsynced data
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from rashomon.node.describe import describe_message, describe_operation
 from rashomon.node.protocol import Protocol
 
 Fields = Mapping[str, Any]
-"""A JSON object: a message, a record, an operation or an outcome."""
+"""A JSON object from a trace: a message, a journal record, an operation or an outcome."""
 
 CLIENT = "client"
 """The name that stands for any client in a trace."""
@@ -28,10 +28,10 @@ VIOLATION_PREFIX = "INVARIANT VIOLATED: "
 
 
 class ReplicaPhrase(NamedTuple):
-    """The wording of something that happens to a replica."""
+    """The wording of an event that happens to a replica, such as a kill or a restart."""
 
     label: str
-    """For the replica's lane in a diagram."""
+    """The short label that marks the event on the replica's lane in a sequence diagram."""
     predicate: str
     detail: str = ""
 
@@ -44,14 +44,14 @@ REPLICA_PHRASES = {
     "resume": ReplicaPhrase("resumed", "is resumed"),
     "wipe": ReplicaPhrase("lost its disk", "loses its disk"),
 }
-"""By the `what` of a step in the trace."""
+"""The wording of each kind of replica event, keyed by the `what` field of its trace step."""
 
 
 class Line(NamedTuple):
-    """An event in words."""
+    """One event of a run, described in words."""
 
     time_ns: int
-    """On the clock of the history; negative before the clients start."""
+    """The time of the event on the history's clock. It is negative for events before the clients start."""
     kind: Literal["request", "answer", "message", "store", "fault", "role", "log", "violation", "note"]
     text: str
     replica: str = ""
@@ -62,16 +62,20 @@ class Line(NamedTuple):
 
 
 class Delivery(NamedTuple):
-    """What became of a message to one peer."""
+    """The fate of a message that was sent to one peer."""
 
     peer: str
     fate: str = "on time"
-    """`on time`, `lost`, `late` or `duplicated`, as in the trace."""
+    """How the message was delivered: `on time`, `lost`, `late` or `duplicated`, as recorded in the trace."""
     late_ns: int = 0
 
 
 class Narrator:
-    """Puts events into words. `protocol` describes its own messages and records; it is None for other systems."""
+    """Describes the events of a trace in words.
+
+    `protocol` supplies the descriptions of its own messages and records, and is None for external systems. The details
+    of a violation of `explained_invariant` are omitted, because the caller shows them elsewhere.
+    """
 
     def __init__(self, protocol: type[Protocol] | None, detailed: bool) -> None:
         self._protocol = protocol
@@ -111,7 +115,7 @@ class Narrator:
         status, result = outcome["type"], outcome.get("result")
         if status != "ok":
             content = outcome.get("error")
-        else:  # null is a result only of an operation without a value, such as a read
+        else:  # show a null result only for an operation without a value, such as a read
             content = None if result is None and operation.get("value") is not None else show(result)
         if not self._detailed:
             return Line(time_ns, "answer", f"{replica} answers: {content or status}", replica)
@@ -121,7 +125,7 @@ class Narrator:
     # ---- replicas
 
     def broadcast(self, time_ns: int, source: str, description: str, deliveries: Sequence[Delivery]) -> Line:
-        """A replica sends equal messages to one or more peers. `description` comes from `describe_message`."""
+        """Describe a replica sending the same message to one or more peers. `description` comes from `describe_message`."""
         parts = [f"{source} -> {' '.join(delivery.peer for delivery in deliveries)}: {description}"]
         if lost_to := [delivery.peer for delivery in deliveries if delivery.fate == "lost"]:
             parts.append(f"lost on the way to {' and '.join(lost_to)}")
@@ -134,12 +138,12 @@ class Narrator:
         return Line(time_ns, "message", "; ".join(parts), source)
 
     def persist(self, time_ns: int, replicas: Sequence[str], description: str) -> Line:
-        """One or more replicas write equal records. `description` comes from `describe_record`."""
+        """Describe one or more replicas writing the same journal record. `description` comes from `describe_record`."""
         verb = "persists" if len(replicas) == 1 else "persist"
         return Line(time_ns, "store", f"{' '.join(replicas)} {verb}: {description}")
 
     def replica_event(self, time_ns: int, replica: str, what: str, why: str = "") -> Line:
-        """A replica is killed, restarted, and so on. `what` is a key of `REPLICA_PHRASES`."""
+        """Describe an event such as a kill or a restart of a replica. `kind` is a key of `REPLICA_PHRASES`."""
         phrase = REPLICA_PHRASES[what]
         detail = phrase.detail.format(why=why) if self._detailed else ""
         return Line(time_ns, "fault", f"{replica} {phrase.predicate}{detail}", replica)

@@ -1,13 +1,13 @@
-"""Selects the events for an overview of a short run that a beginner can read.
+"""Selects the events for a beginner-friendly overview of a short run.
 
-    0.100  client asks n1: write x 1
+    0.100  client sends to n1: write x 1
     0.102  n1 -> n2 n3: accept
     0.102  n2 n3 persist: accepted
-    0.103  n1 answers: ok
+    0.103  n1 replies: ok
     0.200  n1 is killed
     1.182  n2 becomes leader
 
-Messages and records are shown only while an operation that changes something is open, and without heartbeats.
+Messages and journal records are shown only while a write is pending. Heartbeats are never shown.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from rashomon.node.protocol import Protocol, replica_number
 
 _MAX_EVENTS = 200
 _HEALING_STEPS = {"kill": "start", "wipe": "start", "pause": "resume"}
-"""The steps of a replica that faults cause, each with the step that follows when the fault is healed."""
+"""For each fault that acts on a replica's process, the kind of trace step that follows when the fault is healed."""
 
 
 def narrate_overview(
@@ -41,11 +41,11 @@ def narrate_overview(
 
 
 class _SharedAction(NamedTuple):
-    """A message that several replicas are sent, or a record that they sync, within the same millisecond."""
+    """A message that is sent to several replicas, or a record that several replicas sync, within the same millisecond."""
 
     description: str
     sender: str | None = None
-    """None for a record."""
+    """The replica that sent the message, or None if the action is the sync of a record."""
 
     def line(self, time_ns: int, replicas: Iterable[str], narrator: Narrator) -> Line:
         names = sorted(replicas, key=replica_number)
@@ -104,7 +104,9 @@ def _select_operations(events: Sequence[Event], narrator: Narrator) -> Iterator[
 
 
 def _select_faults(events: Sequence[Event], narrator: Narrator, has_trace: bool) -> Iterator[Line]:
-    """Yield the faults of the history, except kills, pauses and wipes if the trace has them as steps."""
+    """Yield a line for each start and end of a fault. If the run has a trace, skip kills, pauses and wipes, which it
+    covers.
+    """
     for injection in find_injections(events):
         fault, applied_at, healed_at = injection.fault, injection.applied_at, injection.healed_at
         if applied_at is None:
@@ -121,7 +123,9 @@ def _select_faults(events: Sequence[Event], narrator: Narrator, has_trace: bool)
 
 
 def _select_new_leaders(statuses: Iterable[Fields], narrator: Narrator) -> Iterator[Line]:
-    """Yield a line whenever a replica becomes leader after its first sample."""
+    """Yield a line whenever a replica becomes the leader. A replica that already leads in its first sample is not
+    reported.
+    """
     leads: dict[str, bool] = {}
     for sample in statuses:
         replica, is_leader = sample["replica"], sample.get("leader") == sample["replica"]

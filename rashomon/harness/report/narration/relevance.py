@@ -1,4 +1,4 @@
-"""Rules for selecting steps of a trace that the overview, the details and the sequence diagram have in common."""
+"""Rules for selecting trace steps, shared by the overview, the step-by-step description and the sequence diagram."""
 
 from __future__ import annotations
 
@@ -7,12 +7,12 @@ from rashomon.node.protocol import Protocol
 
 
 def is_replica_event(step: Fields) -> bool:
-    """Return whether a replica is killed, restarted, paused and so on in this step. Its first start doesn't count."""
+    """Return whether a trace step is an event such as a kill, pause or restart. A replica's initial start does not count."""
     return step["what"] in REPLICA_PHRASES and not (step["what"] == "start" and step.get("incarnation") == 1)
 
 
 def is_background(message: Fields, protocol: type[Protocol] | None) -> bool:
-    """Return whether the message carries no news, like a heartbeat."""
+    """Return whether a message is routine background traffic, such as a heartbeat."""
     return message.get("type") in (protocol.background_messages if protocol else ("heartbeat",))
 
 
