@@ -32,7 +32,7 @@ from rashomon.harness.report.sequence_diagram import find_protocol, read_steps
 from rashomon.harness.report.summary import summarize
 from rashomon.harness.report.text import as_dictionary
 
-_MOST_MOMENTS = 500
+_MAX_EVENTS = 500
 
 
 @dataclass(frozen=True)
@@ -58,11 +58,11 @@ class ComparedStep(NamedTuple):
 
     @property
     def moments(self) -> tuple[Line, ...]:
-        return tuple(moment for moment in self if moment is not None)
+        return tuple(event for event in self if event is not None)
 
     @property
     def time_ns(self) -> int:
-        return min(moment.time_ns for moment in self.moments)
+        return min(event.time_ns for event in self.moments)
 
     @property
     def has_other_answer(self) -> bool:
@@ -78,7 +78,7 @@ def read_lane(folder: Path) -> ComparedRun:
     causes = read_causes(run)
     protocol = find_protocol(str(as_dictionary(run.spec.get("system")).get("name")))
     steps = read_steps(folder) or ()
-    moments = narrate_overview(steps, run.events, run.statuses, protocol)
+    events = narrate_overview(steps, run.events, run.statuses, protocol)
     return ComparedRun(
         folder=folder,
         case=summary.case,
@@ -86,7 +86,7 @@ def read_lane(folder: Path) -> ComparedRun:
         verdict=summary.verdict,
         headline=headline(summary, causes),
         reason=summary.kept or (why_lost(causes.findings[0], steps) if causes.findings else "") or summary.reason,
-        moments=moments[:_MOST_MOMENTS],
+        moments=events[:_MAX_EVENTS],
     )
 
 
@@ -100,25 +100,27 @@ def _system(case: str, workload: str) -> str:
 def align(first: Sequence[Line], second: Sequence[Line]) -> list[ComparedStep]:
     """Align the events of two runs in rows. Matching events share a row, and every other event gets a separate row."""
     rows: list[ComparedStep] = []
-    matcher = SequenceMatcher(None, [_event(moment) for moment in first], [_event(moment) for moment in second], False)
-    for same, from_first, to_first, from_second, to_second in matcher.get_opcodes():
+    matcher = SequenceMatcher(
+        None, [_matching_key(line) for line in first], [_matching_key(line) for line in second], False
+    )
+    for operation, from_first, to_first, from_second, to_second in matcher.get_opcodes():
         left, right = first[from_first:to_first], second[from_second:to_second]
-        if same == "equal":
+        if operation == "equal":
             rows += map(ComparedStep, left, right)
         else:
             alone = [
-                *(ComparedStep(moment, None) for moment in left),
-                *(ComparedStep(None, moment) for moment in right),
+                *(ComparedStep(line, None) for line in left),
+                *(ComparedStep(None, line) for line in right),
             ]
             rows += sorted(alone, key=lambda row: row.time_ns)
     return rows
 
 
-def _event(moment: Line) -> tuple[str, str]:
+def _matching_key(line: Line) -> tuple[str, str]:
     """Return the key by which events of two runs are matched. It ignores a reply's content and a new leader's name."""
-    if moment.kind == "answer":
-        return moment.kind, moment.replica
-    return moment.kind, "" if moment.kind == "role" else moment.text
+    if line.kind == "answer":
+        return line.kind, line.replica
+    return line.kind, "" if line.kind == "role" else line.text
 
 
 def find_parting(rows: Sequence[ComparedStep]) -> int | None:
@@ -126,15 +128,15 @@ def find_parting(rows: Sequence[ComparedStep]) -> int | None:
 
     If no pair of replies differs, this is the first request, reply, fault or leader change that only one run has.
     """
-    differing = next((number for number, row in enumerate(rows) if row.has_other_answer), None)
+    differing = next((index for index, row in enumerate(rows) if row.has_other_answer), None)
     if differing is None:
         kinds = ("request", "answer", "fault", "role")
-        return next((number for number, row in enumerate(rows) if None in row and row.moments[0].kind in kinds), None)
-    answered_by = rows[differing].moments[0].replica
+        return next((index for index, row in enumerate(rows) if None in row and row.moments[0].kind in kinds), None)
+    replier = rows[differing].moments[0].replica
     takeovers = [
-        number
-        for number, row in enumerate(rows[:differing])
-        if any(moment.kind == "role" and moment.replica == answered_by for moment in row.moments)
+        index
+        for index, row in enumerate(rows[:differing])
+        if any(event.kind == "role" and event.replica == replier for event in row.moments)
     ]
     return takeovers[-1] if takeovers else differing
 

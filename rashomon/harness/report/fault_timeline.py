@@ -12,7 +12,7 @@ from rashomon.harness.history.events import FINAL_READS, HARNESS, Event
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.report.text import as_integer, plain_text
 
-_LONGEST_VALID_NS = 2_500_000_000
+_MAX_STATUS_AGE_NS = 2_500_000_000
 """A sampled replica status is assumed to hold until the next sample, but for at most this many nanoseconds."""
 
 NO_MEMBER = "no member"
@@ -51,12 +51,14 @@ def read_roles(
             samples.setdefault(plain_text(status["replica"], 40), []).append(status)
     intervals: list[RoleInterval] = []
     for replica in sorted(samples, key=replica_order):
-        ordered = list(_timed(sorted(samples[replica], key=lambda sample: sample["time"]), faults))
+        ordered = list(_backdate_to_faults(sorted(samples[replica], key=lambda sample: sample["time"]), faults))
         intervals.extend(_intervals(replica, ordered, end))
     return intervals
 
 
-def _timed(samples: Sequence[dict[str, Any]], faults: Sequence[RecordedInjection]) -> Iterator[dict[str, Any]]:
+def _backdate_to_faults(
+    samples: Sequence[dict[str, Any]], faults: Sequence[RecordedInjection]
+) -> Iterator[dict[str, Any]]:
     """Yield the status samples of a replica. If a fault changed its state, move that sample back to the time of the fault."""
     yield from samples[:1]
     for earlier, sample in pairwise(samples):
@@ -73,7 +75,7 @@ def _timed(samples: Sequence[dict[str, Any]], faults: Sequence[RecordedInjection
 
 
 def _intervals(replica: str, samples: Sequence[dict[str, Any]], end: int) -> list[RoleInterval]:
-    ends = [min(later["time"], sample["time"] + _LONGEST_VALID_NS) for sample, later in pairwise(samples)]
+    ends = [min(later["time"], sample["time"] + _MAX_STATUS_AGE_NS) for sample, later in pairwise(samples)]
     ends.append(max(samples[-1]["time"], min(end, samples[-1]["time"] + _LAST_VALID_NS)))
     intervals: list[RoleInterval] = []
     for sample, ended in zip(samples, ends, strict=True):

@@ -22,17 +22,17 @@ from rashomon.harness.report.fault_timeline import replica_order
 from rashomon.harness.report.operations import OUTCOME_NAMES, DisplayedOperation, operation_of_finding
 from rashomon.harness.report.text import format_duration, format_seconds, format_time, plain_text
 
-_MOST_AROUND = 80
-_MOST_OTHER_LANES = 4
-_MOST_FAULTS = 8
-_LEAST_WIDTH_PX = 620
+_MAX_OTHER_OPERATIONS = 80
+_MAX_OTHER_LANES = 4
+_MAX_FAULTS = 8
+_MIN_WIDTH_PX = 620
 """The minimum width of the time axis in pixels (see `.picture` in report.css). Labels are laid out to fit this width."""
 
-_MOST_FAULT_LETTERS = 46
+_MAX_FAULT_LABEL_LENGTH = 46
 _BREAK_FACTOR = 5  # an idle period is omitted if it is this many times as long as everything else
 _BREAK_PERCENT = 7.0  # the width of the break that replaces an omitted idle period
-_LEAST_SHARE = 0.12  # the minimum relative width of an interval between two breaks
-_LEAST_TICK_PERCENT = 9.0  # the minimum distance between two ticks of the axis
+_MIN_INTERVAL_SHARE = 0.12  # the minimum relative width of an interval between two breaks
+_MIN_TICK_PERCENT = 9.0  # the minimum distance between two ticks of the axis
 _LETTER_PX = 7.4
 
 # These vertical sizes must match report.css.
@@ -148,10 +148,10 @@ def read_findings(
 
     If `allowed` is set, return the anomalies that the isolation level allows instead of the violations.
     """
-    found = [(check, finding) for check in checks for finding in (check.allowed if allowed else check.findings)]
+    findings = [(check, finding) for check in checks for finding in (check.allowed if allowed else check.findings)]
     return [
         _view(number, plain_text(check.checker, 60), finding, operations, faults, end)
-        for number, (check, finding) in enumerate(found)
+        for number, (check, finding) in enumerate(findings)
     ]
 
 
@@ -163,14 +163,14 @@ def _view(
     faults: Sequence[RecordedInjection],
     end: int,
 ) -> FindingView:
-    proof = [operation_of_finding(described) for described in finding.operations]
+    proof = [operation_of_finding(operation) for operation in finding.operations]
     prefix_end = finding.prefix_end
     times = [operation.call for operation in proof]
     times += [operation.returned for operation in proof if operation.returned is not None]
     began = min(times, default=0 if prefix_end is None else prefix_end)
     ended = max(times, default=end if prefix_end is None else prefix_end)
     key_text = None if finding.key is None else plain_text(finding.key, 200)
-    around = [operation for operation in operations if operation.key == key_text]
+    same_key = [operation for operation in operations if operation.key == key_text]
     return FindingView(
         number=number,
         checker=checker,
@@ -181,26 +181,26 @@ def _view(
         prefix_end=prefix_end,
         began=began,
         ended=ended,
-        picture=draw_picture(proof, around, faults) if proof else None,
+        picture=draw_picture(proof, same_key, faults) if proof else None,
     )
 
 
 def draw_picture(
-    proof: Sequence[DisplayedOperation], around: Sequence[DisplayedOperation], faults: Sequence[RecordedInjection]
+    proof: Sequence[DisplayedOperation], same_key: Sequence[DisplayedOperation], faults: Sequence[RecordedInjection]
 ) -> Picture:
     """Lay out a finding's picture. Operations in `proof` get labels. Those in `same_key` are gray, and shown if in range."""
     axis = _TimeAxis(proof)
     proving = {(operation.process, operation.call) for operation in proof}
     others = [
         operation
-        for operation in around
+        for operation in same_key
         if (operation.process, operation.call) not in proving and axis.shows(operation.call, _certain_end(operation))
-    ][:_MOST_AROUND]
+    ][:_MAX_OTHER_OPERATIONS]
     # Include faults that occurred during an omitted idle period, because they are often the cause.
     shown = [
         fault for fault in faults if fault.began < axis.ended and (fault.ended is None or fault.ended > axis.began)
     ]
-    bands = [Band(*axis.span(fault.began, fault.ended), _fault_label(fault)) for fault in shown[:_MOST_FAULTS]]
+    bands = [Band(*axis.span(fault.began, fault.ended), _fault_label(fault)) for fault in shown[:_MAX_FAULTS]]
     title = "faults" if len(bands) == len(shown) else f"{len(bands)} of {len(shown)} faults"
     lanes = [Lane(title, "faults", _rows(_fault_bar(band) for band in bands))] if bands else []
     processes = list(dict.fromkeys(operation.process for operation in proof))
@@ -211,7 +211,7 @@ def draw_picture(
     other_processes = sorted({operation.process for operation in others} - set(processes), key=replica_order)
     lanes += [
         Lane(f"process {process}", "other", [[_bar(axis, operation) for operation in _operations_of(process, others)]])
-        for process in other_processes[:_MOST_OTHER_LANES]
+        for process in other_processes[:_MAX_OTHER_LANES]
     ]
     return Picture(lanes, bands, axis.gaps(), axis.ticks(), _arrows(lanes, proof))
 
@@ -220,19 +220,24 @@ def _arrows(lanes: Sequence[Lane], proof: Sequence[DisplayedOperation]) -> list[
     """Return the dependency arrows between transactions. Each attaches to its bars at a different offset, to avoid
     overlap.
     """
-    places: dict[str, tuple[Bar, float]] = {}
+    bars_by_name: dict[str, tuple[Bar, float]] = {}
     """For each transaction name, its bar and the vertical position of the bar's middle."""
     top = float(_PICTURE_PADDING_PX)
     for lane in lanes:
         height = _ROW_PX[lane.kind]
         for row in lane.rows:
             top += height
-            places |= {bar.name: (bar, top - _TO_MIDDLE_PX) for bar in row if bar.name}
+            bars_by_name |= {bar.name: (bar, top - _TO_MIDDLE_PX) for bar in row if bar.name}
         top += _LANE_PADDING_PX
-    pairs = [(one.name, later) for one in proof for later in one.before if {one.name, later} <= places.keys()]
+    pairs = [
+        (operation.name, later)
+        for operation in proof
+        for later in operation.before
+        if {operation.name, later} <= bars_by_name.keys()
+    ]
     arrows = []
     for number, (name, later) in enumerate(pairs, 1):
-        (source, begin), (target, end) = places[name], places[later]
+        (source, begin), (target, end) = bars_by_name[name], bars_by_name[later]
         share = number / (len(pairs) + 1)
         left, right = source.left + share * source.width, target.left + share * target.width
         half = _HALF_BAR_PX if begin < end else -_HALF_BAR_PX if begin > end else 0
@@ -258,7 +263,9 @@ def _fault_label(fault: RecordedInjection) -> str:
 
 
 def _fault_bar(band: Band) -> Bar:
-    label = band.title if len(band.title) <= _MOST_FAULT_LETTERS else f"{band.title[: _MOST_FAULT_LETTERS - 1]}…"
+    label = (
+        band.title if len(band.title) <= _MAX_FAULT_LABEL_LENGTH else f"{band.title[: _MAX_FAULT_LABEL_LENGTH - 1]}…"
+    )
     return Bar(band.left, band.width, "fault", False, band.title, label, _from_right(band.left, band.width, label))
 
 
@@ -271,9 +278,9 @@ class _TimeAxis:
 
     def __init__(self, proof: Sequence[DisplayedOperation]) -> None:
         busy = _merge([(operation.call, _certain_end(operation) or operation.call) for operation in proof])
-        groups = _merge(busy, _longest_even_gap(busy))
-        even = sum(ended - began for began, ended in groups)
-        margin = max(even * 0.08, 200_000)
+        groups = _merge(busy, _longest_linear_gap(busy))
+        linear_duration = sum(ended - began for began, ended in groups)
+        margin = max(linear_duration * 0.08, 200_000)
         self.intervals = [(began - margin, ended + margin) for began, ended in groups]
         self.breaks = [(earlier[1], later[0]) for earlier, later in pairwise(self.intervals)]
         self.began, self.ended = self.intervals[0][0], self.intervals[-1][1]
@@ -281,9 +288,9 @@ class _TimeAxis:
 
     def _known_positions(self) -> tuple[list[float], list[float]]:
         """Return the times at which the axis's intervals begin and end, and their positions. Other times are interpolated."""
-        even = sum(ended - began for began, ended in self.intervals)
+        linear_duration = sum(ended - began for began, ended in self.intervals)
         # Widths are proportional to durations, but short intervals stay visible.
-        shares = [max((ended - began) / even, _LEAST_SHARE) for began, ended in self.intervals]
+        shares = [max((ended - began) / linear_duration, _MIN_INTERVAL_SHARE) for began, ended in self.intervals]
         unit = (100 - _BREAK_PERCENT * len(self.breaks)) / sum(shares)
         times: list[float] = []
         positions: list[float] = []
@@ -332,7 +339,7 @@ class _TimeAxis:
             times = range(max(0, -(-int(began) // step) * step), int(ended) + 1, step)
             for time in times or [int((began + ended) / 2)]:
                 position = self.percent(time)
-                if not ticks or position - ticks[-1][0] > _LEAST_TICK_PERCENT:
+                if not ticks or position - ticks[-1][0] > _MIN_TICK_PERCENT:
                     ticks.append((position, f"{time / 1e9:.{max(decimals, 0 if times else 3)}f} s"))
         return ticks
 
@@ -348,23 +355,23 @@ def _merge(spans: Sequence[tuple[float, float]], gap: float = 0) -> list[tuple[f
     return merged
 
 
-def _longest_even_gap(busy: Sequence[tuple[float, float]]) -> float:
+def _longest_linear_gap(busy: Sequence[tuple[float, float]]) -> float:
     """Return the longest idle period that is shown to scale. Longer idle periods become breaks in the axis."""
-    even = sum(ended - began for began, ended in busy) + 200_000
+    linear_duration = sum(ended - began for began, ended in busy) + 200_000
     longest = 0.0
     for gap in sorted(later[0] - earlier[1] for earlier, later in pairwise(busy)):
-        if gap > even * _BREAK_FACTOR:
+        if gap > linear_duration * _BREAK_FACTOR:
             break
-        even += gap
+        linear_duration += gap
         longest = gap
     return longest
 
 
-def _round_step(least: float) -> int:
+def _round_step(minimum: float) -> int:
     size = 1
     while True:
         for factor in (1, 2, 5):
-            if size * factor >= least:
+            if size * factor >= minimum:
                 return size * factor
         size *= 10
 
@@ -382,7 +389,7 @@ def _bar(axis: _TimeAxis, operation: DisplayedOperation, label: str = "") -> Bar
 
 def _label_width(label: str) -> float:
     """Return the width of a label as a percentage of the picture's minimum width."""
-    return len(label) * _LETTER_PX / _LEAST_WIDTH_PX * 100
+    return len(label) * _LETTER_PX / _MIN_WIDTH_PX * 100
 
 
 def _from_right(left: float, width: float, label: str) -> bool:

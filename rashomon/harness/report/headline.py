@@ -27,7 +27,7 @@ from rashomon.harness.report.summary import Summary
 from rashomon.harness.report.text import as_dictionary, as_integer
 from rashomon.harness.run_result import RunResult
 
-_MOST_FINDINGS = 50
+_MAX_FINDINGS = 50
 """The maximum number of findings that a report shows. The report also states the total number."""
 _LOST = {
     "lost write": "A write",
@@ -71,45 +71,49 @@ class Causes:
         if finding.anomaly in _LOST and (successor := self._successor(finding.operations, last)):
             return f"{_LOST[finding.anomaly]} was lost: {successor} took over without it"
         if finding.anomaly in (*_LOST, "stale read"):
-            write = _acknowledged(finding.operations)
-            if write and (how := self._cut_off(write.replica, write.returned)):
-                return f"{write.replica} acknowledged a write while it {how}"
+            write = _last_acknowledged_write(finding.operations)
+            if write and (outage := self._cut_off(write.replica, write.returned)):
+                return f"{write.replica} acknowledged a write while it {outage}"
             is_lost = finding.anomaly in _LOST and finding.key in self.gone_keys
-            if not is_lost and (how := self._cut_off(last.replica, last.call)):
+            if not is_lost and (outage := self._cut_off(last.replica, last.call)):
                 # Name both faults, because a lease may tolerate each of them alone.
                 if any(traits.category == "clock" for _, traits in self._active_faults(last.replica, last.call)):
-                    return f"Old value read: {last.replica} {how}, its clock wrong"
-                return f"An old value was read: {last.replica} {how}"
+                    return f"Old value read: {last.replica} {outage}, its clock wrong"
+                return f"An old value was read: {last.replica} {outage}"
             if finding.anomaly in _LOST and write and (leader := self._stayed_leader(write, last)):
                 return f"{_LOST[finding.anomaly]} was lost: {leader} stayed leader without it"
         return ""
 
     def accidents(self) -> list[Accident]:
         """Group the findings by cause. The groups are ordered by their first finding."""
-        found: dict[str, Accident] = {}
+        groups: dict[str, Accident] = {}
         for finding in self.findings:
             cause = self.of(finding)
-            found.setdefault(cause or f"finding {finding.number}", Accident(cause, [])).findings.append(finding)
-        return list(found.values())
+            groups.setdefault(cause or f"finding {finding.number}", Accident(cause, [])).findings.append(finding)
+        return list(groups.values())
 
     def followers_that_acknowledged(self) -> list[str]:
         """Return the replicas that acknowledged the lost writes, if each of them was a follower at that time.
 
         The result is empty if a leader acknowledged any of the lost writes, or if the leader is unknown.
         """
-        found = set()
+        followers = set()
         for finding in self.findings:
             if finding.anomaly not in _LOST and finding.key not in self.gone_keys:
                 continue
-            lost = _acknowledged(finding.operations)
+            lost = _last_acknowledged_write(finding.operations)
             if lost is None or lost.replica is None or lost.returned is None:
                 return []
-            then = [one for one in self.intervals if one.began <= lost.returned and one.ended >= lost.call]
-            leaders = {interval.replica for interval in then if interval.is_leader}
+            concurrent = [
+                interval
+                for interval in self.intervals
+                if interval.began <= lost.returned and interval.ended >= lost.call
+            ]
+            leaders = {interval.replica for interval in concurrent if interval.is_leader}
             if not leaders or lost.replica in leaders:
                 return []
-            found.add(lost.replica)
-        return sorted(found)
+            followers.add(lost.replica)
+        return sorted(followers)
 
     def _cut_off(self, replica: str | None, time: int | None) -> str:
         """Describe how a fault isolated a replica at the given time, such as `was cut off`. Empty if no fault did."""
@@ -145,9 +149,13 @@ class Causes:
         """Return the replica that served `last`, if it remained a leader while isolated and another replica
         acknowledged `lost`.
         """
-        leading = [one for one in self.intervals if one.is_leader and one.replica == last.replica != lost.replica]
+        leading = [
+            interval
+            for interval in self.intervals
+            if interval.is_leader and interval.replica == last.replica != lost.replica
+        ]
         times = (lost.returned or 0, last.returned or 0)
-        has_led = all(any(one.began <= time <= one.ended for one in leading) for time in times)
+        has_led = all(any(interval.began <= time <= interval.ended for interval in leading) for time in times)
         return last.replica if has_led and self._cut_off(last.replica, lost.returned) else None
 
     def _successor(self, operations: Sequence[DisplayedOperation], last: DisplayedOperation) -> str | None:
@@ -157,12 +165,12 @@ class Causes:
         Returns None if several replicas without terms were leaders at either time, because each of them may lead a
         different shard.
         """
-        lost = _acknowledged(operations)
+        lost = _last_acknowledged_write(operations)
         if lost is None or last.returned is None:
             return None
         leading = [interval for interval in self.intervals if interval.is_leader]
         for time in (lost.returned or 0, last.returned):
-            if len({one.replica for one in leading if not one.term and one.began <= time <= one.ended}) > 1:
+            if len({role.replica for role in leading if not role.term and role.began <= time <= role.ended}) > 1:
                 return None
         before = [interval.replica for interval in leading if interval.began <= (lost.returned or 0)]
         for interval in leading:
@@ -176,12 +184,12 @@ def read_causes(run: RunFolder, operations: Sequence[DisplayedOperation] = ()) -
     """Read the findings, faults and roles of a run. The findings' pictures also show nearby `operations`."""
     end = last_time([*run.events, *run.statuses])
     faults = find_injections(run.events)
-    findings = read_findings(run.results.checks, operations, faults, end)[:_MOST_FINDINGS]
-    gone = _gone_by_key(run.results)
-    if any(finding.anomaly == "stale read" and finding.key in gone for finding in findings):
-        lost = _gone_writes(read_operations(run.events), gone)
-        findings = [_named_as_lost(finding, lost) for finding in findings]
-    return Causes(findings, read_roles(run.statuses, end, faults), faults, gone.keys(), end)
+    findings = read_findings(run.results.checks, operations, faults, end)[:_MAX_FINDINGS]
+    lost_by_key = _lost_counts_by_key(run.results)
+    if any(finding.anomaly == "stale read" and finding.key in lost_by_key for finding in findings):
+        lost = _lost_write_indexes(read_operations(run.events), lost_by_key)
+        findings = [_rename_if_lost(finding, lost) for finding in findings]
+    return Causes(findings, read_roles(run.statuses, end, faults), faults, lost_by_key.keys(), end)
 
 
 def headline(summary: Summary, causes: Causes) -> str:
@@ -201,26 +209,28 @@ def headline(summary: Summary, causes: Causes) -> str:
     return f"{_LOST[anomaly]} was lost" if anomaly in _LOST else f"{anomaly[:1].upper()}{anomaly[1:]}"
 
 
-def _gone_by_key(result: RunResult) -> dict[str, int]:
+def _lost_counts_by_key(result: RunResult) -> dict[str, int]:
     """Return the number of acknowledged operations that were lost on each key, according to the checkers' statistics."""
-    gone = [as_dictionary(check.statistics.get("gone")) for check in result.checks]
-    return {key: as_integer(count) or 0 for found in gone for key, count in as_dictionary(found.get("by_key")).items()}
+    statistics = [as_dictionary(check.statistics.get("gone")) for check in result.checks]
+    return {
+        key: as_integer(count) or 0 for lost in statistics for key, count in as_dictionary(lost.get("by_key")).items()
+    }
 
 
-def _gone_writes(operations: Sequence[DisplayedOperation], gone: Mapping[str, int]) -> set[int | None]:
+def _lost_write_indexes(operations: Sequence[DisplayedOperation], lost_by_key: Mapping[str, int]) -> set[int | None]:
     """Return the history indexes of the lost writes. On each key, these are the last acknowledged writes."""
     changes: dict[str, list[int | None]] = {}
-    for one in operations:  # ordered by invocation time
-        if one.key is None or one.key not in gone:
+    for operation in operations:  # ordered by invocation time
+        if operation.key is None or operation.key not in lost_by_key:
             continue
-        if one.outcome == "ok" and one.f in _WRITES and one.result != "false":
-            changes.setdefault(one.key, []).append(one.index)
-    return {index for key, indexes in changes.items() if gone[key] for index in indexes[-gone[key] :]}
+        if operation.outcome == "ok" and operation.f in _WRITES and operation.result != "false":
+            changes.setdefault(operation.key, []).append(operation.index)
+    return {index for key, indexes in changes.items() if lost_by_key[key] for index in indexes[-lost_by_key[key] :]}
 
 
-def _named_as_lost(finding: FindingView, lost: Collection[int | None]) -> FindingView:
+def _rename_if_lost(finding: FindingView, lost: Collection[int | None]) -> FindingView:
     """Rename a stale read to a lost write if the write that it missed is also missing from the final reads."""
-    missed = _acknowledged(finding.operations) if finding.anomaly == "stale read" else None
+    missed = _last_acknowledged_write(finding.operations) if finding.anomaly == "stale read" else None
     if missed is None or missed.index not in lost:
         return finding
     return replace(finding, anomaly="lost write", sentence=f"{finding.sentence}; the final reads miss it too")
@@ -230,16 +240,16 @@ def why_lost(finding: FindingView, steps: Iterable[Mapping[str, Any]]) -> str:
     """Explain a lost write if the simulator's trace shows that only the acknowledging replica had stored it. Otherwise
     empty.
     """
-    lost = _acknowledged(finding.operations) if finding.anomaly in _LOST else None
+    lost = _last_acknowledged_write(finding.operations) if finding.anomaly in _LOST else None
     if lost is None or lost.replica is None:
         return ""
     stored = stored_before_answer(steps, lost.f, lost.key, lost.value or "")
     return f"{lost.replica} answered before another replica had it on disk" if stored == (lost.replica,) else ""
 
 
-def _acknowledged(operations: Sequence[DisplayedOperation]) -> DisplayedOperation | None:
+def _last_acknowledged_write(operations: Sequence[DisplayedOperation]) -> DisplayedOperation | None:
     """Return the last acknowledged write among a finding's operations. This is the write that was lost or missed."""
-    changes = [one for one in operations if one.outcome == "ok" and one.value is not None]
+    changes = [operation for operation in operations if operation.outcome == "ok" and operation.value is not None]
     return max(changes, key=lambda operation: operation.returned or 0, default=None)
 
 

@@ -41,7 +41,7 @@ def read_folder_names(path: Path) -> list[str]:
     """Return the names of the run directories in a file from `write_junit_file`. Empty if the file is missing or damaged."""
     try:
         properties = ElementTree.parse(path).iter("property")
-        names = [str(one.get("value")) for one in properties if one.get("name") == "folder"]
+        names = [str(entry.get("value")) for entry in properties if entry.get("name") == "folder"]
     except (OSError, ElementTree.ParseError):
         return []
     return [name for name in names if name == Path(name).name]

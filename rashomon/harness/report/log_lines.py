@@ -23,9 +23,9 @@ from rashomon.harness.report.text import as_integer, plain_text
 from rashomon.harness.systems.death import COLOUR
 
 MOST_LINES = 400
-_MOST_UNFOLDED = 60
-_FEWEST_FOLDED = 3
-_MOST_CHARACTERS = 400
+_MAX_EXPANDED_LINES = 60
+_MIN_COLLAPSED_LINES = 3
+_MAX_LINE_LENGTH = 400
 MOST_BYTES = 4_000_000
 """The maximum number of bytes that are read from each replica's log. The rest is ignored."""
 _SOON_NS = 3_000_000_000
@@ -80,8 +80,8 @@ def chronicle(lines: Sequence[LogLine], events: Iterable[Entry]) -> list[Entry]:
     entries: list[Entry] = []
     folded: list[LogLine] = []
 
-    def unfold() -> None:
-        if len(folded) >= _FEWEST_FOLDED:
+    def flush_folded() -> None:
+        if len(folded) >= _MIN_COLLAPSED_LINES:
             entries.append(Entry("log", folded[0].time, "", folded=tuple(folded)))
         else:
             entries.extend(Entry("log", line.time, line.text, line.replica) for line in folded)
@@ -89,28 +89,28 @@ def chronicle(lines: Sequence[LogLine], events: Iterable[Entry]) -> list[Entry]:
 
     everything: list[Entry | LogLine] = [*events, *lines]  # of equal times the events come first
     for one in sorted(everything, key=lambda one: one.time):
-        if isinstance(one, LogLine) and one.rank >= _MOST_UNFOLDED:
+        if isinstance(one, LogLine) and one.rank >= _MAX_EXPANDED_LINES:
             folded.append(one)
             continue
-        unfold()
+        flush_folded()
         entries.append(one if isinstance(one, Entry) else Entry("log", one.time, one.text, one.replica))
-    unfold()
+    flush_folded()
     return entries
 
 
 def read_log_lines(run: Path, faults: Sequence[RecordedInjection], most: int = MOST_LINES) -> LogLines:
     """Return the most informative log lines of all replicas, with their times. Empty if the run recorded no log times."""
-    found = LogLines()
+    result = LogLines()
     lines: list[LogLine] = []
     for file, samples in logs_with_times(run):
         lines += timed_lines(file, samples)
         if file.stat().st_size > samples[0][0] + MOST_BYTES:
-            found.unread.append(file.stem)
+            result.unread.append(file.stem)
     chosen = _most_informative(lines, faults, most)
-    found.left_out = len(lines) - len(chosen)
+    result.left_out = len(lines) - len(chosen)
     # The sort is stable, so simultaneous lines keep their order.
-    found.lines = sorted(chosen, key=lambda line: line.time)
-    return found
+    result.lines = sorted(chosen, key=lambda line: line.time)
+    return result
 
 
 def logs_with_times(run: Path) -> list[tuple[Path, list[tuple[int, int]]]]:
@@ -131,18 +131,18 @@ def timed_lines(
     file: Path, samples: Sequence[tuple[int, int]], is_wanted: Callable[[str], bool] = bool
 ) -> Iterator[LogLine]:
     """Yield the lines that were appended to a log between its first and its last sample. `samples` are (size, time) pairs."""
-    place = 1
+    index = 1
     try:
         with file.open("rb") as log:
             end = log.seek(samples[0][0])
             for line in log.read(MOST_BYTES).splitlines(keepends=True):
                 end += len(line)
-                while place < len(samples) and samples[place][0] < end:
-                    place += 1
-                if place == len(samples):
+                while index < len(samples) and samples[index][0] < end:
+                    index += 1
+                if index == len(samples):
                     return  # the remaining lines were written after the run
-                if is_wanted(whole := line.decode("utf-8", "replace")) and (text := readable(whole)):
-                    yield LogLine(samples[place][1], file.stem, text)
+                if is_wanted(decoded := line.decode("utf-8", "replace")) and (text := readable(decoded)):
+                    yield LogLine(samples[index][1], file.stem, text)
     except OSError:
         return  # keep the lines that were read so far
 
@@ -160,7 +160,7 @@ def readable(line: str) -> str:
                 others = [f"{key}={plain_text(value, 60)}" for key, value in fields.items() if key not in _USUAL_FIELDS]
                 line = " ".join([message, *others])
                 break
-    return plain_text(_TIMESTAMP.sub(lambda found: f"{found[2]} " if found[2] else "", line, count=1), _MOST_CHARACTERS)
+    return plain_text(_TIMESTAMP.sub(lambda match: f"{match[2]} " if match[2] else "", line, count=1), _MAX_LINE_LENGTH)
 
 
 def kind_of(text: str) -> str:
@@ -171,22 +171,22 @@ def kind_of(text: str) -> str:
 _USUAL_FIELDS = {"ts", "time", "timestamp", "level", "caller", "logger"}
 
 
-def _most_informative(lines: Sequence[LogLine], faults: Sequence[RecordedInjection], most: int) -> list[LogLine]:
+def _most_informative(lines: Sequence[LogLine], faults: Sequence[RecordedInjection], limit: int) -> list[LogLine]:
     """Rank log lines and return the best `limit` of them.
 
     A line ranks last if its replica has already logged three similar lines. Otherwise, lines soon after a fault or a
     healing come first, and among them the rarest.
     """
-    moments = [time for fault in faults for time in (fault.began, fault.ended) if time is not None]
+    fault_times = [time for fault in faults for time in (fault.began, fault.ended) if time is not None]
     kinds = [kind_of(line.text) for line in lines]
     frequency = Counter(kinds)
     seen: Counter[tuple[str, str]] = Counter()
     keys = []
-    for place, (line, kind) in enumerate(zip(lines, kinds, strict=True)):
+    for index, (line, kind) in enumerate(zip(lines, kinds, strict=True)):
         seen[line.replica, kind] += 1
-        is_soon = any(0 <= line.time - moment <= _SOON_NS for moment in moments)
-        keys.append((seen[line.replica, kind] > 3, not is_soon, frequency[kind], place))
+        is_soon = any(0 <= line.time - time <= _SOON_NS for time in fault_times)
+        keys.append((seen[line.replica, kind] > 3, not is_soon, frequency[kind], index))
     return [
-        LogLine(lines[place].time, lines[place].replica, lines[place].text, rank)
-        for rank, (*_, place) in enumerate(sorted(keys)[:most])
+        LogLine(lines[index].time, lines[index].replica, lines[index].text, rank)
+        for rank, (*_, index) in enumerate(sorted(keys)[:limit])
     ]

@@ -18,8 +18,8 @@ from rashomon.harness.report.text import as_sentences, plain_text
 from rashomon.harness.run_result import LogWarning
 from rashomon.harness.systems.death import COLOUR
 
-_MOST_KINDS = 10
-_MOST_CHARACTERS = 200
+_MAX_KINDS = 10
+_MAX_LINE_LENGTH = 200
 _LEVEL_CHARACTERS = 120
 _TRACEBACK = "Traceback (most recent call last):"
 """Log lines are cut off at this text, which appears in the middle of a line when another thread starts to write.
@@ -65,28 +65,28 @@ def new_warnings(run: Path, faults: Sequence[RecordedInjection], first_success: 
             text = line.text.partition(_TRACEBACK)[0]
             if (kind := kind_of(text)) not in usual:
                 kinds.setdefault(kind, []).append(replace(line, text=text))
-    cut = {file.stem for file, samples in logs if samples[-1][0] - samples[0][0] > MOST_BYTES}
+    truncated = {file.stem for file, samples in logs if samples[-1][0] - samples[0][0] > MOST_BYTES}
 
     def rank(lines: list[LogLine]) -> tuple[bool, int]:
         return min(line.time for line in lines) < first_success, -len(lines)
 
-    found = []
-    for lines in sorted(kinds.values(), key=rank)[:_MOST_KINDS]:
+    warnings = []
+    for lines in sorted(kinds.values(), key=rank)[:_MAX_KINDS]:
         first = min(lines, key=lambda line: line.time)
         before = [fault for fault in faults if fault.begun_at <= first.time and fault.proof != "failed"]
         active = [fault for fault in before if fault.ended is None or fault.ended >= first.time]
         last = sorted(before, key=lambda fault: fault.ended or 0)[-1:]
-        found.append(
+        warnings.append(
             LogWarning(
-                text=plain_text(first.text, _MOST_CHARACTERS),
+                text=plain_text(first.text, _MAX_LINE_LENGTH),
                 count=len(lines),
-                may_be_more=bool(cut),
+                may_be_more=bool(truncated),
                 replicas=sorted({line.replica for line in lines}),
                 first_seconds=round(first.time / 1e9, 3),
                 faults=[" ".join([fault.fault, *fault.targets]) for fault in active or last],
             )
         )
-    return found
+    return warnings
 
 
 def warning_sentences(warnings: Iterable[LogWarning]) -> list[str]:
@@ -122,7 +122,7 @@ def line_of_stall(run: Path, replicas: Collection[str], last_success: int) -> st
     who = "all replicas" if len(replicas) > 1 else line.replica
     return (
         f"the last success was at {last_success / 1e9:.1f} s, and from {line.time / 1e9:.1f} s on {who} logged "
-        f'"{plain_text(line.text, _MOST_CHARACTERS)}"'
+        f'"{plain_text(line.text, _MAX_LINE_LENGTH)}"'
     )
 
 

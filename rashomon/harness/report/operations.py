@@ -54,50 +54,50 @@ class DisplayedOperation:
 
 def read_operations(events: Iterable[Event]) -> list[DisplayedOperation]:
     """Return the client operations of a history, ordered by invocation time. Events outside any operation are skipped."""
-    opened: dict[str, Event] = {}
+    pending: dict[str, Event] = {}
     operations: list[DisplayedOperation] = []
     for event in events:
         process = event.get("process")
         if process in (NEMESIS, HARNESS) or not isinstance(process, int | str) or as_integer(event.get("time")) is None:
             continue
         name = plain_text(process, 40)
-        before = opened.pop(name, None)
+        invocation = pending.pop(name, None)
         if event.get("type") == "invoke":
-            if before is not None:
-                operations.append(_operation(name, before, None))
-            opened[name] = event
-        elif before is not None and event.get("type") in OUTCOMES:
-            operations.append(_operation(name, before, event))
-    operations.extend(_operation(name, event, None) for name, event in opened.items())
+            if invocation is not None:
+                operations.append(_operation(name, invocation, None))
+            pending[name] = event
+        elif invocation is not None and event.get("type") in OUTCOMES:
+            operations.append(_operation(name, invocation, event))
+    operations.extend(_operation(name, event, None) for name, event in pending.items())
     return sorted(operations, key=lambda operation: operation.call)
 
 
-def operation_of_finding(described: dict[str, Any]) -> DisplayedOperation:
+def operation_of_finding(operation: dict[str, Any]) -> DisplayedOperation:
     """Convert an operation of a finding (see `rashomon.harness.checkers.result.Finding`)."""
-    outcome = described.get("type")
-    result = described.get("result")
-    steps = _steps(described, described)
+    outcome = operation.get("type")
+    result = operation.get("result")
+    steps = _steps(operation, operation)
     return DisplayedOperation(
-        process=plain_text(described.get("process"), 40),
-        f=plain_text(described.get("f"), 60),
-        key=_optional(described.get("key"), 200),
+        process=plain_text(operation.get("process"), 40),
+        f=plain_text(operation.get("f"), 60),
+        key=_optional(operation.get("key"), 200),
         outcome=outcome if outcome in OUTCOMES else "info",
-        call=as_integer(described.get("call")) or 0,
-        returned=as_integer(described.get("return")),
-        value=_value(described.get("value")) if steps is None else steps,
-        result=value_text(result) if steps is None and (result is not None or _reads(described)) else None,
-        error=_optional(described.get("error"), 300),
-        replica=_optional(described.get("replica"), 40),
-        index=as_integer(described.get("index")),
-        name=plain_text(described.get("name", ""), 20),
-        before=tuple(plain_text(name, 20) for name in described.get("before") or ()),
+        call=as_integer(operation.get("call")) or 0,
+        returned=as_integer(operation.get("return")),
+        value=_value(operation.get("value")) if steps is None else steps,
+        result=value_text(result) if steps is None and (result is not None or _reads(operation)) else None,
+        error=_optional(operation.get("error"), 300),
+        replica=_optional(operation.get("replica"), 40),
+        index=as_integer(operation.get("index")),
+        name=plain_text(operation.get("name", ""), 20),
+        before=tuple(plain_text(name, 20) for name in operation.get("before") or ()),
     )
 
 
-def _reads(described: dict[str, Any]) -> bool:
+def _reads(operation: dict[str, Any]) -> bool:
     # In a finding, a null `result` can mean a read of null or no result at all. A successful operation without a value
     # is a read.
-    return described.get("type") == "ok" and described.get("value") is None
+    return operation.get("type") == "ok" and operation.get("value") is None
 
 
 def _operation(process: str, invoked: Event, completed: Event | None) -> DisplayedOperation:
@@ -135,4 +135,4 @@ def _optional(value: Any, limit: int) -> str | None:
 
 def last_time(events: Iterable[Event]) -> int:
     """Return the latest time in a history, in nanoseconds, or 0 if the history is empty."""
-    return int(max((found for event in events if (found := as_number(event.get("time"))) is not None), default=0))
+    return int(max((time for event in events if (time := as_number(event.get("time"))) is not None), default=0))

@@ -39,8 +39,8 @@ from rashomon.harness.run_result import RunResult
 from rashomon.harness.sources import is_described
 from rashomon.harness.systems.described import SHIPPED_SYSTEMS, BadDescription, described_system
 
-_MOST_FINDINGS_IN_LOG = 5
-_TIME_LETTERS = 8
+_MAX_FINDINGS_IN_LOG = 5
+_TIME_COLUMN_WIDTH = 8
 """The width of the time at the beginning of a line of `story.txt`."""
 
 MOST_OPERATIONS = 200_000
@@ -69,7 +69,7 @@ class _Figure:
 
 def report_page(run: RunFolder, most_operations: int = MOST_OPERATIONS) -> tuple[str, Summary]:
     """Return the HTML of a run's report, and the run's summary."""
-    operations = _operations_to_draw(run, most_operations)
+    operations = _operations_to_show(run, most_operations)
     summary = summarize(run.results, operations)
     notes = read_notes(run.events)
     causes = read_causes(run, operations)
@@ -123,26 +123,30 @@ def report_page(run: RunFolder, most_operations: int = MOST_OPERATIONS) -> tuple
         errors=_errors(run.results),
         by_function={f: counts.by_outcome() for f, counts in run.results.operations.by_function.items()},
         drawn=bool(operations or faults or intervals),
-        messages=_messages(run, faults),
+        messages=_sequence_diagram(run, faults),
         narrative=_narrative(run),
     )
     return html, summary
 
 
-def _operations_to_draw(run: RunFolder, most: int) -> list[DisplayedOperation]:
+def _operations_to_show(run: RunFolder, limit: int) -> list[DisplayedOperation]:
     """Return all operations of the run. If there are more than `limit`, return those around the first finding."""
-    if len(run.events) <= 2 * most:
+    if len(run.events) <= 2 * limit:
         return read_operations(run.events)
     findings = read_findings(run.results.checks, (), (), 0)
-    place = 0
+    index = 0
     if findings:
-        place = bisect_left(run.events, findings[0].began, key=lambda event: as_integer(event.get("time")) or 0)
-    first = max(0, min(place - most, len(run.events) - 2 * most))
+        index = bisect_left(run.events, findings[0].began, key=lambda event: as_integer(event.get("time")) or 0)
+    first = max(0, min(index - limit, len(run.events) - 2 * limit))
     # Drop the operations whose completions lie outside the slice. They would look as if they had never returned.
-    return [one for one in read_operations(run.events[first : first + 2 * most]) if one.returned is not None]
+    return [
+        operation
+        for operation in read_operations(run.events[first : first + 2 * limit])
+        if operation.returned is not None
+    ]
 
 
-def _messages(run: RunFolder, faults: list[RecordedInjection]) -> Diagram | None:
+def _sequence_diagram(run: RunFolder, faults: list[RecordedInjection]) -> Diagram | None:
     """Build the sequence diagram of the messages before the first finding. For a scenario, it extends to the last
     finding.
 
@@ -156,10 +160,10 @@ def _messages(run: RunFolder, faults: list[RecordedInjection]) -> Diagram | None
     if not known and not has_scenario:
         return None
     until_ns = max(known, default=None) if has_scenario else min(known)
-    drawn = read_diagram(run.path, str(system), names, until_ns, faults)
-    if drawn is not None and has_scenario:
-        drawn.up_to = "last" if known else ""
-    return drawn
+    diagram = read_diagram(run.path, str(system), names, until_ns, faults)
+    if diagram is not None and has_scenario:
+        diagram.up_to = "last" if known else ""
+    return diagram
 
 
 def _narrative(run: RunFolder) -> list[str]:
@@ -171,9 +175,9 @@ def _narrative(run: RunFolder) -> list[str]:
         lines = (run.path / "story.txt").read_text("utf-8", errors="replace").splitlines()
     except OSError:
         return []
-    at_one_time = groupby(lines, key=lambda line: line[:_TIME_LETTERS])
+    simultaneous = groupby(lines, key=lambda line: line[:_TIME_COLUMN_WIDTH])
     return [
-        line for _, steps in at_one_time for line in sorted(steps, key=lambda line: f"  {VIOLATION_PREFIX}" in line)
+        line for _, steps in simultaneous for line in sorted(steps, key=lambda line: f"  {VIOLATION_PREFIX}" in line)
     ]
 
 
@@ -183,7 +187,7 @@ def _events(faults: Sequence[RecordedInjection], findings: Sequence[FindingView]
         yield Entry("fault", fault.began, f"{fault.fault} begins: {fault.description or fault.targets_with_roles}")
         if fault.ended is not None:
             yield Entry("fault", fault.ended, f"{fault.fault} is healed")
-    for finding in findings[:_MOST_FINDINGS_IN_LOG]:
+    for finding in findings[:_MAX_FINDINGS_IN_LOG]:
         yield Entry("finding", finding.ended, f"{finding.anomaly}: {finding.sentence}")
 
 
@@ -252,13 +256,13 @@ def _setup(result: RunResult, faults: list[RecordedInjection]) -> list[tuple[str
         ("Workload", result.workload.name, [format_options(result.workload.options)]),
         ("Faults", result.nemesis, []),
     )
-    found = [
+    rows = [
         (title, name_with_options(name), ", ".join(filter(None, details))) for title, name, details in parts if name
     ]
     kinds = list(dict.fromkeys(fault.fault for fault in faults))
-    if found and len(kinds) > 1:
-        found[-1] = (*found[-1][:2], ", ".join(kinds))
-    return found
+    if rows and len(kinds) > 1:
+        rows[-1] = (*rows[-1][:2], ", ".join(kinds))
+    return rows
 
 
 def _warnings(run: RunFolder, summary: Summary) -> list[str]:
@@ -312,8 +316,8 @@ def ask_about_client(result: RunResult, followers: Sequence[str] = ()) -> str:
     """
     system = Path(result.system.name)
     findings = result.findings
-    is_own = is_described(system.name) and system.parent.resolve() != SHIPPED_SYSTEMS.resolve()
-    if result.verdict != "violation" or not findings or not is_own:
+    is_user_system = is_described(system.name) and system.parent.resolve() != SHIPPED_SYSTEMS.resolve()
+    if result.verdict != "violation" or not findings or not is_user_system:
         return ""
     seen = plain_text(result.statistics(ClientErrors.name).get("question") or "")
     question = seen or question_of_client(findings[0], result.client_checked, is_http(str(system)), followers)
@@ -336,20 +340,20 @@ def notes_on_client(result: RunResult) -> list[str]:
 def _key_counts(data: dict[str, Any]) -> list[tuple[str, int]]:
     """Return each key with its number of operations. Keys with findings come first."""
     counts = [0] * len(data["texts"]["key"])
-    for place in data["operations"]["key"]:
-        if place >= 0:
-            counts[place] += 1
+    for index in data["operations"]["key"]:
+        if index >= 0:
+            counts[index] += 1
     highlighted = {finding["key"] for finding in data["findings"]}
     return [
-        (data["texts"]["key"][place], counts[place])
-        for place in sorted(range(len(counts)), key=lambda place: place not in highlighted)
+        (data["texts"]["key"][index], counts[index])
+        for index in sorted(range(len(counts)), key=lambda index: index not in highlighted)
     ]
 
 
 def _availability(result: RunResult) -> dict[str, Any]:
     """Return the statistics of the availability checker, except those that the report shows elsewhere."""
-    found = result.statistics("availability")
-    return {name: value for name, value in found.items() if name not in _SHOWN_ELSEWHERE}
+    statistics = result.statistics("availability")
+    return {name: value for name, value in statistics.items() if name not in _SHOWN_ELSEWHERE}
 
 
 @dataclass(frozen=True)
@@ -368,24 +372,24 @@ class _Recovery:
     """The recovery time as a percentage of the run's longest recovery time. It sets the length of the bar."""
 
 
-def _counted(progress: dict[str, Any]) -> str:
+def _format_period(progress: dict[str, Any]) -> str:
     begin, end = as_number(progress.get("from")), as_number(progress.get("to"))
     return "" if begin is None or end is None else f"{begin:.3f} to {end:.3f} s"
 
 
 def _recoveries(result: RunResult) -> list[_Recovery]:
     availability = result.statistics("availability")
-    found = as_dictionaries(availability.get("recoveries"))
+    recoveries = as_dictionaries(availability.get("recoveries"))
     progress = {as_integer(entry.get("number")): entry for entry in as_dictionaries(availability.get("progress"))}
-    longest = max((as_number(entry.get("seconds")) or 0.0 for entry in found), default=0.0)
+    longest = max((as_number(entry.get("seconds")) or 0.0 for entry in recoveries), default=0.0)
     return [
         _Recovery(
             number=plain_text(entry.get("number"), 20),
             fault=plain_text(entry.get("fault"), 60),
-            counted=_counted(counts := progress.get(as_integer(entry.get("number")), {})),
+            counted=_format_period(counts := progress.get(as_integer(entry.get("number")), {})),
             per_second=as_number(counts.get("per_second")),
             seconds=(length := as_number(entry.get("seconds"))),
             share=0.0 if not longest or length is None else round(length / longest * 100, 1),
         )
-        for entry in found
+        for entry in recoveries
     ]

@@ -25,7 +25,7 @@ from rashomon.harness.report.operations import OUTCOMES, DisplayedOperation
 from rashomon.harness.report.text import plain_text
 
 
-class _TextList:
+class _StringTable:
     """A list of distinct strings in order of first use, so that each string can be stored as an index."""
 
     def __init__(self) -> None:
@@ -36,11 +36,11 @@ class _TextList:
         """Return the index of a string, adding the string if it is new. Return -1 for None."""
         if text is None:
             return -1
-        found = self._positions.get(text)
-        if found is None:
-            found = self._positions[text] = len(self.texts)
+        index = self._positions.get(text)
+        if index is None:
+            index = self._positions[text] = len(self.texts)
             self.texts.append(text)
-        return found
+        return index
 
 
 def page_data(
@@ -57,7 +57,7 @@ def page_data(
     """Return all data for a report's timeline. `end` is the run's end in nanoseconds, and `total` its number of
     operations.
     """
-    texts = {name: _TextList() for name in ("process", "f", "key", "replica", "value", "error")}
+    texts = {name: _StringTable() for name in ("process", "f", "key", "replica", "value", "error")}
     final_reads = final_reads_begin(notes)
     return {
         "end": max(1, _micro(end)),
@@ -96,7 +96,7 @@ def _covered(operations: Sequence[DisplayedOperation], total: int) -> list[int] 
     return [_micro(operations[0].call), _micro(operations[-1].call)]
 
 
-def _columns(operations: Sequence[DisplayedOperation], texts: dict[str, _TextList]) -> dict[str, list[int]]:
+def _columns(operations: Sequence[DisplayedOperation], texts: dict[str, _StringTable]) -> dict[str, list[int]]:
     columns: dict[str, list[int]] = {
         name: []
         for name in ("call", "took", "outcome", "index", "process", "f", "key", "replica", "value", "result", "error")
@@ -149,7 +149,7 @@ def _role(interval: RoleInterval) -> dict[str, Any]:
     }
 
 
-def _finding(finding: FindingView, shown: Sequence[DisplayedOperation], keys: _TextList) -> dict[str, Any]:
+def _finding(finding: FindingView, shown: Sequence[DisplayedOperation], keys: _StringTable) -> dict[str, Any]:
     wanted = {(operation.process, _micro(operation.call)) for operation in finding.operations}
     rows = [row for row, operation in enumerate(shown) if (operation.process, _micro(operation.call)) in wanted]
     return {

@@ -22,8 +22,8 @@ def stored_before_answer(steps: Iterable[Mapping[str, Any]], f: str, key: str | 
             if requested:
                 return ()
             operation = step["operation"]
-            asked = (operation["f"], operation["key"], value_text(operation.get("value")))
-            requested = asked == (f, key, value)
+            signature = (operation["f"], operation["key"], value_text(operation.get("value")))
+            requested = signature == (f, key, value)
         elif requested and step["what"] == "append":
             unsynced.add(step["replica"])
         elif requested and step["what"] == "sync" and step["replica"] in unsynced:

@@ -29,13 +29,13 @@ from rashomon.node.registry import imported_class
 
 MOST_ARROWS = 70
 """The maximum number of messages in a sequence diagram. If there are more, the last ones before the finding are shown."""
-_MOST_STEPS = 6_000
+_MAX_STEPS = 6_000
 _TOP, _ROW, _GAP = 44, 17, 22
 _FIRST_LANE, _LAST_LANE = 150, 160
 _WIDTH = 1120  # the preferred width of the diagram; the limits on the lane distance take precedence
-_LEAST_LANE_DISTANCE, _MOST_LANE_DISTANCE = 210, 330
+_MIN_LANE_DISTANCE, _MAX_LANE_DISTANCE = 210, 330
 _NAMES_AT = 20.0
-_LONG = 900  # a taller diagram repeats the lane names at the bottom
+_SCREEN_HEIGHT = 900  # a taller diagram repeats the lane names at the bottom
 _LONG_PAUSE_NS = 100_000_000
 _LETTER_PX = 7.1
 
@@ -109,15 +109,15 @@ def read_diagram(
     # The simulator checks a replica's output before sending it. Sort violations last, so that they appear below their
     # cause.
     all_steps = sorted([*steps, *fault_steps], key=lambda step: (int(step["time"]), step["what"] == "broken"))
-    drawer = _Drawer(all_steps, find_protocol(protocol), lanes)
-    return drawer.draw() if lanes and drawer.steps else None
+    builder = _DiagramBuilder(all_steps, find_protocol(protocol), lanes)
+    return builder.draw() if lanes and builder.steps else None
 
 
 def read_steps(folder: Path, until_ns: int | None = None) -> Sequence[Step] | None:
     """Return the last steps of the run's trace, up to `until_ns`; None if it has no trace."""
     try:
         with (folder / "trace.jsonl").open(encoding="utf-8", errors="replace") as file:
-            return deque(_parse_steps(file, until_ns), _MOST_STEPS)
+            return deque(_parse_steps(file, until_ns), _MAX_STEPS)
     except OSError:
         return None
 
@@ -169,14 +169,14 @@ def find_protocol(name: str) -> type[Protocol] | None:
     return protocol if issubclass(protocol, Protocol) else None
 
 
-class _Drawer:
+class _DiagramBuilder:
     """Builds a diagram from the steps of a trace, row by row."""
 
     def __init__(self, steps: list[Step], protocol: type[Protocol] | None, replicas: list[str]) -> None:
         self.protocol = protocol
         self.narrator = Narrator(protocol, detailed=True)
         self.lane_distance = min(
-            _MOST_LANE_DISTANCE, max(_LEAST_LANE_DISTANCE, (_WIDTH - _FIRST_LANE - _LAST_LANE) // max(1, len(replicas)))
+            _MAX_LANE_DISTANCE, max(_MIN_LANE_DISTANCE, (_WIDTH - _FIRST_LANE - _LAST_LANE) // max(1, len(replicas)))
         )
         self.lane = {
             name: _FIRST_LANE + self.lane_distance * position for position, name in enumerate([CLIENT, *replicas])
@@ -195,11 +195,11 @@ class _Drawer:
         self.earlier_steps = relevant[:first]
 
     def _is_relevant(self, step: Step) -> bool:
-        what = step["what"]
-        if what in ("send", "deliver"):
+        kind = step["what"]
+        if kind in ("send", "deliver"):
             known = step["replica"] in self.lane and step["peer"] in self.lane
             return known and not is_background(step["message"], self.protocol)
-        return what in ("lost", "broken", "fault") or (is_replica_event(step) and step["replica"] in self.lane)
+        return kind in ("lost", "broken", "fault") or (is_replica_event(step) and step["replica"] in self.lane)
 
     def draw(self) -> Diagram:
         lanes = [(float(x), "clients" if name == CLIENT else name) for name, x in self.lane.items()]
@@ -222,7 +222,7 @@ class _Drawer:
             self._add_arrow(name, y, step, "under way", None)
         for line in self.lines.values():
             self._end_line(line, self.y)
-        if self.y > _LONG:
+        if self.y > _SCREEN_HEIGHT:
             self.y += _NAMES_AT
             self.diagram.names_at.append(self.y)
         self.diagram.height = int(self.y + 12)
@@ -238,27 +238,27 @@ class _Drawer:
             self.diagram.times.append((self.y, f"{time_ns / 1e9:.3f} s"))
 
     def _add_step(self, step: Step) -> None:
-        what = step["what"]
-        if what == "send":
+        kind = step["what"]
+        if kind == "send":
             self.sent[step["key"]] = (self.y, step)
-        elif what == "lost":
+        elif kind == "lost":
             y, sent = self.sent.pop(step["key"])
             self._add_arrow(step["key"], y, sent, "lost", None)
-        elif what == "deliver":
-            found = self.sent.get(step["key"])
-            if found is not None:
-                delivery = found[1].get("fate", "on time")
-                self._add_arrow(step["key"], found[0], found[1], delivery, self.y)
+        elif kind == "deliver":
+            departure = self.sent.get(step["key"])
+            if departure is not None:
+                delivery = departure[1].get("fate", "on time")
+                self._add_arrow(step["key"], departure[0], departure[1], delivery, self.y)
                 if delivery != "duplicated":
                     del self.sent[step["key"]]
-        elif what == "fault":
+        elif kind == "fault":
             self.diagram.marks.append(Mark(_FIRST_LANE, self.y, "fault", plain_text(step["text"], 120)))
-        elif what == "broken":
+        elif kind == "broken":
             replica = step["replica"] if step["replica"] in self.lane else CLIENT
             text = plain_text(f"{step.get('invariant', '')}: {step.get('text', '')}", 400)
             self.diagram.marks.append(Mark(self.lane[replica], self.y, "broken", text))
         else:
-            self.diagram.marks.append(Mark(self.lane[step["replica"]], self.y, what, REPLICA_PHRASES[what].label))
+            self.diagram.marks.append(Mark(self.lane[step["replica"]], self.y, kind, REPLICA_PHRASES[kind].label))
             self._change_state(step, self.y)
 
     def _change_state(self, step: Step, y: float) -> None:

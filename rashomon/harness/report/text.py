@@ -45,8 +45,8 @@ def as_number(value: Any) -> float | None:
 
 def as_integer(value: Any) -> int | None:
     """Return the value truncated to an integer if it is a finite number, and None otherwise."""
-    found = as_number(value)
-    return None if found is None else int(found)
+    number = as_number(value)
+    return None if number is None else int(number)
 
 
 def as_dictionary(value: Any) -> dict[str, Any]:
@@ -71,35 +71,35 @@ def as_sentences(value: Any) -> list[str]:
 
 def format_count(value: Any) -> str:
     """Format a count: `12,345`."""
-    found = as_integer(value)
-    return "–" if found is None else f"{found:,}"
+    number = as_integer(value)
+    return "–" if number is None else f"{number:,}"
 
 
 def format_value(value: Any) -> str:
     """Format a value of a checker's statistics: numbers with at most four decimals, anything else as text."""
-    found = as_number(value)
-    if found is None:
+    number = as_number(value)
+    if number is None:
         return plain_text(value, 2000)
-    return f"{found:,}" if isinstance(value, int) else f"{found:,.4f}".rstrip("0").rstrip(".")
+    return f"{number:,}" if isinstance(value, int) else f"{number:,.4f}".rstrip("0").rstrip(".")
 
 
 def format_time(nanoseconds: Any) -> str:
     """Format a time since the run began: `7.123 s`."""
-    found = as_number(nanoseconds)
-    return "–" if found is None else f"{found / 1e9:.3f} s"
+    number = as_number(nanoseconds)
+    return "–" if number is None else f"{number / 1e9:.3f} s"
 
 
 def format_seconds(value: Any) -> str:
     """Format a duration with three significant digits: `1.82 s`, `450 ms`, `3 min 20 s`."""
-    found = as_number(value)
-    if found is None:
+    seconds = as_number(value)
+    if seconds is None:
         return "–"
-    if found >= 120:
-        minutes, rest = divmod(round(found), 60)
+    if seconds >= 120:
+        minutes, rest = divmod(round(seconds), 60)
         return f"{minutes} min {rest} s"
-    if found >= 1:
-        return f"{found:.3g} s" if found < 100 else f"{found:.0f} s"
-    return f"{found * 1000:.3g} ms"
+    if seconds >= 1:
+        return f"{seconds:.3g} s" if seconds < 100 else f"{seconds:.0f} s"
+    return f"{seconds * 1000:.3g} ms"
 
 
 def format_duration(call: Any, returned: Any) -> str:
@@ -110,13 +110,13 @@ def format_duration(call: Any, returned: Any) -> str:
 
 def format_percent(fraction: Any) -> str:
     """Format a fraction: `99.7 %`. Never rounds up to 100 % or down to 0 %."""
-    found = as_number(fraction)
-    if found is None:
+    number = as_number(fraction)
+    if number is None:
         return "–"
-    shown = f"{found * 100:.1f}"
-    if shown == "100.0" and found < 1:
+    shown = f"{number * 100:.1f}"
+    if shown == "100.0" and number < 1:
         return "> 99.9 %"
-    if shown == "0.0" and found > 0:
+    if shown == "0.0" and number > 0:
         return "< 0.1 %"
     return f"{shown.removesuffix('.0')} %"
 

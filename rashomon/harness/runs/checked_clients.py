@@ -25,11 +25,11 @@ def mark_of(system: str, folder: str = PASSED) -> Path:
 
     The file is named after a hash of the system's files, so a changed client has no marker.
     """
-    found = source_of(system).find()
-    assert found is not None  # the campaign that names this system was already loaded
+    source = source_of(system).find()
+    assert source is not None  # the campaign that names this system was already loaded
     path = state_folder() / folder
     path.mkdir(exist_ok=True)
-    return path / found[1]
+    return path / source[1]
 
 
 def mark_passed(system: str) -> None:
@@ -38,7 +38,7 @@ def mark_passed(system: str) -> None:
 
 
 def mark_failed(system: str, workload: Named, sentence: str) -> None:
-    write_atomically(mark_of(system, FAILED), json.dumps([_stated(workload), sentence]))
+    write_atomically(mark_of(system, FAILED), json.dumps([_workload_key(workload), sentence]))
 
 
 def known_failure(system: str, workload: Named) -> str | None:
@@ -50,10 +50,10 @@ def known_failure(system: str, workload: Named) -> str | None:
         stated, sentence = json.loads(mark_of(system, FAILED).read_text("utf-8"))
     except (OSError, ValueError):
         return None
-    return str(sentence) if stated == _stated(workload) else None
+    return str(sentence) if stated == _workload_key(workload) else None
 
 
-def _stated(workload: Named) -> str:
+def _workload_key(workload: Named) -> str:
     return json.dumps([workload.name, {name: workload.options.get(name) for name in sorted(workload.stated)}])
 
 

@@ -57,14 +57,14 @@ def _compare_histories(left: list[_Line], right: list[_Line], was_interrupted: b
     lengths = f"{len(left)} lines in the one run and {len(right)} in the other"
     left, right = ([line for line in lines if _field(line, "process") != HARNESS] for lines in (left, right))
     for old, new in zip(left, right, strict=False):
-        if _what_happened(old) != _what_happened(new):
+        if _essential_fields(old) != _essential_fields(new):
             return "differs", _describe_difference(_HISTORY, old, new)
     if len(left) != len(right) and not was_interrupted:
         return "differs", f"{_HISTORY} has {lengths}"
     return "same", f"{_HISTORY} has the same operations, results and faults: {min(len(left), len(right))} events"
 
 
-def _what_happened(line: _Line) -> str:
+def _essential_fields(line: _Line) -> str:
     """Return the fields of an event that must be equal in all versions, encoded as JSON so that 0 and false differ."""
     if not isinstance(line.data, dict):
         return repr(line.text)

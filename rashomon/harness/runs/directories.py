@@ -15,14 +15,14 @@ from rashomon.harness.errors import RunFailed
 from rashomon.harness.sources import files_of_system, source_of
 from rashomon.harness.spec import RunSpec
 
-_FILE_BESIDE = re.compile(r"\$(?:HERE|\{HERE\})/([\w./-]+)")
-_MOST_BYTES_OF_PROGRAM = 1_000_000
+_REFERENCED_FILE = re.compile(r"\$(?:HERE|\{HERE\})/([\w./-]+)")
+_MAX_COPIED_FILE_BYTES = 1_000_000
 _MAX_NAME_LENGTH = 80
 
 
 def files_beside(description: Path) -> list[Path]:
     """Return the files that the scripts of a system description refer to through `$HERE`, as in `$HERE/store.py`."""
-    return sorted({description.parent / name for name in _FILE_BESIDE.findall(description.read_text("utf-8"))})
+    return sorted({description.parent / name for name in _REFERENCED_FILE.findall(description.read_text("utf-8"))})
 
 
 def save_system(spec: RunSpec, folder: Path) -> None:
@@ -34,8 +34,10 @@ def save_system(spec: RunSpec, folder: Path) -> None:
     if (description := source_of(spec.system.name).copied_file) is None:
         return
     folder.mkdir(exist_ok=True)
-    beside = [file for file in files_beside(description) if file.parent == description.parent and file.is_file()]
-    for file in files_of_system(description) + [one for one in beside if one.stat().st_size <= _MOST_BYTES_OF_PROGRAM]:
+    referenced = [file for file in files_beside(description) if file.parent == description.parent and file.is_file()]
+    for file in files_of_system(description) + [
+        path for path in referenced if path.stat().st_size <= _MAX_COPIED_FILE_BYTES
+    ]:
         shutil.copy(file, folder)
 
 
@@ -45,7 +47,7 @@ def make_run_folder(results: Path, spec: RunSpec) -> Path:
     Raises `RunFailed` if the directory cannot be created.
     """
     folder = make_results_folder(results, spec.campaign, spec.case)
-    _point_latest(results, folder)
+    _update_latest_link(results, folder)
     return folder
 
 
@@ -61,7 +63,7 @@ def make_results_folder(results: Path, campaign: str, name: str) -> Path:
         parent.mkdir(parents=True, exist_ok=True)
         return _make_unique(parent, f"{stamp}-{_file_name(name)}")
     except OSError as error:
-        raise _no_folder_in(parent, error) from error
+        raise _cannot_create_directory(parent, error) from error
 
 
 def check_results_writable(results: Path) -> None:
@@ -71,10 +73,10 @@ def check_results_writable(results: Path) -> None:
         with TemporaryDirectory(prefix=".room", dir=results):
             pass
     except OSError as error:
-        raise _no_folder_in(results, error) from error
+        raise _cannot_create_directory(results, error) from error
 
 
-def _no_folder_in(parent: Path, error: OSError) -> RunFailed:
+def _cannot_create_directory(parent: Path, error: OSError) -> RunFailed:
     return RunFailed(f"cannot make a folder in {parent} ({error.strerror}): choose another folder for results")
 
 
@@ -96,12 +98,12 @@ def _make_unique(parent: Path, name: str) -> Path:
             number += 1
 
 
-def _point_latest(results: Path, folder: Path) -> None:
+def _update_latest_link(results: Path, folder: Path) -> None:
     """Point the symbolic link `results/latest` to a run directory. Do nothing if the link cannot be created."""
     latest = results / "latest"
-    fresh = results / f".latest-{os.getpid()}-{threading.get_ident()}"
+    temporary_link = results / f".latest-{os.getpid()}-{threading.get_ident()}"
     with suppress(OSError):
         if latest.exists() and not latest.is_symlink():
             return
-        fresh.symlink_to(folder.relative_to(results))
-        fresh.replace(latest)
+        temporary_link.symlink_to(folder.relative_to(results))
+        temporary_link.replace(latest)

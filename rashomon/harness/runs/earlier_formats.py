@@ -57,14 +57,14 @@ ADDED_KEYS = frozenset({"stated", "allowed", "old_copies", "uneven_ms", "until_v
 """The keys of `run.yaml` that were added after format 1, and that old runs may therefore lack."""
 
 
-def translate_spec(data: Any, place: str = "") -> Any:
+def translate_spec(data: Any, path: str = "") -> Any:
     """Translate the parsed content of a `run.yaml` from format 1 to the current format."""
     if isinstance(data, dict):
-        places = {key: f"{place}.{key}" if place else key for key in data}
-        return {_KEYS.get(places[key], key): translate_spec(value, places[key]) for key, value in data.items()}
+        paths = {key: f"{path}.{key}" if path else key for key in data}
+        return {_KEYS.get(paths[key], key): translate_spec(value, paths[key]) for key, value in data.items()}
     if isinstance(data, list):
-        return [translate_spec(item, f"{place}.*") for item in data]
-    return _VALUES.get(place, {}).get(data, data) if isinstance(data, str) else data
+        return [translate_spec(item, f"{path}.*") for item in data]
+    return _VALUES.get(path, {}).get(data, data) if isinstance(data, str) else data
 
 
 def translate_event(event: Event) -> Event:

@@ -28,7 +28,7 @@ from rashomon.harness.simulator.run import simulate
 from rashomon.harness.simulator.trace import Step
 from rashomon.harness.spec import RunSpec, ScenarioFault
 
-_MOST_REPLICAS = 7
+_MAX_REPLICAS = 7
 """Surviving writes are not explained for larger clusters, because each replica costs one more simulated run."""
 _WIPED_SECONDS = 0.05
 
@@ -46,16 +46,16 @@ class KeptWrite(NamedTuple):
     @property
     def sentence(self) -> str:
         """The explanation for users, such as `n2 and n3 had the write on disk before n1 replied`."""
-        answered = f"before {self.acknowledged_by} answered"
-        happened = f"when {self.acknowledged_by} {recorded_fault_traits(self.accident.fault).outage_phrase}"
+        before_reply = f"before {self.acknowledged_by} answered"
+        at_fault = f"when {self.acknowledged_by} {recorded_fault_traits(self.accident.fault).outage_phrase}"
         early = [replica for replica in self.kept_by if replica in self.stored_before_answer]
         late = [replica for replica in self.kept_by if replica not in early]
         if not late:
-            text = f"{' and '.join(early)} had the write on disk {answered}"
+            text = f"{' and '.join(early)} had the write on disk {before_reply}"
         elif not early:
-            text = f"{' and '.join(late)} had the write on disk {happened}"
+            text = f"{' and '.join(late)} had the write on disk {at_fault}"
         else:
-            text = f"{' and '.join(early)} had the write on disk {answered}, and {' and '.join(late)} {happened}"
+            text = f"{' and '.join(early)} had the write on disk {before_reply}, and {' and '.join(late)} {at_fault}"
         return text if len(self.kept_by) == 1 else f"{text}; one of them would have been enough"
 
 
@@ -64,22 +64,22 @@ def find_kept_write(spec: RunSpec, events: Sequence[Event], trace: Iterable[Step
 
     Returns None if there is no such write, or if the experiments do not prove which replicas preserved it.
     """
-    if spec.scenario is None or spec.replicas > _MOST_REPLICAS:
+    if spec.scenario is None or spec.replicas > _MAX_REPLICAS:
         return None
-    found = _endangered_write(events)
-    if found is None:
+    at_risk = _find_write_at_risk(events)
+    if at_risk is None:
         return None
-    write, accident = found
+    write, fault = at_risk
     assert write.replica is not None
-    others = [replica for replica in spec.replica_names if replica not in accident.targets]
-    expected = _later_results(events, write, accident)
+    others = [replica for replica in spec.replica_names if replica not in fault.targets]
+    expected = _reads_during_fault(events, write, fault)
 
     def survives(wiped: Collection[str]) -> bool:
         try:
-            repeated = simulate(without_disks(spec, accident, wiped), statuses=False)
+            repeated = simulate(without_disks(spec, fault, wiped), statuses=False)
         except RunFailed:
             return False
-        return _later_results(repeated.events, write, accident) == expected
+        return _reads_during_fault(repeated.events, write, fault) == expected
 
     kept_by = tuple(replica for replica in others if survives([other for other in others if other != replica]))
     if not kept_by or survives(kept_by):
@@ -87,16 +87,16 @@ def find_kept_write(spec: RunSpec, events: Sequence[Event], trace: Iterable[Step
     return KeptWrite(
         write,
         write.replica,
-        accident,
+        fault,
         kept_by,
         stored_before_answer(trace, write.f, write.key, value_text(write.value)),
     )
 
 
-def without_disks(spec: RunSpec, accident: RecordedInjection, replicas: Collection[str]) -> RunSpec:
+def without_disks(spec: RunSpec, fault: RecordedInjection, replicas: Collection[str]) -> RunSpec:
     """Return a copy of the spec in which the given replicas lose their disks just after `fault` takes effect."""
-    assert spec.scenario is not None and accident.applied_at is not None
-    at_seconds = accident.applied_at / 1e9 + 0.0001
+    assert spec.scenario is not None and fault.applied_at is not None
+    at_seconds = fault.applied_at / 1e9 + 0.0001
     wipes = [
         ScenarioFault(
             fault="wipe",
@@ -110,41 +110,41 @@ def without_disks(spec: RunSpec, accident: RecordedInjection, replicas: Collecti
     return spec.model_copy(update={"scenario": scenario})
 
 
-def _endangered_write(events: Sequence[Event]) -> tuple[HistoryOperation, RecordedInjection] | None:
+def _find_write_at_risk(events: Sequence[Event]) -> tuple[HistoryOperation, RecordedInjection] | None:
     """Find a write that was still read while the replica that acknowledged it was unavailable. Return it with the fault."""
     operations = [operation for operation in pair_events(events).operations if operation.type == "ok"]
-    for accident in find_injections(events):
-        if recorded_fault_traits(accident.fault).outage_phrase is None or accident.applied_at is None:
+    for fault in find_injections(events):
+        if recorded_fault_traits(fault.fault).outage_phrase is None or fault.applied_at is None:
             continue
         writes = [
             write
             for write in operations
-            if write.value is not None and write.replica in accident.targets and _ended(write) < accident.applied_at
+            if write.value is not None and write.replica in fault.targets and _ended(write) < fault.applied_at
         ]
         for write in reversed(writes):
-            results = _later_results(events, write, accident)
-            if results and all(_shows(result, write) for result in results):
-                return write, accident
+            results = _reads_during_fault(events, write, fault)
+            if results and all(_contains_write(result, write) for result in results):
+                return write, fault
     return None
 
 
-def _later_results(events: Sequence[Event], write: HistoryOperation, accident: RecordedInjection) -> list[Any]:
+def _reads_during_fault(events: Sequence[Event], write: HistoryOperation, fault: RecordedInjection) -> list[Any]:
     """Return the results of the reads of the write's key that other replicas served while `fault` was active."""
-    assert accident.applied_at is not None
-    until = accident.healed_at or float("inf")
+    assert fault.applied_at is not None
+    until = fault.healed_at or float("inf")
     return [
         read.result
         for read in pair_events(events).operations
         if read.key == write.key
         and read.type == "ok"
         and read.value is None
-        and read.replica not in accident.targets
-        and accident.applied_at < read.call_ns
+        and read.replica not in fault.targets
+        and fault.applied_at < read.call_ns
         and _ended(read) < until
     ]
 
 
-def _shows(result: Any, write: HistoryOperation) -> bool:
+def _contains_write(result: Any, write: HistoryOperation) -> bool:
     """Return whether a read's result is the written value, or is a list (such as a set or a log) that contains it."""
     written = canonical(write.value)
     return canonical(result) == written or (isinstance(result, list) and written in map(canonical, result))

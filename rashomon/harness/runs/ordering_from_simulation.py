@@ -71,16 +71,16 @@ def _operation_steps(scenario: ScenarioSpec, events: Sequence[Event]) -> Iterato
 
     The n-th operation of a process in the history corresponds to its n-th operation in the scenario.
     """
-    numbers: dict[int, list[int]] = {}
+    numbers_by_process: dict[int, list[int]] = {}
     for number, operation in enumerate(scenario.operations_by_time(), 1):
-        numbers.setdefault(operation.process, []).append(number)
-    open_: dict[int, int] = {}
+        numbers_by_process.setdefault(operation.process, []).append(number)
+    pending_by_process: dict[int, int] = {}
     for event in events:
         process = event["process"]
-        if not isinstance(process, int) or process not in numbers:
+        if not isinstance(process, int) or process not in numbers_by_process:
             continue
         begins = event["type"] == "invoke"
         if begins:
-            open_[process] = numbers[process].pop(0)
-        number, seconds = open_[process], event["time"] / 1e9
+            pending_by_process[process] = numbers_by_process[process].pop(0)
+        number, seconds = pending_by_process[process], event["time"] / 1e9
         yield ScenarioStep(event="invoke" if begins else "complete", number=number, at_seconds=seconds)

@@ -84,11 +84,11 @@ class RealRun:
         spec, protocol = self.spec, self.spec.system
         system = make_system(protocol.name, protocol.options, spec.machine, protocol.bugs)
         system.parts = spec.part_of if spec.parts else {}
-        is_judged = spec.cluster_kind.runs_on_this_machine and "invariants" in checker_names(spec)
-        if is_judged:
+        checks_invariants = spec.cluster_kind.runs_on_this_machine and "invariants" in checker_names(spec)
+        if checks_invariants:
             system.enable_action_log()
         self._is_traced = spec.loses_power and system.enable_sync_tracing()
-        allow_open_files(_most_open_files(spec.replicas, spec.clients.concurrency))
+        allow_open_files(_max_open_files(spec.replicas, spec.clients.concurrency))
         with self._create(spec.cluster, spec.replicas, system) as cluster:
             if cluster.restriction:
                 self._record.note(cluster.restriction)
@@ -107,7 +107,7 @@ class RealRun:
                 until_ns = time.monotonic_ns()
                 self._save_logs(cluster, history)
                 self._explain_stall(cluster, history)
-                if is_judged:
+                if checks_invariants:
                     self._check_recorded_actions(history, until_ns)
 
     def _run_phases(self, cluster: RealCluster, system: System, workload: Workload, history: HistoryWriter) -> None:
@@ -171,9 +171,9 @@ class RealRun:
         """Return whether to probe the user's client: each client should use a single replica, and the cluster is
         responding.
         """
-        is_answered = phases.seconds["recovery"] is not None or watch.found.is_set()
+        is_responding = phases.seconds["recovery"] is not None or watch.found.is_set()
         is_pinned = self.spec.clients.mode == "pinned"
-        return is_pinned and is_answered and not self.interrupt.is_set()
+        return is_pinned and is_responding and not self.interrupt.is_set()
 
     def _note_leaders(self) -> None:
         """Add a note if several replicas claimed to be the leader at once. A fault may then have hit the wrong leader."""
@@ -236,11 +236,11 @@ def _must_follow_leader(spec: RunSpec, system: System, cluster: RealCluster) -> 
     This is needed if clients should use the leader, but replicas do not redirect them, as with external systems. It is
     not needed in a scenario, which names the replica of each operation.
     """
-    is_asked = spec.clients.mode == "leader" and spec.scenario is None
-    return is_asked and not system.redirects_to_leader and cluster.leader_role is not None
+    wants_leader = spec.clients.mode == "leader" and spec.scenario is None
+    return wants_leader and not system.redirects_to_leader and cluster.leader_role is not None
 
 
-def _most_open_files(replicas: int, clients: int) -> int:
+def _max_open_files(replicas: int, clients: int) -> int:
     """Return an upper bound for the open files of the proxy process, which holds two sockets for every connection."""
     between_replicas = replicas * (replicas - 1)
     return 64 + 2 * clients * replicas + 5 * between_replicas

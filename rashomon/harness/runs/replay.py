@@ -83,17 +83,17 @@ def read_spec_of_any_format(folder: Path) -> tuple[RunSpec, int, list[str]]:
     return spec, format, list(missing)
 
 
-def _missing_keys(whole: Any, given: Any, place: str = "") -> Iterator[str]:
+def _missing_keys(complete: Any, given: Any, prefix: str = "") -> Iterator[str]:
     """Yield the dotted path, such as `clients.attempts`, of each key that is in `complete` but not in `given`."""
-    if isinstance(whole, dict) and isinstance(given, dict):
-        for key, value in whole.items():
+    if isinstance(complete, dict) and isinstance(given, dict):
+        for key, value in complete.items():
             if key in given:
-                yield from _missing_keys(value, given[key], f"{place}{key}.")
+                yield from _missing_keys(value, given[key], f"{prefix}{key}.")
             else:
-                yield f"{place}{key}"
-    elif isinstance(whole, list) and isinstance(given, list):
-        for number, (value, part) in enumerate(zip(whole, given, strict=False)):
-            yield from _missing_keys(value, part, f"{place}{number}.")
+                yield f"{prefix}{key}"
+    elif isinstance(complete, list) and isinstance(given, list):
+        for index, (value, part) in enumerate(zip(complete, given, strict=False)):
+            yield from _missing_keys(value, part, f"{prefix}{index}.")
 
 
 def check_replayable(folder: Path, trust: bool) -> None:
@@ -122,17 +122,21 @@ def find_code_again(spec: RunSpec, folder: Path, names: Iterable[str], trust: bo
     imported.
     """
     for name in names:
-        known = spec.code.get(name)
+        recorded = spec.code.get(name)
         source = source_of(name)
-        found = source.find()
-        if found is None and known is not None and source.is_python_class:
-            found = _find_where_it_was(name, known, trust)
-        if found is None or trust:
+        location = source.find()
+        if location is None and recorded is not None and source.is_python_class:
+            location = _find_at_recorded_path(name, recorded, trust)
+        if location is None or trust:
             continue  # if the file is missing, the later import reports that
-        path, sha256 = found
+        path, sha256 = location
         if source.copied_file is not None and source.copied_file.parent == SHIPPED_SYSTEMS.resolve():
             continue  # a built-in description is part of Rashomon, and may change with its version
-        if known is None or (str(path), sha256) != (known.path, known.sha256) or path.is_relative_to(folder.resolve()):
+        if (
+            recorded is None
+            or (str(path), sha256) != (recorded.path, recorded.sha256)
+            or path.is_relative_to(folder.resolve())
+        ):
             copies = f" (copies of what it used are in {folder / 'system'})" if source.copied_file else ""
             raise BadInput(
                 f"{folder}: the run names the code {name}, and {path} is not the file that it used, or has changed{copies}: "
@@ -140,19 +144,19 @@ def find_code_again(spec: RunSpec, folder: Path, names: Iterable[str], trust: bo
             )
 
 
-def _find_where_it_was(name: str, known: CodeFile, trust: bool) -> tuple[Path, str] | None:
+def _find_at_recorded_path(name: str, recorded: CodeFile, trust: bool) -> tuple[Path, str] | None:
     """Look for a class in the directory that the run imported it from, and return the path and hash of its file.
 
     The directory stays in `sys.path` only if the file is unchanged, or if `trust` is set.
     """
-    file = Path(known.path)
+    file = Path(recorded.path)
     module = file.parent if file.name == "__init__.py" else file
     folder = str(module.parents[min(name.partition(":")[0].count("."), len(module.parents) - 1)])
     sys.path.append(folder)
-    found = find_code(name)
-    if found is None or not (trust or found == (file, known.sha256)):
+    location = find_code(name)
+    if location is None or not (trust or location == (file, recorded.sha256)):
         sys.path.remove(folder)
-    return found
+    return location
 
 
 @dataclass
@@ -256,11 +260,15 @@ def _last_event_of_injections(events: list[Event]) -> dict[int, dict[str, Any]]:
     Failed injections are omitted. So are injections that a log line or a file change triggered, because the seed does
     not determine them.
     """
-    found: dict[int, dict[str, Any]] = {}
+    events_by_number: dict[int, dict[str, Any]] = {}
     for event in events:
         if event.get("process") == NEMESIS and event.get("f") == "inject":
-            found[event["number"]] = event
-    return {number: event for number, event in found.items() if event["type"] != "fail" and "trigger" not in event}
+            events_by_number[event["number"]] = event
+    return {
+        number: event
+        for number, event in events_by_number.items()
+        if event["type"] != "fail" and "trigger" not in event
+    }
 
 
 def _end_of_work(events: list[Event]) -> int:

@@ -25,12 +25,12 @@ from rashomon.harness.history.faults import RecordedInjection, find_injections
 _SHORT_FAULT_SECONDS = 1.0
 """A fault shorter than this is not reported as an outage, because no operation may have had time to succeed."""
 _LONG_OUTAGE_SECONDS = 5.0
-_MOST_NAMED = 3
+_MAX_LISTED = 3
 NETWORK, CRASH, LEADER = "network faults", "crashes", "faults of the leader"
 
 
 def rests_on(
-    successes: Sequence[int], events: Sequence[Event], leader_role: str | None, tried_besides: Collection[str] = ()
+    successes: Sequence[int], events: Sequence[Event], leader_role: str | None, also_tested: Collection[str] = ()
 ) -> str:
     """Return one sentence that says how many operations succeeded, which faults took effect, and what was not tested.
 
@@ -49,18 +49,18 @@ def rests_on(
     number = f"{len(verified)} fault{'s' * (len(verified) != 1)}"
     effective = f"{number} took effect ({kinds})" if kinds else "no fault was measured to take effect"
     possible = [injection for injection in injections if injection.proof != "ineffective"]
-    never = [what for what in _never_tried(possible, leader_role) if what not in tried_besides]
+    untested = [category for category in _untested_categories(possible, leader_role) if category not in also_tested]
     sentence = f"{total} ({during:,} during faults); {effective}"
-    return f"{sentence}; never tried: {', '.join(never)}" if never else sentence
+    return f"{sentence}; never tried: {', '.join(untested)}" if untested else sentence
 
 
 def caveats(history: Sequence[Event]) -> list[str]:
     """Return warnings about long outages and failed healings, which make a verdict weaker than the run's size suggests."""
     injections = find_injections(history)
-    found = []
+    warnings = []
     if measured := measure(history):
         verified = {injection.number for injection in injections if injection.proof == "verified"}
-        faults = [one for one in measured["progress"] if one["number"] in verified]
+        faults = [fault for fault in measured["progress"] if fault["number"] in verified]
         silent = [
             f"{one['fault']} {one['number']} ({one['from']:.1f} to {one['to']:.1f} s)"
             for one in faults
@@ -68,19 +68,19 @@ def caveats(history: Sequence[Event]) -> list[str]:
         ]
         if silent:
             number = f"{len(silent)} of {len(faults)} fault{'s' * (len(faults) != 1)}"
-            more = f" and {len(silent) - _MOST_NAMED} more" if len(silent) > _MOST_NAMED else ""
-            named = ", ".join(silent[:_MOST_NAMED])
-            found.append(f"no operation succeeded during {number} until the healing began: {named}{more}")
+            more = f" and {len(silent) - _MAX_LISTED} more" if len(silent) > _MAX_LISTED else ""
+            named = ", ".join(silent[:_MAX_LISTED])
+            warnings.append(f"no operation succeeded during {number} until the healing began: {named}{more}")
         if (measured["longest_unavailable_seconds"] or 0) >= _LONG_OUTAGE_SECONDS:
             begin, end = measured["longest_unavailable_window"]
-            found.append(f"no operation succeeded for {end - begin:.1f} s in a row ({begin:.1f} to {end:.1f} s)")
-    return [*found, *filter(None, [describe_failed_healings(injections)])]
+            warnings.append(f"no operation succeeded for {end - begin:.1f} s in a row ({begin:.1f} to {end:.1f} s)")
+    return [*warnings, *filter(None, [describe_failed_healings(injections)])]
 
 
 def _windows(injections: Sequence[RecordedInjection]) -> list[tuple[int, int]]:
     """Return the time intervals during which at least one of the faults was in effect."""
     windows: list[tuple[int, int]] = []
-    effects = [(one.applied_at, one.healing_at) for one in injections]
+    effects = [(injection.applied_at, injection.healing_at) for injection in injections]
     for begin, end in sorted((begin, end) for begin, end in effects if begin is not None and end is not None):
         if windows and begin <= windows[-1][1]:
             windows[-1] = (windows[-1][0], max(windows[-1][1], end))
@@ -89,7 +89,7 @@ def _windows(injections: Sequence[RecordedInjection]) -> list[tuple[int, int]]:
     return windows
 
 
-def _never_tried(injections: Sequence[RecordedInjection], leader_role: str | None) -> Iterator[str]:
+def _untested_categories(injections: Sequence[RecordedInjection], leader_role: str | None) -> Iterator[str]:
     categories = {recorded_fault_traits(injection.fault).category for injection in injections}
     if None not in categories:  # a fault without a category could belong to any category
         if categories.isdisjoint(NETWORK_CATEGORIES):

@@ -35,7 +35,7 @@ from rashomon.harness.systems.by_name import make_system
 _log = logging.getLogger(__name__)
 
 SECONDS = tuple(duration.name for duration in fields(Durations))
-_MOST_ERRORS = 20
+_MAX_ERROR_KINDS = 20
 MANY = 20
 """If this many operations of one type are attempted and none succeeds, that is treated as a problem rather than bad luck."""
 _PACKAGES = ("rashomon", "flask", "requests", "urllib3", "waitress", "toxiproxy-python")
@@ -96,19 +96,19 @@ class RunRecord:
         """
         self.operations = count_operations(history)
         self.errors = count_errors(history)
-        others: list[Event] = []
+        non_client_events: list[Event] = []
         successes = array("q")
         for event in history:
             if event.get("process") in (NEMESIS, HARNESS):
-                others.append(event)
+                non_client_events.append(event)
             elif event.get("type") == "ok":
                 successes.append(event["time"])
-        self.rests_on = self._rests_on(successes, others)
+        self.rests_on = self._rests_on(successes, non_client_events)
         self.caveats = caveats(history)
-        self.injections = find_injections(others)
+        self.injections = find_injections(non_client_events)
         with suppress(OSError):
             self.log_warnings = new_warnings(self.folder, self.injections, min(successes, default=0))
-        self.notes = [*notes_in(others), *self.notes]
+        self.notes = [*notes_in(non_client_events), *self.notes]
 
     def results(self) -> RunResult:
         """Return the result of the run so far."""
@@ -150,7 +150,7 @@ class RunRecord:
             started=self.started.isoformat(timespec="milliseconds"),
             seconds=Durations(**self.seconds),
             operations=self.operations,
-            client_errors=self.errors[:_MOST_ERRORS],
+            client_errors=self.errors[:_MAX_ERROR_KINDS],
             log_warnings=self.log_warnings,
             checks=self.checks,
             findings_total=sum(len(check.findings) for check in self.checks),
@@ -162,7 +162,7 @@ class RunRecord:
             injections=self.injections,
         )
 
-    def _rests_on(self, successes: Sequence[int], others: Sequence[Event]) -> str:
+    def _rests_on(self, successes: Sequence[int], non_client_events: Sequence[Event]) -> str:
         spec = self.spec
         leader_role = make_system(spec.system.name, spec.system.options, spec.machine).leader_role
         network, tried = spec.simulation, set()
@@ -170,7 +170,7 @@ class RunRecord:
             tried.add(NETWORK)
         if spec.cluster_kind.has_virtual_time and network.liveness_seconds:  # the liveness test kills replicas
             tried |= {CRASH, LEADER}
-        return rests_on(successes, others, leader_role, tried)
+        return rests_on(successes, non_client_events, leader_role, tried)
 
     def _verdict(self, succeeded: int) -> tuple[Verdict, str]:
         """Return the verdict and its reason. If the history cannot be trusted, the verdict is `unknown` despite any

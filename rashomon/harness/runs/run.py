@@ -203,10 +203,10 @@ class _Run:
         record = self._record
         history = record.saved_history()
         record.read(history)
-        record.interrupted = already = self.interrupt.is_set()
+        record.interrupted = was_interrupted = self.interrupt.is_set()
         limits = replace(
             options.limits,
-            cancelled=lambda: self.cancel_checks.is_set() or (self.interrupt.is_set() and not already),
+            cancelled=lambda: self.cancel_checks.is_set() or (self.interrupt.is_set() and not was_interrupted),
         )
         options = replace(options, limits=limits)
         record.audit = record.audit or validate(history)

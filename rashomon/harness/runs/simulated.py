@@ -13,7 +13,7 @@ from rashomon.harness.runs.results import RunRecord
 from rashomon.harness.simulator.run import SimulationResult, simulate, write_result, write_trace
 from rashomon.harness.spec import RunSpec
 
-_MOST_TOLD = 200
+_MAX_TRACED_OPERATIONS = 200
 """A scenario with more operations than this gets a trace only if it has a finding."""
 _TRACE_AFTER_NS = 1_000_000_000  # how long the trace continues after the last event of interest
 
@@ -56,11 +56,11 @@ class SimulatedRun:
         if self.interrupt.is_set():
             return
         ends = [finding.prefix_end for check in record.checks for finding in check.findings]
-        if not ends and (scenario is None or len(scenario.operations) > _MOST_TOLD):
+        if not ends and (scenario is None or len(scenario.operations) > _MAX_TRACED_OPERATIONS):
             return
         history = list(record.saved_history()) if scenario is not None else []
         known = [end for end in ends if end is not None]
-        if scenario is not None and len(scenario.operations) <= _MOST_TOLD:
+        if scenario is not None and len(scenario.operations) <= _MAX_TRACED_OPERATIONS:
             known += [event["time"] for event in history if event["type"] == "ok"]
         until = min if scenario is None else max
         until_ns = until(known) + _TRACE_AFTER_NS if known else None

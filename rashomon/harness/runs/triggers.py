@@ -33,15 +33,15 @@ from rashomon.harness.systems.redact import redact
 from rashomon.harness.workloads.client_process import Task, Wait
 
 POLL_SECONDS = 0.002
-_ASK_AGAIN_SECONDS = 0.1
+_ROLE_CACHE_SECONDS = 0.1
 """How long to remember that a replica is not the leader, so that a flood of log lines does not cause a query for each
 line.
 """
-_MOST_KINDS = 500
+_MAX_REMEMBERED_KINDS = 500
 """How many kinds of non-matching events are remembered, to suggest similar events if a trigger never fires."""
-_MOST_LOOKED_AT = 20_000
-_NEAREST = 3
-_MOST_CHARACTERS = 160
+_MAX_EXAMINED_EVENTS = 20_000
+_MAX_SUGGESTIONS = 3
+_MAX_EVENT_LENGTH = 160
 
 
 def triggered_streams(spec: RunSpec, cluster: RealCluster, history: History) -> list[Callable[[Nemesis], Task[None]]]:
@@ -136,20 +136,20 @@ class _TriggeredStream:
         if isinstance(watch, LogWatch):
             for line in watch.poll():
                 if contains(COLOUR.sub("", line), trigger.log):
-                    yield f'wrote "{_shown(line)}"'
+                    yield f'wrote "{_for_display(line)}"'
                 else:
                     self._remember(line)
             return
         for change, path in watch.poll():
             if trigger.is_ in (None, change) and PurePath(path).match(trigger.file):
-                yield f"{change.replace('written', 'wrote')} {_shown(path)}"
+                yield f"{change.replace('written', 'wrote')} {_for_display(path)}"
             else:
                 self._remember(f"{path} is {change}")
 
     def _remember(self, event: str) -> None:
         self._looked_at += 1
-        if not self._injected and len(self._others) < _MOST_KINDS and self._looked_at <= _MOST_LOOKED_AT:
-            shown = _shown(event)
+        if not self._injected and len(self._others) < _MAX_REMEMBERED_KINDS and self._looked_at <= _MAX_EXAMINED_EVENTS:
+            shown = _for_display(event)
             self._others.setdefault(kind_of(shown), shown)
 
     def _counts(self, replica: str) -> bool:
@@ -172,7 +172,7 @@ class _TriggeredStream:
             return False
         if (self._cluster.status(replica) or {}).get("role") == role:
             return True
-        self._follows_until[replica] = self._now() + _ASK_AGAIN_SECONDS
+        self._follows_until[replica] = self._now() + _ROLE_CACHE_SECONDS
         return False
 
     def _inject(self, nemesis: Nemesis, began: float, replica: str, event: str, before_ns: int) -> Task[None]:
@@ -189,7 +189,7 @@ class _TriggeredStream:
         seed = subseed(spec.seed, self._name, "injection", self._injected)
         until = min(at + choice.for_seconds, spec.duration_seconds)
         needs_roles = names_role(str(options.get("target", "one")), spec.replica_names, spec.parts)
-        cluster = self._cluster if needs_roles else cast(Cluster, _WithoutQuestions(self._cluster))
+        cluster = self._cluster if needs_roles else cast(Cluster, _ClusterWithCachedStatus(self._cluster))
         planned = PlannedInjection(began + at, began + until, choice.fault, options, 0, seed)
         yield from nemesis.inject_after(planned, Cause(f"{replica} {event}", before_ns, cluster))
 
@@ -211,7 +211,7 @@ class _TriggeredStream:
             return f"{sentence}: it came only while it was not awaited, such as before the clients began"
         if not self._others:
             return f"{sentence}: no replica {'wrote a line' if trigger.log else 'changed a file'} while clients worked"
-        nearest = _nearest(trigger.log or trigger.file, list(self._others.values()))
+        nearest = _most_similar(trigger.log or trigger.file, list(self._others.values()))
         return f"{sentence}; the nearest that came: " + ", ".join(f'"{event}"' for event in nearest)
 
     def _came_at_other_times(self) -> bool:
@@ -223,25 +223,25 @@ class _TriggeredStream:
         return False
 
 
-def _shown(text: str) -> str:
+def _for_display(text: str) -> str:
     """Prepare an event for display. Secrets are redacted before truncation, because a partial secret would not be
     recognized.
     """
-    return readable(redact(text))[:_MOST_CHARACTERS]
+    return readable(redact(text))[:_MAX_EVENT_LENGTH]
 
 
-def _nearest(pattern: str, events: Sequence[str]) -> list[str]:
+def _most_similar(pattern: str, events: Sequence[str]) -> list[str]:
     """Return the events that share the longest substrings with the pattern, best match first."""
     words = re.sub(r"\W+", " ", pattern).lower()
 
-    def likeness(event: str) -> int:
+    def similarity(event: str) -> int:
         blocks = difflib.SequenceMatcher(None, words, event.lower(), autojunk=False).get_matching_blocks()
         return sum(block.size**2 for block in blocks)
 
-    return sorted(events, key=likeness, reverse=True)[:_NEAREST]
+    return sorted(events, key=similarity, reverse=True)[:_MAX_SUGGESTIONS]
 
 
-class _WithoutQuestions:
+class _ClusterWithCachedStatus:
     """Wraps a cluster so that roles and members come from the last known status. Querying replicas would delay the fault."""
 
     def __init__(self, cluster: RealCluster) -> None:

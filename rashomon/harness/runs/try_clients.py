@@ -30,15 +30,15 @@ _READS = ("read", "dequeue")
 _SEEN_SECONDS = 2.0
 """If a written value is not visible through another replica after this time, the probe assumes that it never will be."""
 _PAUSE_SECONDS = 0.02
-_TIMES = 12
+_OPERATIONS_PER_REPLICA = 12
 """How many operations are sent to each replica, to find out which replicas receive the client's requests."""
-_LEAST_REQUESTS = 3
+_MIN_REQUESTS = 3
 """A replica counts as contacted if it receives this many requests. A client that rotates among three replicas reaches
 that.
 """
 
-_FEW_TIMES = 3
-_REPEATED = 3
+_READS_PER_SAMPLE = 3
+_RETRY_FACTOR = 3
 """A client is assumed to retry reads if a missing key costs this many times as many requests as an existing key."""
 
 
@@ -53,13 +53,13 @@ def try_clients(cluster: RealCluster, functions: Collection[str], timeout_second
     if write is None or read is None or len(cluster.replicas) < 2:
         return
     with closing(cluster.connect(timeout_seconds)) as connections:
-        trial = _Trial(cluster, connections, write, read)
-        if found := trial.find_asked(read) or trial.find_asked(write):
-            yield asked_replicas(*found)
-        yield from trial.compare_replicas()
+        probe = _ClientProbe(cluster, connections, write, read)
+        if contacted := probe.find_asked(read) or probe.find_asked(write):
+            yield asked_replicas(*contacted)
+        yield from probe.compare_replicas()
 
 
-class _Trial:
+class _ClientProbe:
     def __init__(self, cluster: RealCluster, connections: Connections, write: str, read: str) -> None:
         self._cluster = cluster
         self._connections = connections
@@ -81,17 +81,17 @@ class _Trial:
         reported only if even the leader's writes reach other replicas, which suggests that the client replicates values
         itself.
         """
-        asked = {replica: self._asked(f, replica) for replica in self._replicas}
-        others = {replica: len({*names} - {replica}) for replica, names in asked.items() if names}
+        contacted = {replica: self._asked(f, replica) for replica in self._replicas}
+        others = {replica: len({*names} - {replica}) for replica, names in contacted.items() if names}
         if not any(others.values()) or (f == self._write and not all(others.values())):
             return None
         replica = max(others, key=lambda name: others[name])
-        return f, replica, asked[replica]
+        return f, replica, contacted[replica]
 
     def _asked(self, f: str, replica: str) -> list[str]:
         """Return the replicas that receive requests when operations are addressed to `replica`. Empty if this is unknown."""
-        requests = self._requests(f, replica, PROBE_KEY, _TIMES)
-        return [name for name, count in requests.items() if count >= _LEAST_REQUESTS]
+        requests = self._requests(f, replica, PROBE_KEY, _OPERATIONS_PER_REPLICA)
+        return [name for name, count in requests.items() if count >= _MIN_REQUESTS]
 
     def _requests(self, f: str, replica: str, key: str, times: int) -> Mapping[str, int]:
         """Send `times` operations, and estimate how many requests they caused at each replica. Empty if this is unknown."""
@@ -110,21 +110,23 @@ class _Trial:
         is any.
         """
         writer = next((replica for replica in self._replicas if self._send(self._write, replica).type == "ok"), "")
-        for number, replica in enumerate(self._replicas):
+        for index, replica in enumerate(self._replicas):
             if writer in ("", replica):
                 continue
-            key = f"{PROBE_KEY}-{number}"  # use a new key, since a key may be writable only once
-            nothing = self._send(self._read, replica, key)
-            without = sum(self._requests(self._read, replica, key, _FEW_TIMES).values())
-            if nothing.type != "ok" or self._send(self._write, writer, key).type != "ok":
+            key = f"{PROBE_KEY}-{index}"  # use a new key, since a key may be writable only once
+            empty_read = self._send(self._read, replica, key)
+            without_value = sum(self._requests(self._read, replica, key, _READS_PER_SAMPLE).values())
+            if empty_read.type != "ok" or self._send(self._write, writer, key).type != "ok":
                 continue
             deadline = time.monotonic() + _SEEN_SECONDS
-            while (found := self._send(self._read, replica, key)) == nothing and time.monotonic() < deadline:
+            while (outcome := self._send(self._read, replica, key)) == empty_read and time.monotonic() < deadline:
                 time.sleep(_PAUSE_SECONDS)
-            if found == nothing and (self._read == "dequeue" or self._send(self._read, writer, key) != nothing):
+            if outcome == empty_read and (self._read == "dequeue" or self._send(self._read, writer, key) != empty_read):
                 yield found_apart(writer, replica, _SEEN_SECONDS)
                 return
-            with_value = sum(self._requests(self._read, replica, key, _FEW_TIMES).values())
-            if self._read == "read" and 0 < _REPEATED * with_value <= without:
-                yield repeated_reads(self._read, round(without / _FEW_TIMES), round(with_value / _FEW_TIMES))
+            with_value = sum(self._requests(self._read, replica, key, _READS_PER_SAMPLE).values())
+            if self._read == "read" and 0 < _RETRY_FACTOR * with_value <= without_value:
+                yield repeated_reads(
+                    self._read, round(without_value / _READS_PER_SAMPLE), round(with_value / _READS_PER_SAMPLE)
+                )
                 return

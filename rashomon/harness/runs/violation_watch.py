@@ -17,7 +17,7 @@ from rashomon.harness.history.events import Event, SavedHistory
 from rashomon.harness.spec import RunSpec
 
 _PAUSE_SECONDS = 0.5
-_MOST_OF_THE_TIME = 0.2  # of the elapsed time; checking competes with the clients for the processor
+_MAX_CHECKING_FRACTION = 0.2  # of the elapsed time; checking competes with the clients for the processor
 
 
 class ViolationWatch:
@@ -49,7 +49,9 @@ class ViolationWatch:
         ]
         if self._spec.expected_anomalies:  # anomaly names require a full check with findings
             return checkers
-        return [Linearizable(verdict_only=True) if isinstance(one, Linearizable) else one for one in checkers]
+        return [
+            Linearizable(verdict_only=True) if isinstance(checker, Linearizable) else checker for checker in checkers
+        ]
 
     def _watch(self) -> None:
         pause = _PAUSE_SECONDS
@@ -60,7 +62,7 @@ class ViolationWatch:
             if self._is_found(history, options):
                 self.found.set()
                 return
-            pause = max(_PAUSE_SECONDS, (time.monotonic() - began) / _MOST_OF_THE_TIME)
+            pause = max(_PAUSE_SECONDS, (time.monotonic() - began) / _MAX_CHECKING_FRACTION)
 
     def _is_found(self, history: Sequence[Event], options: CheckOptions) -> bool:
         """Return whether the history contains a violation that should end the run.

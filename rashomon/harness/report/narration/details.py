@@ -65,7 +65,7 @@ def _select_faults(events: Sequence[Event], narrator: Narrator) -> Iterator[Line
 def _select_steps(steps: Sequence[Fields], protocol: type[Protocol], narrator: Narrator) -> Iterator[Line | _Append]:
     """Yield an entry for each step worth showing. Equal messages that are sent at the same time share a line."""
     lost = {(step["key"], step["time"]) for step in steps if step["what"] == "lost"}
-    open_requests: dict[tuple[str, str, int], Fields] = {}
+    pending_requests: dict[tuple[str, str, int], Fields] = {}
     deliveries_by_broadcast: dict[tuple[int, str, str], list[Delivery]] = {}
 
     def finish_broadcasts() -> Iterator[Line]:
@@ -80,7 +80,7 @@ def _select_steps(steps: Sequence[Fields], protocol: type[Protocol], narrator: N
                 broadcast = time_ns, step["replica"], narrator.describe_message(step["message"])
                 delivery = Delivery(step["peer"], fate, step.get("late_ns", 0))
                 deliveries_by_broadcast.setdefault(broadcast, []).append(delivery)
-            elif (entry := _select_step(step, open_requests, narrator)) is not None:
+            elif (entry := _select_step(step, pending_requests, narrator)) is not None:
                 yield from finish_broadcasts()
                 yield entry
         yield from finish_broadcasts()
@@ -96,25 +96,25 @@ def _without_start_logs(steps: Sequence[Fields]) -> Iterator[Fields]:
 
 
 def _select_step(
-    step: Fields, open_requests: dict[tuple[str, str, int], Fields], narrator: Narrator
+    step: Fields, pending_requests: dict[tuple[str, str, int], Fields], narrator: Narrator
 ) -> Line | _Append | None:
     """Return the entry for a trace step other than a message, or None if the step is not worth showing.
 
     `pending_requests` tracks the operations that have not received a reply yet.
     """
-    time_ns, what, replica = step["time"], step["what"], step["replica"]
+    time_ns, kind, replica = step["time"], step["what"], step["replica"]
     if is_replica_event(step):
-        return narrator.replica_event(time_ns, replica, what, step.get("why", ""))
-    if what == "append":
+        return narrator.replica_event(time_ns, replica, kind, step.get("why", ""))
+    if kind == "append":
         return _Append(time_ns, replica, narrator.describe_record(step["record"]))
-    if what == "log":
+    if kind == "log":
         return narrator.log(time_ns, replica, step["text"])
-    if what == "request":
-        open_requests[replica, step["client"], step["sequence"]] = step["operation"]
+    if kind == "request":
+        pending_requests[replica, step["client"], step["sequence"]] = step["operation"]
         return narrator.request(time_ns, replica, step["client"], step["operation"])
-    if what == "reply" and (operation := open_requests.pop((replica, step["client"], step["sequence"]), None)):
+    if kind == "reply" and (operation := pending_requests.pop((replica, step["client"], step["sequence"]), None)):
         return narrator.reply(time_ns, replica, step["client"], operation, step["outcome"])
-    if what == "broken":
+    if kind == "broken":
         return narrator.violation(time_ns, step["invariant"], step["text"])
     return None
 

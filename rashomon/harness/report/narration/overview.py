@@ -55,27 +55,27 @@ class _SharedAction(NamedTuple):
 
 
 def _select_steps(steps: Iterable[Fields], protocol: type[Protocol] | None, narrator: Narrator) -> Iterator[Line]:
-    open_requests: dict[tuple[str, str, int], Fields] = {}
+    pending_requests: dict[tuple[str, str, int], Fields] = {}
     last_unsynced_by_replica: dict[str, str] = {}
     replicas_by_action: dict[_SharedAction, set[str]] = {}
     time_ns = 0
     for step in steps:
-        what, replica, client = step["what"], step["replica"], str(step.get("client"))
+        kind, replica, client = step["what"], step["replica"], str(step.get("client"))
         line: Line | None = None
         shared: tuple[_SharedAction, str] | None = None
         request = (replica, client, step.get("sequence", -1))
         if is_replica_event(step):
-            line = narrator.replica_event(step["time"], replica, what)
-        elif what == "request":
-            open_requests[request] = step["operation"]
+            line = narrator.replica_event(step["time"], replica, kind)
+        elif kind == "request":
+            pending_requests[request] = step["operation"]
             line = narrator.request(step["time"], replica, client, step["operation"])
-        elif what == "reply" and request in open_requests:
-            line = narrator.reply(step["time"], replica, client, open_requests.pop(request), step["outcome"])
-        elif all(operation.get("value") is None for operation in open_requests.values()):
+        elif kind == "reply" and request in pending_requests:
+            line = narrator.reply(step["time"], replica, client, pending_requests.pop(request), step["outcome"])
+        elif all(operation.get("value") is None for operation in pending_requests.values()):
             continue
-        elif what == "append":
+        elif kind == "append":
             last_unsynced_by_replica[replica] = narrator.describe_record(step["record"])
-        elif what == "sync" and replica in last_unsynced_by_replica:
+        elif kind == "sync" and replica in last_unsynced_by_replica:
             shared = _SharedAction(last_unsynced_by_replica.pop(replica)), replica
         elif is_send_between_replicas(step) and not is_background(step["message"], protocol):
             shared = _SharedAction(narrator.describe_message(step["message"]), replica), step["peer"]
