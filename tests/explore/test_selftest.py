@@ -13,7 +13,7 @@ import pytest
 from click.testing import CliRunner, Result
 from inline_snapshot import snapshot
 
-from rashomon.harness.cli.catalogue import describe_protocol
+from rashomon.harness.cli.catalog import describe_protocol
 from rashomon.harness.cli.main import main
 from rashomon.harness.cli.selftest import make_rows, selftest_simulated
 from rashomon.harness.errors import BadInput, RunFailed

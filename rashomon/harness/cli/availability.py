@@ -17,8 +17,8 @@ import click
 from rich.console import Console
 from rich.text import Text
 
-from rashomon.harness.cli.options import jobs_option, usable_cores
-from rashomon.harness.cli.terminal import LiveDisplay, console, counted, plain_table
+from rashomon.harness.cli.options import jobs_option, systems_option, usable_cores
+from rashomon.harness.cli.terminal import LiveDisplay, console, counted, plain_table, print_indented
 from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_RUN_FAILED, EXIT_UNKNOWN, BadInput, RunFailed
 from rashomon.harness.explore.executor import POLL_SECONDS, LocalExecutor, as_rashomon_error
 from rashomon.harness.files import LEAST_FREE_BYTES, write_atomically
@@ -47,17 +47,18 @@ class _DurationWithUnit(click.types.FloatParamType):
 
     name = "time"
 
-    def __init__(self, least: float, most: float) -> None:
-        self.least, self.most = least, most
+    def __init__(self, minimum: float, maximum: float) -> None:
+        self.minimum, self.maximum = minimum, maximum
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> float:
         match = re.fullmatch(r"(\d+\.?\d*|\.\d+) ?([a-z]+)", str(value).strip())
         unit = match and _UNITS.get("min" if match[2] == "m" else match[2])
         if not (match and unit):
-            self.fail(f"{value!r} is no number with a unit ({', '.join(_UNITS)}), such as 30d or 60s", param, ctx)
+            self.fail(f"{value!r} is not a number with a unit ({', '.join(_UNITS)}), such as 30d or 60s", param, ctx)
         seconds = float(match[1]) * unit
-        if not self.least <= seconds <= self.most:
-            self.fail(f"{value} is not between {_format_time(self.least)} and {_format_time(self.most)}", param, ctx)
+        if not self.minimum <= seconds <= self.maximum:
+            limits = f"{_format_time(self.minimum)} and {_format_time(self.maximum)}"
+            self.fail(f"{value} is not between {limits}", param, ctx)
         return seconds
 
 
@@ -73,21 +74,22 @@ def _format_time(seconds: float) -> str:
 @click.option("--mttf", type=_DurationWithUnit(1, 1000 * YEAR_SECONDS), default="30d", show_default=True,
               help="The mean time to failure of each replica.")  # fmt: skip
 @click.option("--mttr", type=_DurationWithUnit(1, YEAR_SECONDS), default="60s", show_default=True,
-              help="The mean time to repair: until the replica runs again, with its disk.")  # fmt: skip
-@click.option("--system", "systems", metavar="NAME", multiple=True,
-              help="Only this protocol; may be repeated. Default: all shipped ones.")  # fmt: skip
+              help="The mean time to repair: how long a failed replica stays down. It keeps its disk.")  # fmt: skip
+@systems_option("The protocols to simulate. Default: all built-in protocols.")
 @click.option("--replicas", type=click.IntRange(1, 7), metavar="N", default=3, show_default=True,
-              help="The size of the cluster.")  # fmt: skip
+              help="The number of replicas in the cluster.")  # fmt: skip
 @click.option("--replay", type=_DurationWithUnit(0, 1), default="100ms", show_default=True,
-              help="How long a standby takes to replay one write of its log; the client writes once a second.")  # fmt: skip
+              help="How long a standby takes to replay one write from its log. The client writes once a second.")  # fmt: skip
 @click.option("--failures", "kills", type=click.IntRange(10, 100_000), metavar="N", default=200, show_default=True,
-              help="How many failures are simulated; four times as many halve the error.")  # fmt: skip
+              help="The number of failures to simulate. Four times as many failures halve the statistical error.")  # fmt: skip
 @click.option("--seed", type=click.IntRange(min=0), metavar="N", default=1, show_default=True,
-              help="Decides which failures are drawn.")  # fmt: skip
+              help="The random seed from which the failures are generated.")  # fmt: skip
 @click.option("--verify", type=_DurationWithUnit(1, 7 * 86_400),
-              help="Test the method instead: simulate so long a period whole, and compare. Takes minutes a day.")  # fmt: skip
+              help="Test the estimation method instead: simulate a period of this length in full, and compare the result "
+              "with the estimate. Each simulated day takes minutes.")  # fmt: skip
 @click.option("--picture", metavar="FILE", type=click.Path(dir_okay=False, path_type=Path),
-              default="results/availability.svg", show_default=True, help="Where the picture is written.")  # fmt: skip
+              default="results/availability.svg", show_default=True,
+              help="The SVG file to write the chart to.")  # fmt: skip
 @click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
 @jobs_option
 def availability_command(
@@ -103,18 +105,23 @@ def availability_command(
     as_json: bool,
     jobs: int | None,
 ) -> None:
-    """Estimate for how long each protocol answers no write, if its replicas fail and are repaired at random.
+    """Estimate how long each protocol is unavailable for writes when its replicas fail and are repaired at random.
+
+    The command prints a table and writes a chart. Every protocol is given the same failures. Only the time around each
+    failure is simulated, and the outages are extrapolated to a year. Durations need a unit: ms, s, min, h, d or y.
+
+    Examples:
 
     \b
-    rashomon availability --mttf 30d --mttr 60s              all protocols: a table and a picture
+    # Compare all protocols.
+    rashomon availability --mttf 30d --mttr 60s
+    # Estimate Raft with five replicas.
     rashomon availability --system raft --replicas 5
-    rashomon availability --system raft --mttf 2h --verify 1d    does a whole simulated day agree?
+    # Compare the estimate with a full simulation of one day.
+    rashomon availability --system raft --mttf 2h --verify 1d
 
-    All protocols get the same failures. Only the time around each failure is simulated, and the rest is added up. Times have a
-    unit: ms, s, min, h, d or y.
-
-    Exit codes: 0 done, 2 --verify found a difference of more than 10 %, 3 bad input, 4 a protocol could not be simulated,
-    or the picture could not be written.
+    Exit codes: 0 success, 2 --verify found a difference of more than 10 %, 3 bad input, 4 a protocol could not be
+    simulated or the chart could not be written.
     """
     if mttf < mttr:
         raise BadInput(
@@ -165,7 +172,8 @@ def _prepare_picture(path: Path) -> None:
     try:
         path.parent.mkdir(parents=True, exist_ok=True)
     except OSError as error:
-        raise BadInput(f"--picture {path}: its folder can't be made ({error.strerror}): name another one") from error
+        problem = f"its directory cannot be created ({error.strerror})"
+        raise BadInput(f"--picture {path}: {problem}: choose another path") from error
     if shutil.disk_usage(path.parent).free < LEAST_FREE_BYTES:
         raise RunFailed(_describe_unwritable(path, "the disk is full"))
 
@@ -221,11 +229,18 @@ def _print_estimates(
     out.print()
     out.print(table)
     out.print()
-    nines = "5: writes are answered 99.999 % of the time; then what half the MTTR and twice the MTTF add"
-    for word, meaning in {"nines": nines, **CAUSES}.items():
-        out.print(f"{word:<11}{meaning}")
-    if any(one.nines is None for one in estimates):
-        out.print(f"{'?':<11}no outage was seen: simulate more --failures")
+    legend = {
+        "nines": "the availability of writes; 5 nines means that writes succeed 99.999 % of the time",
+        "half MTTR": "the nines gained if repairs take half as long",
+        "twice MTTF": "the nines gained if replicas fail half as often",
+        "lost s": "the seconds of outage per year; the columns after ± divide them by cause",
+        "±": "the relative statistical error of the seconds of outage",
+        **CAUSES,
+    }
+    if any(result.nines is None for result in estimates):
+        legend["?"] = "no outage was observed: simulate more failures with --failures"
+    for column, meaning in legend.items():
+        print_indented(out, f"{column:<12}{meaning}", " " * 12)
     seconds = {result.title: format_seconds(result.total_seconds) for result in estimates}
     for note in protocol_notes(variants, seconds, replay_seconds):
         out.print(f"\n{note}", markup=False)
@@ -234,8 +249,8 @@ def _print_estimates(
 def _print_comparisons(out: Console, comparisons: Sequence[PeriodComparison]) -> bool:
     """Print each estimate next to its full simulation. Return whether all of them agree within the tolerance."""
     table = plain_table()
-    table.add_column("seconds without an answer", overflow="fold")
-    for heading in ("added up", "simulated whole", "difference"):
+    table.add_column("seconds of outage", overflow="fold")
+    for heading in ("estimate", "full simulation", "difference"):
         table.add_column(heading, justify="right")
     for comparison in comparisons:
         table.add_row(

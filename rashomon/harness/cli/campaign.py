@@ -13,7 +13,7 @@ from rashomon.harness.campaign.checks import checker_names
 from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.checkers.isolation import checker as isolation
 from rashomon.harness.cli.case import exit_code, print_network, run_case
-from rashomon.harness.cli.terminal import VERDICT_STYLE, console, plain_table
+from rashomon.harness.cli.terminal import console, plain_table, verdict_cell
 from rashomon.harness.clusters.abilities import check_packages
 from rashomon.harness.errors import (
     EXIT_AS_EXPECTED,
@@ -71,7 +71,7 @@ def run_campaign(
                 out.print(f"    {tried}" + (f"; the proof was complete after {proved:.1f} s" if proved else ""))
                 waiting = [other for other in waiting if other not in seeds]
             elif case != seeds[-1]:
-                out.print(f"    {tried}; the next one follows")
+                out.print(f"    {tried}; trying the next seed")
                 continue
         folders.append(folder)
         if isinstance(outcome, RashomonError):
@@ -80,7 +80,7 @@ def run_campaign(
             finished.append(outcome)
         if interrupt.is_set():
             out.print(
-                f"[yellow]Interrupted[/]: this case was ended early, {len(waiting)} of {len(cases)} were not begun."
+                f"[yellow]Interrupted[/]: this case ended early, and {len(waiting)} of {len(cases)} cases were not started."
             )
             break
     if finished:
@@ -90,7 +90,7 @@ def run_campaign(
         doubtful = [result for result in finished if result.verdict == "valid"]
         proves_nothing = any(short_name(result.system.name) in failed_clients for result in doubtful)
         out.print(
-            f"[yellow]First look at the client[/] of {escape(', '.join(failed_clients))}: its own check did not pass"
+            f"[yellow]Check the client[/] of {escape(', '.join(failed_clients))} first: it failed `rashomon check-client`"
             f"{', so `valid` proves nothing' if proves_nothing else ''}."
         )
         if proves_nothing and code == EXIT_AS_EXPECTED:
@@ -113,14 +113,13 @@ def _print_table(out: Console, results: Sequence[RunResult]) -> None:
     """Print the summary table, which has one row for each case."""
     table = plain_table()
     table.add_column("case", overflow="fold", ratio=1, min_width=14)
-    for column in ("verdict", "expected", "operations", "faults verified"):
+    for column in ("verdict", "operations", "faults verified"):
         table.add_column(column, no_wrap=out.width >= _MIN_UNWRAPPED_WIDTH)
     for result in results:
         counts = result.operations
         table.add_row(
             escape(result.case),
-            f"[{VERDICT_STYLE[result.verdict]}]{result.verdict}[/]",
-            "yes" if result.as_expected else f"[bold red]no: {escape(str(result.expectation))}[/]",
+            verdict_cell(result.verdict, result.as_expected, str(result.expectation)),
             f"{counts.ok:,} ok, {counts.fail:,} fail, {counts.info:,} info",
             _format_verified_faults(result.faults),
         )

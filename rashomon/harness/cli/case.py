@@ -33,12 +33,14 @@ from rashomon.harness.spec import RunSpec
 from rashomon.harness.systems.by_name import make_system
 
 _AWAITED = {
-    "setting up": "the cluster is up and can be taken down",
-    "healing": "all faults are healed, for half a minute at most",
-    "stopping": "the logs are saved and the cluster is down",
-    "checking": "what was recorded is checked; a second Ctrl-C skips that",
+    "setting up": "the cluster has started and can be stopped",
+    "healing": "all faults are healed, for at most 30 seconds",
+    "stopping": "the logs are saved and the cluster has stopped",
+    "checking": "the recorded history is checked; press Ctrl-C again to skip the check",
 }
 """For each phase of a run, the event that the run still has to wait for if the user interrupts it in that phase."""
+
+_PROGRESS_LINE_SECONDS = 60.0
 
 
 def print_network(out: Console, cases: Sequence[RunSpec]) -> None:
@@ -52,10 +54,11 @@ def print_network(out: Console, cases: Sequence[RunSpec]) -> None:
 
     if reason := wire_process.why_no_networks():
         *others, last = built_in_faults("packet")
-        lost = f"so there is no {', '.join(others)} or {last}"
-        out.print(f"Replicas are connected by proxies, {lost} ({escape(reason)}: see `rashomon doctor`).", style="dim")
+        unavailable = f"so the faults {', '.join(others)} and {last} are unavailable"
+        advice = f"{escape(reason)}: see `rashomon doctor`"
+        out.print(f"Replicas are connected by proxies, {unavailable} ({advice}).", style="dim")
     else:
-        out.print("Each replica has a network of its own, in which faults hit packets.", style="dim")
+        out.print("Each replica has its own network namespace, so faults can affect single packets.", style="dim")
 
 
 def run_case(
@@ -84,7 +87,7 @@ def run_case(
             outcome = run(case, folder, progress, interrupt, simulate=simulate)
     except RashomonError as error:
         out.print(f"  [bold red]failed[/]: {escape(str(error))}")
-        out.print(f"    what was recorded: {folder}", markup=False, soft_wrap=True)
+        out.print(f"    recorded files: {folder}", markup=False, soft_wrap=True)
         return error, folder
     (show or print_verdict)(out, outcome)
     return outcome, folder
@@ -119,7 +122,8 @@ class RunProgress:
         self._phase = "starting"
         self._outcomes: Mapping[str, int] = {}
         self._faults: Sequence[str] = ()
-        self._display = LiveDisplay(out, self._view, self._line)  # may call `_view` at once
+        # The display may call `_view` immediately, so it is created last.
+        self._display = LiveDisplay(out, self._view, self._line, line_seconds=_PROGRESS_LINE_SECONDS)
 
     def __enter__(self) -> Self:
         self._display.__enter__()
@@ -133,7 +137,7 @@ class RunProgress:
         interruption.
         """
         self._phase = name
-        if not self._out.is_terminal:
+        if not self._out.is_terminal and self._awaited():
             self._out.print(f"  {name}{self._awaited()}", markup=False)
 
     def tick(self, outcomes: Mapping[str, int], faults: Sequence[str], seconds_left: float) -> None:
@@ -146,7 +150,7 @@ class RunProgress:
     def _awaited(self) -> str:
         """Return a remark that says what an interrupted run is waiting for, or an empty string if there is nothing to say."""
         awaited = _AWAITED.get(self._phase) if self._interrupt.is_set() else None
-        return f" (interrupted: waits until {awaited})" if awaited else ""
+        return f" (interrupted: waiting until {awaited})" if awaited else ""
 
     def _line(self) -> str:
         return f"{self._phase}: {self._figures()}; {'; '.join(self._faults) or 'no fault'}"

@@ -20,16 +20,17 @@ from rich.text import Text
 
 from rashomon.harness.checkers.check import AUTO, check
 from rashomon.harness.checkers.checker import CheckProgress, Limits
-from rashomon.harness.checkers.finding_text import describe_operation, draw_bars, time_span
+from rashomon.harness.checkers.finding_text import describe_operation, draw_bars, first_line, time_span
 from rashomon.harness.checkers.models.revisions import Revisions
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.cli.options import SECONDS, interruptible
-from rashomon.harness.cli.terminal import VERDICT_STYLE, LiveDisplay, console, print_indented
+from rashomon.harness.cli.terminal import VERDICT_STYLE, LiveDisplay, console, print_finding, print_indented
 from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_UNKNOWN, EXIT_VIOLATION, BadInput
 from rashomon.harness.history.formats import open_history, write_history
 from rashomon.harness.history.formats.directories import RUN_HISTORY, find_history, is_history_of_run
 from rashomon.harness.history.formats.reader import STANDARD_INPUT
 from rashomon.harness.history.values import parse_json, visible
+from rashomon.harness.report.finding_lines import split_finding
 
 _MAX_PRINTED_OPERATIONS = 50
 """The maximum number of operations of a linearization that are printed. `--json` prints all of them."""
@@ -52,30 +53,33 @@ codecs.register_error(_ESCAPED, _escape)
 @click.command("check")
 @click.argument("history", metavar="FILE", type=click.Path(path_type=Path))
 @click.option("--model", default=AUTO, show_default=True, metavar="NAME",
-              help="The model to check against: one of `rashomon list models`, or your own as package.module:Class or "
-              "file.py:Class. `auto`: the model that has the functions of the history. For transactions: `isolation`, or the "
-              "level that they must fit, such as `serializable`.")  # fmt: skip
+              help="The model to check against: a name from `rashomon list models`, or your own class as "
+              "package.module:Class or file.py:Class. `auto` chooses the model from the operations in the history. For "
+              "transactions, use `isolation` or the required isolation level, such as `serializable`.")  # fmt: skip
 @click.option("--consistency", metavar="NAME",
-              help="Demand this model, and name the strongest that holds: linearizable, sequential or causal.")  # fmt: skip
+              help="The required consistency model: linearizable, sequential or causal. The strongest of the three that "
+              "the history satisfies is printed too.")  # fmt: skip
 @click.option("--format", default=AUTO, show_default=True, metavar="NAME",
-              help="jsonl, edn, edn-keyed, jepsen-log, porcupine or csv. `auto`: detected.")  # fmt: skip
-@click.option("--initial", metavar="JSON", help="The initial value of a register or key; default: null. "
-              "Of the model revisions: the revision at first; default: 1.")  # fmt: skip
-@click.option("--gaps", is_flag=True, help="For the model revisions: the revisions of the store may jump.")
-@click.option("--nil-is-unknown", is_flag=True, help="In Jepsen's formats: leave out reads of nil, as Knossos does.")
+              help="The format of FILE: jsonl, edn, edn-keyed, jepsen-log, porcupine or csv. `auto` detects it.")  # fmt: skip
+@click.option("--initial", metavar="JSON", help="The initial value of each register or key. Default: null. "
+              "For the model `revisions`, this is the initial revision. Default: 1.")  # fmt: skip
+@click.option("--gaps", is_flag=True, help="For the model `revisions`: allow the store to skip revision numbers.")
+@click.option("--nil-is-unknown", is_flag=True,
+              help="For Jepsen's formats: ignore reads that return nil, as Knossos does.")  # fmt: skip
 @click.option("--jobs", type=click.IntRange(1, 1024), metavar="N",
-              help="How many keys to check in parallel; default: chosen by the size of the history.")  # fmt: skip
-@click.option("--time-limit", type=SECONDS, default=60.0, show_default=True,
-              metavar="SECONDS", help="After this the verdict is `unknown`; reading the file is not counted.")  # fmt: skip
+              help="The number of keys to check in parallel. Default: depends on the size of the history.")  # fmt: skip
+@click.option("--time-limit", type=SECONDS, default=60.0, show_default=True, metavar="SECONDS",
+              help="Give up after this time, with the verdict `unknown`. Reading the file does not count.")  # fmt: skip
 @click.option("--memory-limit", type=click.IntRange(min=16), default=1024, show_default=True, metavar="MB",
-              help="Memory for the check, in addition to the history.")  # fmt: skip
-@click.option("--explain", is_flag=True, help="Draw the operations of each finding as bars over time.")
-@click.option(
-    "--linearization", is_flag=True, help="If the history is valid: print an order of the operations that explains it."
-)
-@click.option("--verdict-only", is_flag=True, help="Don't look for the operations that prove a violation.")
-@click.option("--json", "as_json", is_flag=True, help="Print the whole result as JSON.")
-@click.option("--trust", is_flag=True, help="Import workloads and checkers that a run's folder names.")
+              help="The memory that the check may use in addition to the history itself.")  # fmt: skip
+@click.option("--explain", is_flag=True, help="Show the operations of each finding as bars on a time axis.")
+@click.option("--linearization", is_flag=True,
+              help="If the history is valid, print a sequential order of its operations that explains it.")  # fmt: skip
+@click.option("--verdict-only", is_flag=True, help="Skip the search for the operations that prove a violation.")
+@click.option("--json", "as_json", is_flag=True, help="Print the complete result as JSON.")
+@click.option("--trust", is_flag=True,
+              help="Import the custom workloads and checkers that the run names, even if their code has changed or the run "
+              "comes from someone else.")  # fmt: skip
 def check_command(
     history: Path,
     model: str,
@@ -93,31 +97,35 @@ def check_command(
     as_json: bool,
     trust: bool,
 ) -> None:
-    """Check the history in FILE: is there an order of its operations that explains what every client saw?
+    """Check whether the history in FILE is linearizable, or satisfies another consistency model.
 
-    FILE is a history.jsonl, the directory of a run, a history of Jepsen (EDN or log lines), a store directory of Jepsen or
-    Maelstrom, a key-value log of Porcupine, a JSON list, or a CSV table with the columns f, value, result, call and return.
-    It may be a pipe; - is standard input.
-    Transactions are read from Elle's histories, and from a table with the columns client and transaction.
+    FILE can be a history.jsonl, a run directory, a Jepsen history (EDN or log lines), a Jepsen or Maelstrom store
+    directory, a Porcupine key-value log, a JSON list, or a CSV table with the columns f, value, result, call and
+    return. It can also be a pipe, or - for standard input. Transactions are read from Elle histories, and from tables
+    with the columns client and transaction.
+
+    Press Ctrl-C once to end the check early. Keys that are undecided at that point get the verdict `unknown`. Press it
+    again to stop immediately.
+
+    Examples:
 
     \b
-    rashomon check results/latest
-    rashomon check store/latest
-    rashomon check history.edn --model register --initial 0 --explain
-    rashomon check operations.csv --model queue --time-limit 300 --json
+    # Record a history that has a violation, and check it again.
+    rashomon run lost-write --only primary-backup
+    rashomon check results/latest --explain
     rashomon check results/latest --consistency sequential
-    rashomon check transactions.edn --model snapshot-isolation
-    rashomon check history.jsonl --model mypackage.models:Ledger
-    zcat history.edn.gz | rashomon check -
+    # Check a file in Jepsen's format.
+    rashomon convert results/latest history.edn --to edn
+    rashomon check history.edn --time-limit 300 --json
+    cat history.edn | rashomon check -
 
-    The first Ctrl-C ends the check early: keys that are not decided by then are unknown. The second one stops at once.
-
-    Exit codes: 0 valid, 1 a violation, 2 unknown or nothing to judge, 3 not a history that can be checked.
+    Exit codes: 0 valid, 1 violation, 2 unknown or no successful operation to check, 3 FILE is not a history that can be
+    checked.
     """
     if isinstance(sys.stdout, TextIOWrapper):
         sys.stdout.reconfigure(errors=_ESCAPED)
     if consistency is not None and linearization:
-        raise BadInput("--consistency prints no order of the operations: leave out --linearization")
+        raise BadInput("--linearization cannot be combined with --consistency: remove one of them")
     initial_value = _parse_initial(initial)
     chosen_model = _revisions_with_gaps(model, initial_value) if gaps else model
     with interruptible() as interrupt, show_progress(Console(stderr=True, highlight=False)) as progress:
@@ -175,12 +183,19 @@ def _json_text(value: Any) -> str:
 @click.command("convert")
 @click.argument("history", metavar="FILE", type=click.Path(path_type=Path))
 @click.argument("out", type=click.Path(path_type=Path))
-@click.option("--to", "to", required=True, metavar="NAME", help="jsonl, edn, jepsen-log, porcupine or csv.")
-@click.option("--format", default=AUTO, show_default=True, metavar="NAME", help="The format of FILE.")
+@click.option("--to", "to", required=True, metavar="NAME",
+              help="The format of OUT: jsonl, edn, jepsen-log, porcupine or csv.")  # fmt: skip
+@click.option(
+    "--format", default=AUTO, show_default=True, metavar="NAME", help="The format of FILE. `auto` detects it."
+)
 def convert_command(history: Path, out: Path, to: str, format: str) -> None:
-    """Write the history in FILE to OUT in another format, for example to let another checker read it.
+    """Convert the history in FILE to another format and write it to OUT, for example so that another checker can read
+    it.
+
+    Examples:
 
     \b
+    rashomon run lost-write
     rashomon convert results/latest history.edn --to edn
     rashomon convert history.edn history.csv --to csv
     """
@@ -189,13 +204,13 @@ def convert_command(history: Path, out: Path, to: str, format: str) -> None:
     click.echo(str(out))
     if reader.may_be_cut and not reader.is_complete:
         warning = (
-            f"the last line of {reader.path} has no line break, so it may have been cut. {out} no longer shows that, and "
-            "checking it may report a false violation: check the original, or add a line break if it is complete"
+            f"the last line of {reader.path} has no line break, so the file may be truncated. {out} no longer shows this, so "
+            "checking it may report a false violation. Check the original file, or add a line break if it is complete"
         )
         click.echo(f"rashomon: warning: {visible(warning)}", err=True)
     if reader.initial_value is not None and to != reader.format:
         initial = json.dumps(reader.initial_value)
-        click.echo(f"Its keys hold {initial} at first: check it with --initial '{initial}'.", err=True)
+        click.echo(f"The initial value of its keys is {initial}: check it with --initial '{initial}'.", err=True)
 
 
 def _parse_initial(text: str | None) -> Any:
@@ -210,7 +225,7 @@ def _parse_initial(text: str | None) -> Any:
 
 def _revisions_with_gaps(model: str, initial: Any) -> Revisions:
     if model not in (AUTO, Revisions.name):
-        raise BadInput(f"--gaps is an option of the model {Revisions.name}, not of {model}: leave it out")
+        raise BadInput(f"--gaps applies only to the model {Revisions.name}, not to {model}: remove it")
     try:
         return Revisions(initial, gaps=True)
     except ValueError as error:
@@ -223,11 +238,9 @@ def _history_file(path: Path) -> Path:
         return STANDARD_INPUT
     file = find_history(path)
     if file.is_symlink() and not file.exists():
-        raise BadInput(
-            f"{file}: this link leads to {file.readlink()}, which does not exist: name the directory of a run"
-        )
+        raise BadInput(f"{file}: this link points to {file.readlink()}, which does not exist: name a run directory")
     if not file.exists():
-        raise BadInput(f"{file}: there is no such history: name a file or the folder of a run")
+        raise BadInput(f"{file}: there is no such history: name a history file or a run directory")
     if file != path and file.name != RUN_HISTORY:
         click.echo(f"rashomon: {visible(f'{path}: reading {file}')}", err=True)
     return file
@@ -269,16 +282,22 @@ def _print_result(out: Console, result: CheckResult, explain: bool) -> None:
     if "strongest" in result.statistics:
         out.print(f"strongest: {' and '.join(result.statistics['strongest']) or 'none'}")
     verdict = f"[{VERDICT_STYLE[result.verdict]}]{result.verdict}[/]"
-    print_indented(out, f"{verdict} ({result.checker}): {escape(result.sentence)}", "  ")
+    # Some checkers summarize their result with the text of a finding. Its details are printed once, with the finding.
+    is_repeated = any(finding.sentence == result.sentence for finding in result.findings)
+    summary = first_line(result.sentence) if is_repeated else result.sentence
+    print_indented(out, f"{verdict} ({result.checker}): {escape(summary)}", "  ")
     if result.gone:
         print_indented(out, f"  [red]{escape(result.gone)}[/]", "    ")
     for finding in result.findings:
-        if finding in result.allowed:  # a valid result lists it in both places
+        if finding in result.allowed:  # a valid result lists an allowed anomaly in both fields
             continue
-        print_indented(out, f"  [red]{escape(finding.anomaly)}[/]: {escape(finding.sentence)}", "    ")
+        lines = split_finding(result.checker, finding.anomaly, finding.sentence)
+        print_finding(out, f"[red]{escape(lines.label)}[/]", lines, "  ", after=summary)
         _print_operations(out, finding, explain)
+        summary = ""
     for finding in result.allowed:
-        print_indented(out, f"  [yellow]allowed: {escape(finding.anomaly)}[/]: {escape(finding.sentence)}", "    ")
+        lines = split_finding(result.checker, finding.anomaly, finding.sentence)
+        print_finding(out, f"[yellow]allowed: {escape(lines.label)}[/]", lines, "  ")
         _print_operations(out, finding, explain)
 
 
@@ -311,7 +330,8 @@ def _print_linearizations(out: Console, results: Sequence[CheckResult]) -> None:
         for key, order in orders.items():
             if remaining <= 0:
                 break
-            out.print(f"an order that explains {f'key {key}' if key else 'everything'}:", markup=False, soft_wrap=True)
+            title = f"a linearization of {f'key {key}' if key else 'the history'}:"
+            out.print(title, markup=False, soft_wrap=True)
             for position, operation in enumerate(order[:remaining], 1):
                 shown = operation.as_json()
                 unknown = "" if operation.type == "ok" else "  (unknown outcome)"
@@ -320,4 +340,4 @@ def _print_linearizations(out: Console, results: Sequence[CheckResult]) -> None:
                 out.print(f"{position:>6}  {when}{text}", markup=False, soft_wrap=True)
             remaining -= len(order)
         if (more := sum(map(len, orders.values())) - _MAX_PRINTED_OPERATIONS) > 0:
-            out.print(f"and {more:,} more operations: --json prints all")
+            out.print(f"and {more:,} more operations: use --json to print all of them")

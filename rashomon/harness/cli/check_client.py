@@ -20,7 +20,7 @@ from rashomon.harness.checkers.client_errors import ClientErrors
 from rashomon.harness.checkers.liveness import CRASHED, NO_PROGRESS, Liveness
 from rashomon.harness.cli.case import run_case
 from rashomon.harness.cli.options import interruptible, results_option
-from rashomon.harness.cli.terminal import console, print_indented
+from rashomon.harness.cli.terminal import console, print_finding, print_indented
 from rashomon.harness.cli.verdict import print_verdict
 from rashomon.harness.errors import (
     EXIT_AS_EXPECTED,
@@ -34,6 +34,7 @@ from rashomon.harness.errors import (
 )
 from rashomon.harness.history.operation_errors import NO_ROLLBACK
 from rashomon.harness.history.operations import TRANSACTION
+from rashomon.harness.report.finding_lines import split_finding
 from rashomon.harness.report.page import is_http
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.checked_clients import known_failure, mark_failed, mark_of, mark_passed
@@ -48,8 +49,8 @@ _CANNOT_RUN = re.compile(r"exit code 12[67]\b")
 
 
 _SINGLE_REPLICA_HINT = (
-    "This check starts one replica alone, with $COUNT = 1 and $REPLICAS = n1. If yours waits for others, let its scripts allow "
-    "that: `if [ $COUNT = 1 ]; then exec my-server --single; fi`"
+    "This check starts a single replica, with $COUNT = 1 and $REPLICAS = n1. If your replica waits for peers, make its scripts "
+    "handle this case: `if [ $COUNT = 1 ]; then exec my-server --single; fi`"
 )
 
 
@@ -57,20 +58,26 @@ _SINGLE_REPLICA_HINT = (
 @click.argument("system")
 @results_option
 def check_client_command(system: str, results: Path) -> None:
-    """Find mistakes in the client of SYSTEM: a YAML file, or the name of a shipped system.
+    """Look for bugs in the client of an external system.
+
+    SYSTEM is a system description (a YAML file) or the name of a built-in external system.
+
+    The command starts a single replica and sends operations to it while the clients' connections are reset, delayed and
+    refused. The replica is never stopped, so a violation usually points to a bug in the client. `rashomon run` performs
+    this check automatically before the first run of a new or changed system.
+
+    Example (Redis and its Python client must be installed):
 
     \b
-    rashomon check-client redis.yaml
-
-    Clients work with one replica while their connections are torn, delayed and refused. What is found is mostly the client's
-    fault. `rashomon run` does this by itself before the first run of a new system.
+    rashomon check-client redis
     """
     name = locate_system(system, Path())
     if not is_described(name):
-        raise BadInput(f"{system} is not a described system: name a YAML file such as redis.yaml")
+        raise BadInput(f"{system} is not an external system: name a system description, such as redis.yaml")
     if not _supports_single_replica(name):
         raise BadInput(
-            f"the replicas of {system} always work together, so a finding could be theirs: describe a single one"
+            f"{system} requires several replicas, so a violation could be caused by replication rather than by the client: "
+            "check the client with a description of a single replica"
         )
     with interruptible() as interrupt:
         sys.exit(check_client(console(), name, results, interrupt))
@@ -128,12 +135,13 @@ def _print_result(out: Console, result: RunResult) -> None:
         # Omit warnings about outages, which this check causes on purpose.
         print_verdict(out, replace(result, caveats=[]))
         return
-    print_indented(out, f"  [bold red]the client has failed its check[/]: {escape(sentence)}", "    ")
+    print_indented(out, f"  [bold red]the client failed its check[/]: {escape(sentence)}", "    ")
     findings = result.findings
     if not result.operations.ok:  # the message above already reports the lack of progress
         findings = [finding for finding in findings if finding.anomaly != NO_PROGRESS]
     for finding in findings[:2]:
-        print_indented(out, f"    [red]{escape(finding.anomaly)}[/]: {escape(finding.sentence)}", "      ")
+        lines = split_finding(finding.checker, finding.anomaly, finding.sentence)
+        print_finding(out, f"[red]{escape(lines.label)}[/]", lines, "    ", after=sentence)
     out.print(f"    report: {result.report}", markup=False, soft_wrap=True)
 
 
@@ -174,8 +182,8 @@ def _hint(result: RunResult, case: RunSpec) -> str | None:
     if error.typical.is_timeout:
         return (
             f"`connect` did not finish within {case.clients.timeout_seconds:g} s while {case.clients.concurrency} clients "
-            "connected at once. Make it do less, or set a longer `clients: {timeout_seconds: ...}` in the campaign: `rashomon "
-            "run` then repeats this check with that timeout."
+            "connected at once. Make `connect` faster, or set a longer `clients: {timeout_seconds: ...}` in the campaign. "
+            "`rashomon run` then repeats this check with that timeout."
         )
     return "The client could not connect: check the port and the credentials in `connect`, and read logs/n1.log."
 
@@ -198,13 +206,13 @@ def mistake(result: RunResult) -> str | None:
             return check.sentence
         if check.rejected is not None:
             may_be_set = result.workload.name == "counter" and check.rejected.f == "read"  # both have `add` and `read`
-            hint = ". For a set, write `workloads: set` into a campaign" if may_be_set else ""
-            return f"the result of a method is of the wrong type: {check.rejected.problem}{hint}"
+            hint = ". If the service is a set, add `workloads: set` to a campaign" if may_be_set else ""
+            return f"a method returned a result of the wrong type: {check.rejected.problem}{hint}"
     for error in result.client_errors:
         if error.is_mistake and error.typical.timed_out_early:
-            return f"{error.f}: {error.text}, which is in seconds"
+            return f"{error.f}: {error.text}, which is given in seconds"
         if error.typical.process_ended:
-            return "it has ended its process, as `os._exit` or a crash in its library does: see logs/client.log"
+            return "its process exited, for example through `os._exit` or a crash in a library: see logs/client.log"
     findings = [finding for check in result.checks if check.checker != Liveness.name for finding in check.findings]
     if not findings:
         return _describe_stuck_connections(result)
@@ -214,17 +222,19 @@ def mistake(result: RunResult) -> str | None:
     operations = [operation for finding in findings for operation in finding.operations]
     for operation in operations:
         if operation["type"] == "fail" and operation.get("error"):
-            rollback = "let it send ROLLBACK then, and " if operation["f"] == TRANSACTION else ""
+            rollback = "send ROLLBACK after this error, and " if operation["f"] == TRANSACTION else ""
             return (
-                f"it says that nothing happened after `{operation['error']}`, but the {operation['f']} was carried out all the "
-                f"same: {rollback}take this error out of `not_done`"
+                f"it reports that the {operation['f']} had no effect after `{operation['error']}`, but the operation did take "
+                f"effect: {rollback}remove this error from `not_done`"
             )
     question = question_of_client(findings[0])
     if is_http(result.system.name):
-        question = "does each request do what its operation means, and is its `result` all that the operation returns?"
+        question = (
+            "does each request implement its operation, and does `result` select exactly the operation's return value?"
+        )
     return (
-        f"one replica that was never stopped seldom contradicts itself, so look at the client first: {question} If the client "
-        "is right, the system fails without any fault"
+        f"a single replica that was never stopped rarely contradicts itself, so check the client first: {question} If the "
+        "client is correct, the system fails even without faults"
     )
 
 
@@ -243,14 +253,14 @@ def _describe_stuck_connections(result: RunResult) -> str | None:
     ):
         return None
     is_listed = result.operations.by_function[errors[0].f].info < errors[0].count
-    remedy = (
-        "take this error out of `not_done`, so that a new connection is opened after it"
+    advice = (
+        "remove this error from `not_done`, so that the client reconnects after it"
         if is_listed
-        else "let `close` end the connection, and `connect` open a new one"
+        else "make `close` end the connection, and `connect` open a new one"
     )
     return (
-        f"no operation succeeded any more after its connections had been torn, though the replica ran all the time "
-        f"({errors[0].text}): {remedy}"
+        f"no operation succeeded after its connections were reset, although the replica kept running "
+        f"({errors[0].text}): {advice}"
     )
 
 
@@ -274,18 +284,20 @@ def check_new_clients(
             and not mark_of(name).exists()
         ):
             if sentence := known_failure(name, workload):
-                mine = escape(short_name(name))
-                print_indented(out, f"[bold red]the client of {mine} has failed its check[/]: {escape(sentence)}", "  ")
-                again = f"`rashomon check-client {shlex.quote(name)}` checks it again"
-                out.print(f"  That was its last check: {again}.", markup=False, soft_wrap=True)
+                title = f"the client of {escape(short_name(name))} failed its check"
+                print_indented(out, f"[bold red]{title}[/]: {escape(sentence)}", "  ")
+                command = f"rashomon check-client {shlex.quote(name)}"
+                out.print(
+                    f"  This is the result of an earlier check. To repeat it: {command}", markup=False, soft_wrap=True
+                )
                 failed.append(short_name(name))
                 continue
             code = check_client(out, name, results, interrupt, workload, case.clients.timeout_seconds)
             if interrupt.is_set():
-                out.print("[yellow]Interrupted[/]: no run of the campaign was begun.")
+                out.print("[yellow]Interrupted[/]: the campaign was not started.")
                 return code, failed
             if code in (EXIT_BAD_INPUT, EXIT_RUN_FAILED):
-                out.print("No run of the campaign was begun.")
+                out.print("The campaign was not started.")
                 return code, failed
             if code == EXIT_VIOLATION:
                 failed.append(short_name(name))

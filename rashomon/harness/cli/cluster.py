@@ -17,20 +17,24 @@ from rashomon.harness.systems.by_name import make_system
 from rashomon.node.registry import UnknownName
 
 _cluster = click.option("--cluster", type=click.Choice(["local", "docker"]),
-                        help="Processes on this machine, or the containers of docker-compose.yml; default: docker, or "
-                        "what is up.")  # fmt: skip
+                        help="`local` for processes on this machine, or `docker` for the containers of docker-compose.yml. "
+                        "Default: docker, or the kind of cluster that is running.")  # fmt: skip
 
 
 @click.command("up")
 @_cluster
 @click.option("--replicas", type=click.IntRange(1, 25), metavar="N",
-              help="How many replicas, at most 5 in containers; default: 5, or 3 of a system of your own.")  # fmt: skip
+              help="The number of replicas, at most 5 in containers. Default: 5, or 3 for an external system.")  # fmt: skip
 @click.argument("system", default="multi-paxos")
 def up_command(cluster: str | None, replicas: int | None, system: str) -> None:
-    """Start a cluster of SYSTEM and leave it running, for requests by hand.
+    """Start a cluster and leave it running, so that you can send requests by hand.
+
+    SYSTEM is the name of a built-in system (default: multi-paxos) or a system description (a YAML file). Use
+    `rashomon exec` and `rashomon logs` to inspect an external system.
+
+    Examples:
 
     \b
-    rashomon up my.yaml                                 a system of your own: see `rashomon exec` and `rashomon logs`
     rashomon up primary-backup --cluster local
     rashomon status --cluster local
     rashomon down --cluster local
@@ -49,23 +53,35 @@ def up_command(cluster: str | None, replicas: int | None, system: str) -> None:
 @click.argument("replica")
 @click.argument("command", nargs=-1, required=True, type=click.UNPROCESSED)
 def exec_command(replica: str, command: tuple[str, ...]) -> None:
-    """Run COMMAND beside REPLICA, in its network and its folder. For systems that are described in a file.
+    """Run COMMAND in the network namespace and the working directory of REPLICA.
+
+    This works for an external system that was started with `rashomon up`.
+
+    Examples (Redis must be installed):
 
     \b
+    rashomon up redis
     rashomon exec n1 redis-cli info replication
-    rashomon exec n2 curl -s http://n1:8000/health
+    rashomon down
     """
     sys.exit(detached.run_inside(replica, command, _print_notice, only_of_others=not sys.stderr.isatty()))
 
 
 @click.command("logs")
-@click.option("--last", is_flag=True, help="Of the last start that failed or is going on, even if a cluster is up.")
+@click.option("--last", is_flag=True,
+              help="Show the logs of the last failed or unfinished start, even if a cluster is running.")  # fmt: skip
 @click.argument("replica", required=False)
 def logs_command(replica: str | None, last: bool) -> None:
-    """Print what REPLICA has written to its terminal, or what all have. Also if its start failed, or is still going on.
+    """Print the output of REPLICA, or of all replicas, of a cluster that was started with `rashomon up`.
+
+    This also works if the cluster failed to start, or is still starting.
+
+    Examples:
 
     \b
+    rashomon up raft --cluster local
     rashomon logs n1
+    rashomon down
     """
     with _deferred_notices() as notify:
         for name, log in detached.read_logs(replica, last, notify).items():
@@ -77,10 +93,14 @@ def logs_command(replica: str | None, last: bool) -> None:
 @click.command("status")
 @_cluster
 def status_command(cluster: str | None) -> None:
-    """Show addresses, roles and health of the cluster that was left running.
+    """Show the addresses, roles and health of the replicas that were started with `rashomon up`.
+
+    Examples:
 
     \b
-    rashomon status --cluster local
+    rashomon up raft --cluster local
+    rashomon status
+    rashomon down
     """
     with _deferred_notices() as notify:
         _print(detached.describe(cluster, notify))
@@ -89,9 +109,12 @@ def status_command(cluster: str | None) -> None:
 @click.command("down")
 @_cluster
 def down_command(cluster: str | None) -> None:
-    """Stop the cluster that was left running, and remove its containers, networks and data.
+    """Stop the cluster that was started with `rashomon up`, and remove its containers, networks and data.
+
+    Examples:
 
     \b
+    rashomon down
     rashomon down --cluster local
     """
     _print(detached.down(cluster, _print_notice))

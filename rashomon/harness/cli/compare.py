@@ -12,7 +12,7 @@ from rich.text import Text
 
 from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.campaign.load import Overrides, find_campaign, load_campaign
-from rashomon.harness.cli.options import interruptible, results_option
+from rashomon.harness.cli.options import interruptible, results_option, systems_option
 from rashomon.harness.cli.terminal import VERDICT_STYLE, console, plain_table
 from rashomon.harness.errors import BadInput
 from rashomon.harness.files import write_atomically
@@ -28,28 +28,32 @@ _MIN_SIDE_BY_SIDE_WIDTH = 80
 
 @click.command("compare")
 @click.argument("runs", metavar="RUN RUN | SCENARIO", nargs=-1, required=True, type=click.Path(path_type=Path))
-@click.option("--systems", metavar="A,B", help="Play SCENARIO on these two systems.")
+@systems_option("The two systems to run SCENARIO on. Default: the systems in the campaign.")
 @results_option
-def compare_command(runs: tuple[Path, ...], systems: str | None, results: Path) -> None:
-    """Show two runs side by side, and the event at which they part.
+def compare_command(runs: tuple[Path, ...], systems: tuple[str, ...], results: Path) -> None:
+    """Show two runs side by side, and mark the event at which they diverge.
+
+    Pass either two run directories or one SCENARIO. A SCENARIO is a campaign with a fixed script of operations and
+    faults. The command simulates that script on two systems.
+
+    Examples:
 
     \b
+    # Asynchronous primary-backup replication loses a write that Multi-Paxos keeps.
     rashomon compare lost-write
+    # Run the same script on two other systems. With their default options, both keep the write.
     rashomon compare lost-write --systems primary-backup,raft
-    rashomon compare results/quickstart/RUN results/quickstart/RUN
-
-    SCENARIO is a campaign with a scenario for a simulated cluster: the same operations and the same faults, played twice.
     """
     out = console()
     if len(runs) == 1 and not runs[0].is_dir():
         with interruptible() as interrupt:
-            compare_systems(out, find_campaign(runs[0]), systems.split(",") if systems else None, results, interrupt)
+            compare_systems(out, find_campaign(runs[0]), list(systems) or None, results, interrupt)
         return
-    if len(runs) != 2 or systems is not None:
-        raise BadInput("name the folders of two runs, or one campaign with a scenario")
+    if len(runs) != 2 or systems:
+        raise BadInput("name either two run directories, or one campaign with a scenario")
     for folder in runs:
         if not (folder / "run.yaml").is_file():
-            raise BadInput(f"{folder}: is not the folder of a run: name two such as results/latest")
+            raise BadInput(f"{folder}: is not a run directory: name two run directories, such as results/latest")
     _compare(out, (runs[0], runs[1]), results / COMPARISON)
 
 
@@ -64,10 +68,12 @@ def compare_systems(
     if systems is not None:  # every case in the file is expanded for these systems; use only the first case
         cases = [case.model_copy(update=Expectation().as_spec_fields()) for case in cases[: len(systems)]]
     if all(case.scenario is None for case in cases):
-        raise BadInput(f"{campaign}: has no `scenario`: only operations with times of their own can be played twice")
+        raise BadInput(
+            f"{campaign}: has no `scenario`: only a fixed script of operations can be compared on two systems"
+        )
     if len(cases) != 2 or any(case.scenario is None for case in cases):
         raise BadInput(
-            f"{campaign}: must have one scenario, and two systems that play it: name them, as in --systems raft,multi-paxos"
+            f"{campaign}: must have one scenario and exactly two systems: name the systems, as in --systems raft,multi-paxos"
         )
     folders = make_run_folder(results, cases[0]), make_run_folder(results, cases[1])
     for case, folder in zip(cases, folders, strict=True):

@@ -11,7 +11,7 @@ import click
 from rich.table import Table
 from rich.text import Text
 
-from rashomon.harness.cli.options import Duration, results_option
+from rashomon.harness.cli.options import Duration, results_option, systems_option
 from rashomon.harness.cli.terminal import LiveDisplay, console, plain_table, print_indented
 from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.files import write_atomically
@@ -38,31 +38,36 @@ Rows = dict[str, dict[str, Figures]]
 
 
 @click.command("cost")
-@click.option("--systems", metavar="A,B", help="Only these protocols; default: all.")
-@click.option(
-    "--replicas", type=click.IntRange(2, 9), default=3, show_default=True, metavar="N", help="How many replicas."
-)
+@systems_option("The protocols to measure. Default: all protocols.")
+@click.option("--replicas", type=click.IntRange(2, 9), default=3, show_default=True, metavar="N",
+              help="The number of replicas in the cluster.")  # fmt: skip
 @click.option("--ocean-ms", type=Duration("milliseconds", most=500), default=OCEAN_MS, show_default=True, metavar="MS",
-              help="How long a message takes across the ocean, one way.")  # fmt: skip
+              help="The one-way latency between replicas that are an ocean apart.")  # fmt: skip
 @results_option
-def cost_command(systems: str | None, replicas: int, ocean_ms: float, results: Path) -> None:
-    """Measure a write and a read of each protocol: round trips, messages and milliseconds, near and across an ocean.
+def cost_command(systems: tuple[str, ...], replicas: int, ocean_ms: float, results: Path) -> None:
+    """Measure the round trips, messages and latency of a write and a read in each protocol.
+
+    Latency is measured twice: with all replicas in one data center, and with the replicas an ocean apart. The clusters
+    are simulated, with no faults and no disk latency. The command prints a table, and writes a chart to cost.svg in the
+    results directory.
+
+    Examples:
 
     \b
     rashomon cost
-    rashomon cost --systems two-phase-commit,paxos,raft --replicas 5 --ocean-ms 75
-
-    The clusters are simulated, without faults, and disks take no time. The picture is written to results/cost.svg.
+    rashomon cost --systems two-phase-commit,paxos,raft --replicas 5 --ocean-ms 60
     """
     if ocean_ms < NEAR_MS:
-        raise BadInput(f"--ocean-ms {ocean_ms:g} is less than a message takes nearby: give at least {NEAR_MS:g}")
-    names = list(PROTOCOLS) if systems is None else systems.split(",")
+        raise BadInput(
+            f"--ocean-ms {ocean_ms:g} is less than the latency within a data center: use at least {NEAR_MS:g}"
+        )
+    names = list(systems or PROTOCOLS)
     for name in names:
         check_protocol(name, "--systems")
     out, variants = console(log_columns=120), variants_of(names)
     legend = (
-        f"Round trips that the client waits for, and messages, are those between {replicas} replicas. A message between "
-        f"them takes {NEAR_MS:g} ms (near) or {ocean_ms:g} ms (ocean). The client is beside the replica that it asks."
+        f"The table counts messages between {replicas} replicas, and the round trips between them that the client waits for. "
+        f"A message takes {NEAR_MS:g} ms (near) or {ocean_ms:g} ms (ocean). The client is next to the replica that it contacts."
     )
     print_indented(out, legend, "")
     rows: Rows = {}
@@ -76,7 +81,7 @@ def cost_command(systems: str | None, replicas: int, ocean_ms: float, results: P
             display.update()
     out.print(_table(rows))
     if any(None in figures for row in rows.values() for figures in row.values()):
-        out.print("-: no success, since the protocol's timeouts are too short for this distance.")
+        out.print("-: the operation did not succeed, because the protocol's timeouts are too short for this latency.")
     results.mkdir(parents=True, exist_ok=True)
     picture = write_atomically(results / "cost.svg", draw(rows, f"{replicas} replicas, {ocean_ms:g} ms apart"))
     out.print(f"In a browser: {picture}", soft_wrap=True, markup=False)
@@ -111,7 +116,7 @@ def _number(figure: float | None) -> str:
 def draw(rows: Rows, setting: str) -> str:
     """Return an SVG bar chart of each protocol's write and read latency across the ocean."""
     longest_ms = max(figures.ocean_ms or NEAR_MS for row in rows.values() for figures in row.values())
-    parts = [f'<text x="10" y="22" font-weight="bold">Milliseconds until the client has its answer: {setting}</text>']
+    parts = [f'<text x="10" y="22" font-weight="bold">Latency seen by the client, in milliseconds: {setting}</text>']
     for row_index, (name, row) in enumerate(rows.items()):
         top = _TOP + row_index * _ROW_HEIGHT
         parts.append(f'<text x="{_NAME_WIDTH - 10}" y="{top + 17}" text-anchor="end">{escape(name)}</text>')

@@ -18,13 +18,15 @@ from rashomon.harness.errors import EXIT_INTERRUPTED
 @click.command("demo")
 @results_option
 def demo_command(results: Path) -> None:
-    """See a write get lost, and why Paxos keeps it.
+    """Show how asynchronous replication loses a write, and why Paxos keeps it.
+
+    The demo simulates the same write and the same crash with both protocols. It then runs the campaign `quickstart`,
+    which tests them on real processes with hundreds of operations.
+
+    Example:
 
     \b
     rashomon demo
-
-    Plays the same write and the same crash with two protocols, in a simulation. Then tests both on real processes, with
-    hundreds of operations.
     """
     out = console()
     out.print("[bold]The same write and the same crash, replicated in two ways[/]\n")
@@ -32,6 +34,6 @@ def demo_command(results: Path) -> None:
         compare_systems(out, find_campaign(Path("lost-write")), None, results, interrupt)
         if interrupt.is_set():
             sys.exit(EXIT_INTERRUPTED)
-        out.print("\n[bold]The same on real processes, with hundreds of operations[/]\n")
+        out.print("\n[bold]The same protocols on real processes, with hundreds of operations[/]\n")
         cases = load_campaign(find_campaign(Path("quickstart")), Overrides(cluster="local"))
         sys.exit(run_campaign(cases, results, interrupt))

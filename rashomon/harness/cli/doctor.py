@@ -38,22 +38,26 @@ class Ability(NamedTuple):
 
 @click.command("doctor")
 @click.option("--cluster", type=click.Choice(["local", "docker", "simulated"]), default="local", show_default=True,
-              help="What you want to use: the exit code says whether it can work.")  # fmt: skip
+              help="The kind of cluster that you want to use. The exit code says whether it can run here.")  # fmt: skip
 @results_option
 def doctor_command(cluster: str, results: Path) -> None:
-    """Show what this machine can do, and the remedy for what it can't. Starts no cluster.
+    """Check whether this machine can run clusters, and explain how to fix what is missing.
+
+    The command does not start a cluster.
+
+    Examples:
 
     \b
     rashomon doctor
     rashomon doctor --cluster docker && rashomon run quickstart --cluster docker
 
-    Exit codes: 0 clusters of the chosen kind can run, 4 something that they need is missing.
+    Exit codes: 0 the chosen kind of cluster can run, 4 a prerequisite is missing.
     """
     prerequisites = list(examine(cluster, results))
     table = plain_table(show_header=False)
-    for one in prerequisites:
-        mark = "[green]ok[/]" if one.works else "[bold red]missing[/]" if one.needed else "[yellow]not here[/]"
-        table.add_row(mark, one.name, escape(one.detail))
+    for prerequisite in prerequisites:
+        problem = "[bold red]missing[/]" if prerequisite.needed else "[yellow]unavailable[/]"
+        table.add_row("[green]ok[/]" if prerequisite.works else problem, prerequisite.name, escape(prerequisite.detail))
     out = console()
     out.print(table)
     missing = [prerequisite.name for prerequisite in prerequisites if prerequisite.needed and not prerequisite.works]
@@ -85,7 +89,7 @@ def _processors_and_memory() -> Ability:
     detail += f", {free / _GIB:.1f} GiB of memory free"
     if free >= _MIN_MEMORY_BYTES:
         return Ability("memory", True, detail)
-    return Ability("memory", False, f"{detail}: end other programs, or give the machine or container 1 GiB more")
+    return Ability("memory", False, f"{detail}: close other programs, or give the machine or container 1 GiB more")
 
 
 def _free_memory() -> int | None:
@@ -106,7 +110,7 @@ def _disk(results: Path) -> Ability:
     detail = f"{free / _GIB:.1f} GiB free for {results}"
     if free >= _MIN_DISK_BYTES:
         return Ability("disk", True, detail)
-    return Ability("disk", False, f"{detail}: delete old runs there, or name another folder with --results")
+    return Ability("disk", False, f"{detail}: delete old runs there, or choose another directory with --results")
 
 
 def _files(needed: bool) -> Ability:
@@ -114,8 +118,8 @@ def _files(needed: bool) -> Ability:
 
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if soft == resource.RLIM_INFINITY:
-        return Ability("open files", True, "no limit for a process")
-    detail = f"{soft:,} for a process"
+        return Ability("open files", True, "no limit per process")
+    detail = f"{soft:,} per process"
     if soft >= _MIN_OPEN_FILES:
         return Ability("open files", True, detail)
     fix = f"ulimit -n {_MIN_OPEN_FILES}" if hard >= _MIN_OPEN_FILES else "raise `nofile` in /etc/security/limits.conf"
@@ -136,7 +140,7 @@ def _ports() -> str:
     from rashomon.harness.clusters.ports import FIRST, LAST, PortLease
 
     PortLease(_PORTS).release()
-    return f"there are enough between {FIRST} and {LAST} for a cluster of five"
+    return f"enough ports between {FIRST} and {LAST} are free for a cluster of five replicas"
 
 
 def _docker() -> str:
@@ -145,7 +149,7 @@ def _docker() -> str:
 
     with Engine() as engine:
         missing = [image for image in compose.images() if not engine.has_image(image)]
-    return "the engine answers" + (f"; the first run pulls or builds {', '.join(missing)}" if missing else "")
+    return "the Docker engine responds" + (f"; the first run pulls or builds {', '.join(missing)}" if missing else "")
 
 
 def _networks() -> Ability:
@@ -153,24 +157,23 @@ def _networks() -> Ability:
 
     problem = why_no_networks()
     if problem is None:
-        return Ability("networks", True, "each local replica can have a network of its own", needed=False)
-    lost = "without them proxies connect the replicas, and systems that are described in a file can't run"
-    return Ability("networks", False, f"{problem}: {_network_advice(problem)}; {lost}", needed=False)
+        return Ability("networks", True, "each local replica can have its own network namespace", needed=False)
+    effect = "without network namespaces, proxies connect the replicas, and external systems cannot run"
+    return Ability("networks", False, f"{problem}: {_network_advice(problem)}; {effect}", needed=False)
 
 
 def _tracing() -> Ability:
     from rashomon.harness.clusters.power import why_no_tracing
 
     problem = why_no_tracing()
-    detail = (
-        f"{problem}; without it described systems can't lose power" if problem else "described systems can lose power"
-    )
+    feature = "simulate power loss for external systems"
+    detail = f"{problem}; strace is needed to {feature}" if problem else f"available to {feature}"
     return Ability("strace", problem is None, detail, needed=False)
 
 
 def _network_advice(problem: str) -> str:
     if sys.platform != "linux":
-        return "a virtual machine with Linux has them too"
+        return "use a Linux virtual machine"
     if "/dev/net/tun" in problem:
         return "sudo chmod 666 /dev/net/tun"
     for setting, forbidden in (
@@ -182,4 +185,4 @@ def _network_advice(problem: str) -> str:
             if Path("/proc/sys", setting).read_text().strip() == forbidden:
                 allowed = {"1": "0", "0": "1" if "clone" in setting else "10000"}[forbidden]
                 return f"sudo sysctl -w {setting.replace('/', '.')}={allowed}"
-    return "containers often forbid them"
+    return "containers often forbid network namespaces"

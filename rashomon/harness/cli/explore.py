@@ -21,6 +21,7 @@ from rich.table import Table
 from rich.text import Text
 
 from rashomon.harness.campaign.load import Overrides, load_campaign, names_described_system
+from rashomon.harness.checkers.finding_text import first_line
 from rashomon.harness.cli.options import (
     MINUTES_UP_TO_A_WEEK,
     campaign_or_system_argument,
@@ -33,7 +34,7 @@ from rashomon.harness.cli.options import (
     results_option,
     select_cases,
 )
-from rashomon.harness.cli.terminal import VERDICT_STYLE, LiveDisplay, console, counted, plain_table
+from rashomon.harness.cli.terminal import LiveDisplay, console, counted, plain_table, print_finding, verdict_cell
 from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.explore.coverage import Coverage
 from rashomon.harness.explore.draw_run import describe_contradictions, draw_run, without_seed
@@ -42,6 +43,7 @@ from rashomon.harness.explore.option_values import describe_undrawn
 from rashomon.harness.explore.save import SAVE_SECONDS, at_most_every, replay_command, save_run, shrink_command
 from rashomon.harness.explore.selftest.cases import promised_keys
 from rashomon.harness.explore.summary import as_json, exit_code, write
+from rashomon.harness.report.finding_lines import describe_kind, split_finding
 from rashomon.harness.runs.directories import make_results_folder
 from rashomon.harness.spec import RunSpec
 
@@ -50,7 +52,7 @@ _MAX_MESSAGE_TYPES = 12
 # For this many runs of each case, the random options are generated again to report which combinations were skipped.
 _MAX_RESAMPLED_RUNS = 200
 _SLOW_PYTHON = (
-    "This Python was built without optimizations, and takes about 1.2 times as long. With pyenv, build it again: "
+    "This Python was built without optimizations, so runs take about 1.2 times as long. With pyenv, rebuild it: "
     f"PYTHON_CONFIGURE_OPTS=--enable-optimizations pyenv install --force {platform.python_version()}"
 )
 _OUTCOMES = ("ok", "fail", "info")
@@ -59,19 +61,20 @@ _DELIVERIES = ("sent", "lost", "late", "duplicated")
 
 @click.command("explore")
 @campaign_or_system_argument
-@click.option("--runs", type=click.IntRange(1, 100_000_000), metavar="N", help="At most N runs of each case.")
+@click.option("--runs", "--times", "runs", type=click.IntRange(1, 100_000_000), metavar="N",
+              help="Stop after N runs of each case.")  # fmt: skip
 @click.option("--minutes", type=MINUTES_UP_TO_A_WEEK, metavar="M",
-              help="At most M minutes in all; default: 1, for real replicas 10, or no limit with --runs.")  # fmt: skip
+              help="Stop after M minutes in total. Default: 1 for simulated clusters, 10 for real replicas, and no limit "
+              "if --runs is given.")  # fmt: skip
 @jobs_option
 @executor_option
 @first_seed_option
 @only_option
-@click.option(
-    "--keep-going", is_flag=True, help="Continue with a case after its first run with a finding; default: it ends."
-)
+@click.option("--keep-going", is_flag=True,
+              help="Keep exploring a case after its first finding. By default, the case stops there.")  # fmt: skip
 @results_option
-@click.option("--json", "print_json", is_flag=True, help="Print the summary as JSON, and nothing else.")
-@click.option("--dry-run", is_flag=True, help="Print the first run of each case; run nothing.")
+@click.option("--json", "print_json", is_flag=True, help="Print only the summary, as JSON.")
+@click.option("--dry-run", is_flag=True, help="Print the settings of each case's first run, without running anything.")
 def explore_command(
     campaign: Path,
     runs: int | None,
@@ -85,30 +88,35 @@ def explore_command(
     print_json: bool,
     dry_run: bool,
 ) -> None:
-    """Search simulated runs of CAMPAIGN for violations, thousands a minute, each with other faults.
+    """Search for violations in many randomized runs of CAMPAIGN.
 
-    Each run draws from its seed some of the case's faults, their targets and rates, the delays of the network, the size of
-    the cluster, and more. A case ends with its first run that has a finding. The first run of each kind of finding is saved
-    with its report, and the command that repeats it is printed.
+    CAMPAIGN is a campaign file, the name of a built-in campaign, or a system description.
 
-    A described system, or a campaign that names one, is explored on real replicas: with each workload that its client can
-    serve, and with faults that also wait for the log lines and files which earlier runs showed. A finding is repeated, reduced,
-    and saved as a campaign. The next call goes on where this one stopped, unless it has --seed.
+    Protocols are simulated, at thousands of runs per minute. The seed of each run determines which of the case's faults
+    occur, their targets and rates, the network delays, the cluster size, and more. A case stops at its first run with a
+    finding. For each kind of finding, the first run is saved with a report, and the command that repeats it is printed.
+
+    An external system is explored on real replicas, with every workload that its client supports. Some faults are
+    triggered by log lines and file changes that earlier runs revealed. Each finding is reproduced, reduced, and saved
+    as a campaign. The next invocation resumes the search, unless you pass --seed.
+
+    Examples:
 
     \b
+    # Explore all built-in protocols. The campaign is also called "explore".
     rashomon explore explore --minutes 5
     rashomon explore explore --only raft --runs 10000 --keep-going
+    # Repeat the run with one particular seed.
     rashomon explore explore --only raft --seed 1742 --runs 1
+    # Find seeded bugs.
     rashomon explore explore-bugs --runs 500 --json
-    rashomon explore explore --minutes 60 --executor dask:tcp://scheduler:8786
-    rashomon explore my-system.yaml --minutes 30
 
-    Exit codes: 0 as expected, 1 a violation (or none where one was expected), 2 unknown, 3 bad input, 4 a run failed,
-    130 interrupted.
+    Exit codes: 0 as expected, 1 an unexpected violation (or an expected one was not found), 2 unknown, 3 bad input, 4 a
+    run failed, 130 interrupted.
     """
     if names_described_system(campaign):
         if jobs is not None or executor != "processes":
-            raise BadInput("runs on real replicas take turns on this machine: leave out --jobs and --executor")
+            raise BadInput("runs on real replicas execute one at a time on this machine: remove --jobs and --executor")
         from rashomon.harness.cli.explore_real import MINUTES, explore_real  # not on Windows
 
         budget = ExplorationBudget(runs, MINUTES if runs is None and minutes is None else minutes)
@@ -214,7 +222,7 @@ def live_view(exploration: Exploration) -> RenderableType:
     """Render the live status of an exploration: its runs, findings and coverage so far."""
     lines = [Text(figures(exploration), style="bold")]
     for kind, runs in exploration.runs_by_kind.items():
-        lines.append(Text(f"  {kind}  ({counted(runs, 'run')})", style="red", no_wrap=True))
+        lines.append(Text(f"  {describe_kind(*kind)}  ({counted(runs, 'run')})", style="red", no_wrap=True))
     for line in describe_coverage(_total(exploration.cases)):
         lines.append(Text(f"  {line}", style="dim", no_wrap=True, overflow="ellipsis"))
     return Padding(Group(*lines), (0, 0, 0, 2))
@@ -227,7 +235,7 @@ def figures(exploration: Exploration) -> str:
     seconds = max(exploration.seconds, 0.001)
     return (
         f"{counted(exploration.total_runs, 'run')}, {exploration.total_runs / seconds:.1f} runs/s, "
-        f"{exploration.virtual_seconds / seconds:.0f} simulated seconds a second, "
+        f"{exploration.virtual_seconds / seconds:.0f} simulated seconds per second, "
         f"{counted(len(exploration.runs_by_kind), 'distinct finding')}"
     )
 
@@ -268,7 +276,8 @@ def _format_counts(counts: dict[str, int]) -> str:
 def _print_findings(out: Console, findings: Sequence[DistinctFinding]) -> None:
     """Print the new findings of one run, and the commands that repeat and shrink it."""
     for finding in findings:
-        out.print(f"  [red]{escape(str(finding.kind))}[/], seed {finding.seed}: {escape(finding.sentence)}")
+        lines = split_finding(*finding.kind, finding.sentence)
+        print_finding(out, f"[red]{escape(lines.qualified_label)}[/], seed {finding.seed}", lines, "  ")
         if finding.problem:
             out.print(f"    [yellow]{escape(finding.problem)}[/]")
     if (folder := findings[0].folder) is not None:
@@ -300,7 +309,7 @@ def print_summary(out: Console, exploration: Exploration, saved: Path) -> None:
         seeds = range(case.first_seed, case.first_seed + min(case.runs, _MAX_RESAMPLED_RUNS))
         if contradictions := describe_contradictions(case.spec, seeds):
             out.print(contradictions, markup=False, soft_wrap=not out.is_terminal)
-    out.print(f"All figures: {saved}", markup=False, soft_wrap=True)
+    out.print(f"Full statistics: {saved}", markup=False, soft_wrap=True)
 
 
 def _faults(coverage: Coverage) -> tuple[dict[str, dict[str, int]], list[str]]:
@@ -317,15 +326,14 @@ def _faults(coverage: Coverage) -> tuple[dict[str, dict[str, int]], list[str]]:
 
 
 def _print_verdicts(out: Console, cases: Sequence[CaseResult]) -> None:
-    table = _table("case", "verdict", "expected", "runs", "with findings", "why")
+    table = _table("case", "verdict", "runs", "with findings", "reason")
     for case in cases:
         table.add_row(
             escape(case.spec.case),
-            f"[{VERDICT_STYLE[case.verdict]}]{case.verdict}[/]",
-            "yes" if case.as_expected else f"[bold red]no: {escape(str(case.expectation))}[/]",
+            verdict_cell(case.verdict, case.as_expected, str(case.expectation)),
             f"{case.runs:,}",
             f"{case.violations:,}",
-            escape(case.reason),
+            escape(first_line(case.reason)),
         )
     out.print(table)
 
@@ -344,5 +352,5 @@ def _table(first: str, *others: str) -> Table:
     table = plain_table()
     table.add_column(first)
     for column in others:
-        table.add_column(column, justify="left" if column in ("verdict", "expected", "why") else "right")
+        table.add_column(column, justify="left" if column in ("verdict", "reason") else "right")
     return table

@@ -14,6 +14,7 @@ from rich.console import Console
 from rich.markup import escape
 
 from rashomon.harness.campaign.expectation import Expectation
+from rashomon.harness.checkers.finding_text import first_line
 from rashomon.harness.cli.case import RunProgress
 from rashomon.harness.cli.check_client import check_new_clients
 from rashomon.harness.cli.options import interruptible, select_cases
@@ -74,9 +75,8 @@ def explore_real(
         has_failed = _explore(out, search, budget, folder, results, interrupt)
     _print_summary(out, search, folder, campaign)
     if failed_clients:
-        out.print(
-            f"[yellow]First look at the client[/] of {escape(', '.join(failed_clients))}: its check did not pass."
-        )
+        names = escape(", ".join(failed_clients))
+        out.print(f"[yellow]Check the client[/] of {names} first: it failed `rashomon check-client`.")
     if print_json:
         click.echo(state.model_dump_json(indent=2))
     return EXIT_RUN_FAILED if has_failed else _exit_code(search, interrupt.is_set(), bool(failed_clients))
@@ -90,10 +90,10 @@ def _subjects(out: Console, campaign: Path, only: str | None) -> list[Subject]:
     external = [subject for subject in subjects if is_described(subject.cases[0].system.name)]
     if not external:
         raise BadInput(
-            f"{campaign}: no case has a described system without a scenario; simulated systems need a campaign of their own"
+            f"{campaign}: no case tests an external system without a scenario; put simulated systems into a separate campaign"
         )
     if others := dict.fromkeys(subject.name for subject in subjects if subject not in external):
-        out.print(f"Left out: {', '.join(others)}. Simulated systems need a campaign of their own.", markup=False)
+        out.print(f"Skipped: {', '.join(others)}. Simulated systems need a separate campaign.", markup=False)
     return external
 
 
@@ -114,7 +114,7 @@ def _explore(
         print_indented(out, f"[bold]run {len(state.runs) + 1}[/]  {escape(_describe(trial))}", "  ")
         outcome = _run(out, trial, results, interrupt)
         if interrupt.is_set() and (outcome.verdict != "violation" or trial.purpose == "first try"):
-            out.print("[yellow]Interrupted[/]: the next call does this run again.")
+            out.print("[yellow]Interrupted[/]: the next invocation will repeat this run.")
             break
         failures = failures + 1 if outcome.verdict == "failed" else 0
         finding = search.record(trial, outcome)
@@ -123,7 +123,7 @@ def _explore(
         _print_outcome(out, state, trial, outcome, finding)
     if failures >= _MAX_CONSECUTIVE_FAILURES:
         out.print(
-            f"[bold red]{failures} runs in a row have failed[/]: mend that first. A system that is a single server needs a "
+            f"[bold red]{failures} runs in a row have failed[/]: fix that first. If the system is a single server, use a "
             "campaign with `replicas: 1`."
         )
     return failures >= _MAX_CONSECUTIVE_FAILURES
@@ -159,15 +159,15 @@ def _print_plan(out: Console, search: Search, budget: ExplorationBudget) -> None
     name = search.plans[0].subject.cases[0].campaign
     out.print(f"[bold]explore {escape(name)}[/]  real replicas, {' or '.join(limits)}, seed {state.seed}")
     if state.runs:
-        out.print(f"  goes on after {counted(len(state.runs), 'run')}; with --seed it begins anew")
+        out.print(f"  resuming after {counted(len(state.runs), 'run')}; use --seed to start a new search")
     for plan in search.plans:
         subject = plan.subject
-        within = ", within those of the campaign" if "faults" in subject.entry else ""
-        faults = f"{counted(len(plan.shapes), 'shape')} of faults{within}"
+        within = ", limited to the campaign's faults" if "faults" in subject.entry else ""
+        faults = f"{counted(len(plan.shapes), 'fault pattern')}{within}"
         out.print(f"  {subject.name}: {', '.join(subject.workloads)}; {faults}", markup=False)
         for reason in dict.fromkeys(plan.left_out.values()):
             shapes = ", ".join(shape for shape, why in plan.left_out.items() if why == reason)
-            print_indented(out, f"  [dim]left out: {escape(shapes)} ({escape(reason)})[/]", "    ")
+            print_indented(out, f"  [dim]skipped: {escape(shapes)} ({escape(reason)})[/]", "    ")
 
 
 def _print_outcome(
@@ -177,16 +177,16 @@ def _print_outcome(
     if trial.purpose in ("repetition", "reduction") and outcome.verdict == "violation":
         out.print(f"  {verdict}: {escape(', '.join(outcome.anomalies))}")
     else:
-        print_indented(out, f"  {verdict}: {escape(outcome.reason)}", "    ")
+        print_indented(out, f"  {verdict}: {escape(first_line(outcome.reason))}", "    ")
     if trial.purpose == "first try" and outcome.verdict in ("violation", "unknown"):
         out.print(
-            f"    {trial.words} is left out, since the client's methods may mean something else. To keep it, name it in a "
-            f"campaign: `workloads: {trial.words}`",
+            f"    {trial.words} is skipped, because the client's methods may have a different meaning. To use this workload, "
+            f"name it in a campaign: `workloads: {trial.words}`",
             markup=False,
         )
     if trial.purpose in ("shape", "moment") and outcome.verdict == "violation":
         new = f"[bold red]finding {len(state.findings)}[/]: {escape(', '.join(outcome.anomalies))}"
-        out.print(f"    {new if finding else 'like an earlier finding'}")
+        out.print(f"    {new if finding else 'same as an earlier finding'}")
     if outcome.verdict != "valid" and trial.purpose not in ("repetition", "reduction"):
         out.print(f"    run: {outcome.folder}", markup=False, soft_wrap=True)
 
@@ -198,16 +198,15 @@ def _print_summary(out: Console, search: Search, folder: Path, campaign: Path) -
         out.print(f"\n[bold red]finding {number + 1}[/]: {escape(', '.join(finding.anomalies))}")
         print_indented(out, f"  {escape(finding.sentence)}", "    ")
         print_indented(out, f"  in {escape(_describe(Trial('shape', finding.subject, best.entry)))}", "    ")
-        parts = [f"shown again in {len(best.showed)} of {counted(best.tried, 'run')}"]
+        parts = [f"reproduced in {len(best.showed)} of {counted(best.tried, 'run')}"]
         parts += [f"reduced: {', '.join(finding.changes)}"] if finding.changes else []
-        parts += [] if finding.is_reduced else ["the next call goes on with it"]
+        parts += [] if finding.is_reduced else ["the next invocation will continue to reduce it"]
         out.print(f"  {'; '.join(parts)}", markup=False)
         out.print(f"  report: {Path(finding.folder) / 'report.html'}", markup=False, soft_wrap=True)
         command = shlex.join(["rashomon", "run", str(campaign_path(folder, number))])
         if any(source_of(name).is_python_class for name in load_entry(best.entry)[0].code_of_others()):
-            command = (
-                f"PYTHONPATH={shlex.quote(str(campaign.parent))} {command}"  # classes are beside the user's campaign
-            )
+            # The user's classes are in the directory of the original campaign.
+            command = f"PYTHONPATH={shlex.quote(str(campaign.parent))} {command}"
         out.print(f"  repeat: {command}", markup=False, soft_wrap=True)
     verdicts = Counter(run.verdict for run in state.runs)
     found = counted(len(state.findings), "distinct finding") if state.findings else "No finding"
@@ -217,14 +216,15 @@ def _print_summary(out: Console, search: Search, folder: Path, campaign: Path) -
     )
     for number, plan in enumerate(search.plans):
         if mismatch := Expectation.of(plan.subject.cases[0]).mismatch(search.anomalies(number)):
-            out.print(f"[bold red]Not as expected[/] of {escape(plan.subject.name)}: {escape(mismatch)}.")
+            out.print(f"[bold red]Unexpected result[/] for {escape(plan.subject.name)}: {escape(mismatch)}.")
     for number in _undecided(search):
         out.print(
-            f"[yellow]Too few runs of {escape(search.plans[number].subject.name)} were valid[/] to say anything of it."
+            f"[yellow]Too few runs of {escape(search.plans[number].subject.name)} were valid[/] to support a conclusion."
         )
-    tried = sum(moment.tried > 0 for moment in state.moments)
-    out.print(f"{counted(len(state.moments), 'kind')} of log lines and files were learned; faults waited for {tried}.")
-    out.print(f"The next call goes on from {folder / STATE}", markup=False, soft_wrap=True)
+    tried = sum(event.tried > 0 for event in state.moments)
+    kinds = counted(len(state.moments), "kind")
+    out.print(f"The search found {kinds} of log lines and file changes, and used {tried} to trigger faults.")
+    out.print(f"The next invocation resumes from {folder / STATE}", markup=False, soft_wrap=True)
 
 
 def _undecided(search: Search) -> list[int]:

@@ -29,39 +29,39 @@ _HTTP = """\
 http:
   port: {port}
   operations:
-    # `result` says where the value is in the answer, as in `data.value`; empty: the whole answer is the value.
-    # Is a key without a value answered with status 404? Then add `results: {{404: null}}`.
+    # `result` is the path to the value in the JSON response, such as `data.value`. If it is empty, the whole body is the value.
+    # If your service responds with status 404 for a missing key, add `results: {{404: null}}`.
     read: {{request: {read}, result: ""}}
-    # `body` is sent as JSON; it may also be an object, such as {{value: "{{value}}"}}.
+    # `body` is sent as JSON. It can also be an object, such as {{value: "{{value}}"}}.
     write: {{request: {write}, body: "{{value}}"}}
 """
 
 _CLIENT = '''\
-"""The client of {name}. An object speaks to one replica, and does one operation at a time."""
+"""The client of {name}. Each instance connects to one replica, and performs one operation at a time."""
 
 import socket
 
 
 class Client:
-    not_done = ()  # errors that prove that the operation did nothing; after any other it may have happened
+    not_done = ()  # errors that prove that the operation had no effect; after any other error, its outcome is unknown
 
     def connect(self, host, timeout):
-        """Connect to `host`, which is n1, n2, ... No call may take much longer than `timeout` seconds."""
+        """Connect to `host`, which is n1, n2, ... No call may block for much longer than `timeout` seconds."""
         self.connection = socket.create_connection((host, {port}), timeout)
 
     def read(self, key):
         """Return the value of the key, or None if it has none."""
-        raise NotImplementedError("say in {name}_client.py how a client reads")
+        raise NotImplementedError("implement `read` in {name}_client.py")
 
     def write(self, key, value):
-        """Set the key to the value, a whole number."""
-        raise NotImplementedError("say in {name}_client.py how a client writes")
+        """Set the key to the value, which is an integer."""
+        raise NotImplementedError("implement `write` in {name}_client.py")
 
     # def cas(self, key, old, new):
-    #     """Set the key to `new` if its value is `old`, in one step; return whether it was."""
+    #     """Atomically set the key to `new` if its value is `old`. Return whether the value was `old`."""
 
     # def role(self):
-    #     """Return the role of this replica. With `leader_role: leader` in {name}.yaml, faults can hit the leader."""
+    #     """Return the role of this replica. With `leader_role: leader` in {name}.yaml, faults can target the leader."""
 
     def close(self):
         self.connection.close()
@@ -92,15 +92,16 @@ class Start(NamedTuple):
 
 @click.command("init")
 @click.argument("compose_file", required=False, type=click.Path(path_type=Path))
-@click.option("--name", help="The name of the system, and of its files; default: that of the folder.")
+@click.option("--name", help="The name of the system and of its files. Default: the name of the current directory.")
 @click.option("--run", "script", metavar="COMMAND",
-              help="Starts one replica. $ME is its name, $REPLICAS are the names of all: n1 n2 n3.")  # fmt: skip
-@click.option("--addresses", metavar="HOST:PORT,...", help="Where the replicas are, if they run already.")
-@click.option("--replicas", metavar="SERVICE,...", help="Which services of COMPOSE_FILE are the replicas.")
+              help="The shell command that starts one replica. $ME is the replica's name, and $REPLICAS lists all names: "
+              "n1 n2 n3.")  # fmt: skip
+@click.option("--addresses", metavar="HOST:PORT,...", help="The addresses of replicas that are already running.")
+@click.option("--replicas", metavar="SERVICE,...", help="The services in COMPOSE_FILE that are the replicas.")
 @click.option("--client", type=_CLIENTS,
-              help="How clients speak to it: over HTTP, by a Python class that you complete, or as to a system that comes with "
-              "Rashomon; default: http, or what an image of COMPOSE_FILE is known to need.")  # fmt: skip
-@click.option("--port", type=click.IntRange(1, 65535), help=f"Where a replica listens; default: {_PORT}.")
+              help="How clients talk to the system: `http`, `python` (a class that you complete), or the client of a built-in "
+              "system. Default: http, unless an image in COMPOSE_FILE is recognized.")  # fmt: skip
+@click.option("--port", type=click.IntRange(1, 65535), help=f"The port that each replica listens on. Default: {_PORT}.")
 def init_command(
     compose_file: Path | None,
     name: str | None,
@@ -110,30 +111,36 @@ def init_command(
     client: str | None,
     port: int | None,
 ) -> None:
-    """Describe a system of your own: write its description, its client and a first campaign into this folder.
+    """Create the files for testing your own system: a system description, a client and a first campaign.
+
+    The files are written to the current directory, and existing files are never overwritten. Say how the replicas run
+    with --run, with --addresses, or by passing a Docker Compose file as COMPOSE_FILE. In a terminal, the command
+    prompts for anything that the options leave open.
+
+    Examples:
 
     \b
-    rashomon init                                                asks a few questions
-    rashomon init docker-compose.yml                             the services of a compose file
-    rashomon init --run 'python3 store.py $ME $REPLICAS'         a program; here clients speak HTTP, at port 8000
-    rashomon init --addresses db1:2379,db2:2379 --client etcd    a cluster that runs already
-
-    In a terminal it asks for what the options don't say. No file is ever overwritten.
+    # Be prompted for everything.
+    rashomon init
+    # Describe a program that serves HTTP on port 8000.
+    rashomon init --name store --run 'python3 store.py $ME $REPLICAS'
+    # Describe an etcd cluster that is already running.
+    rashomon init --name db --addresses db1:2379,db2:2379 --client etcd
     """
     if sum(map(bool, (compose_file, script, addresses))) > 1:
-        raise BadInput("a compose file, --run and --addresses exclude each other: keep one")
+        raise BadInput("a compose file, --run and --addresses are mutually exclusive: use only one of them")
     try:
         start = _read_compose_file(compose_file, replicas) if compose_file else _prompt_for_setup(script, addresses)
         name = _ask("Name of the system", name, start.system or Path.cwd().name)
         name = re.sub(r"[^A-Za-z0-9_-]+", "-", name).strip("-") or "system"
-        question = "How clients speak to it; python: by a class that you complete"
+        question = "Type of client (python: a class that you complete)"
         client = _ask(question, client, start.system or "http", _CLIENTS)
         if client in ("http", "python"):
             port = _ask("Port of a replica", port, start.port or _PORT, click.IntRange(1, 65535))
         requests = {}
         if client == "http":
             requests["read"] = _ask("Request that reads a key", None, "GET /kv/{key}")
-            requests["write"] = _ask("Request that writes a value, which is its body", None, "PUT /kv/{key}")
+            requests["write"] = _ask("Request that writes a value (sent as the body)", None, "PUT /kv/{key}")
     except click.Abort as error:
         raise KeyboardInterrupt("before anything was written") from error
     texts = {f"{name}.yaml": '# All keys: "Test your own system" in the manual.\n' + _as_yaml(start.keys)}
@@ -144,8 +151,8 @@ def init_command(
     texts[f"break-{name}.yaml"] = f"systems: {name}.yaml\n{start.campaign}"
     write_new_files(Path(), texts)
     click.echo(f"wrote {', '.join(texts)}; next:")
-    click.echo(f"  rashomon up {name}.yaml            starts the system, to see whether the description is right")
-    click.echo(f"  rashomon run break-{name}.yaml     breaks it, and judges what clients saw")
+    click.echo(f"  rashomon up {name}.yaml            # start the system, to check the description")
+    click.echo(f"  rashomon run break-{name}.yaml     # inject faults, and check the history")
 
 
 def _ask(question: str, given: Any, default: Any, kind: Any = None) -> Any:
@@ -160,9 +167,9 @@ def _prompt_for_setup(script: str | None, addresses: str | None) -> Start:
     if not script and not addresses:
         if not sys.stdin.isatty():
             raise BadInput(
-                "name a compose file, or say how a replica starts (--run) or where replicas run (--addresses)"
+                "name a compose file, the command that starts a replica (--run), or the addresses of replicas (--addresses)"
             )
-        if click.confirm("Does the cluster run already?", default=False):
+        if click.confirm("Is the cluster already running?", default=False):
             addresses = click.prompt("Addresses of its replicas, as host:port")
         else:
             script = click.prompt("Command that starts a replica ($ME is its name, $REPLICAS are all names)")
@@ -204,7 +211,7 @@ def _read_compose_file(path: Path, replicas: str | None) -> Start:
         or not services
         or not all(isinstance(service, dict) for service in services.values())
     ):
-        raise document.error("a compose file has `services`, and this one has none")
+        raise document.error("this compose file has no `services`")
     chosen = _split(_ask("Services that are the replicas", replicas, ",".join(find_replicas(services))))
     if unknown := [service for service in chosen if service not in services]:
         raise BadInput(f"{path} has no service {unknown[0]!r}: it has {', '.join(services)}")
@@ -276,5 +283,5 @@ def write_new_files(folder: Path, texts: Mapping[str, str]) -> None:
         for path in written:
             path.unlink(missing_ok=True)
         if isinstance(error, FileExistsError):
-            raise BadInput(f"{name} exists already, so nothing was written: choose another --name") from error
+            raise BadInput(f"{name} already exists, so nothing was written: choose another --name") from error
         raise

@@ -23,31 +23,35 @@ from rashomon.harness.systems.described import DescribedSystem, described_system
 from rashomon.node.registry import UnknownName
 
 _MEANINGS = {
-    "possible": "it happened",
-    "reads only": "prevented for transactions that only read; it happened after a write",
-    "waits": "prevented: a transaction waits for another one",
+    "possible": "the anomaly occurred",
+    "reads only": "prevented for read-only transactions, but the anomaly occurred after a write",
+    "waits": "prevented: one transaction waits for the other",
     "refuses": "prevented: a transaction is rolled back",
-    "hides": "prevented: a transaction doesn't see what the other one writes",
-    "unknown": "COMMIT failed with an error that `not_done` of the client doesn't list",
-    "not tried": "the client lacks a step that this needs",
+    "hides": "prevented: one transaction does not see the other's writes",
+    "unknown": "COMMIT failed with an error that is not listed in the client's `not_done`",
+    "not tried": "the client does not support a step that this test needs",
 }
 _STYLES = {"possible": "red", "reads only": "red", "unknown": "yellow", "not tried": "yellow"}
 
 
 @click.command("isolation")
-@click.option("--explain", is_flag=True, help="Also show the interleavings, step by step.")
+@click.option("--explain", is_flag=True, help="Also print the steps of each interleaving.")
 @click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
 @click.argument("system")
 def isolation_command(system: str, explain: bool, as_json: bool) -> None:
-    """Show what each isolation level of SYSTEM prevents: of a YAML file, or of a shipped database.
+    """Test which anomalies each isolation level of a database prevents.
+
+    SYSTEM is a system description (a YAML file) or the name of a built-in database. The command starts the database. At
+    each isolation level, it executes ten short interleavings of two or three transactions, one step at a time.
+
+    Examples (PostgreSQL and psycopg must be installed):
 
     \b
     rashomon isolation postgresql-plain
-    rashomon isolation my.yaml
+    rashomon isolation postgresql-plain --explain
 
-    Starts the database, and executes ten small interleavings of two or three transactions at each level, step by step.
-
-    Exit codes: 0 everything was decided, 2 something was not, 3 bad input, 4 the database could not be started.
+    Exit codes: 0 every test was conclusive, 2 some test was inconclusive, 3 bad input, 4 the database could not be
+    started.
     """
     database = _find_system(system)
     out = console()
@@ -81,7 +85,7 @@ def _find_system(name: str) -> DescribedSystem:
     path = locate_system(name, Path())
     if not is_described(path):
         raise BadInput(
-            f"{name} is no database: name a YAML file such as my.yaml, or a shipped system: postgresql-plain"
+            f"{name} is not a database: name a system description such as my.yaml, or a built-in one such as postgresql-plain"
         )
     try:
         system = described_system(path)()
@@ -89,8 +93,8 @@ def _find_system(name: str) -> DescribedSystem:
         raise BadInput(str(error)) from error
     if system.methods is not None and "transaction" not in system.methods:
         raise BadInput(
-            f"{system.client_name} has no method `transaction(self, steps)`: it executes the steps one by one, such as "
-            '["r", "x", null] and ["w", "x", 5], commits, and returns them with what was read'
+            f"{system.client_name} has no method `transaction(self, steps)`: add one that executes steps such as "
+            '["r", "x", null] and ["w", "x", 5] in order, commits, and returns the steps with the values that were read'
         )
     return system
 
@@ -116,14 +120,14 @@ def _print(out: Console, levels: Sequence[LevelResult], not_possible: Mapping[st
             out.print(f"{outcome:<12}{meaning}", markup=False)
     for level in levels:
         if level.problem:
-            print_indented(out, f"The database refuses the level {escape(level.name)}: {escape(level.problem)}", "  ")
+            print_indented(out, f"The database rejects the level {escape(level.name)}: {escape(level.problem)}", "  ")
     for f, reason in not_possible.items():
         print_indented(out, f"The client can't execute `{f}`: {escape(reason)}", "  ")
 
 
 def _print_interleavings(out: Console) -> None:
     out.print(
-        "\n`2 w x 12`: the second transaction writes 12 to x. At first x is 10, y is 20, a is [10], and b is [20]."
+        "\n`2 w x 12` means that transaction 2 writes 12 to x. Initially, x is 10, y is 20, a is [10], and b is [20]."
     )
     for anomaly in ANOMALIES:
         for variant in anomaly.variants:

@@ -18,31 +18,40 @@ from rashomon.harness.history.values import visible
 from rashomon.node.registry import renamed, unknown_name
 
 COMMANDS: Mapping[str, tuple[str, str]] = {
-    "demo": ("demo:demo_command", "See a write get lost, and why Paxos keeps it."),
-    "run": ("run:run_command", "Run a campaign: start clusters, inject faults, check what clients saw."),
-    "explore": ("explore:explore_command", "Search for violations: in thousands of simulated runs, or in real ones."),
-    "shrink": ("shrink:shrink_command", "Find the smallest run that still shows a violation."),
-    "replay": ("replay:replay_command", "Repeat a run, on any kind of cluster."),
-    "selftest": ("selftest:selftest_command", "Switch on every seeded bug, and see which are found."),
-    "check": ("check:check_command", "Check a history: of a run, or of another tool."),
-    "check-client": ("check_client:check_client_command", "Find mistakes in the client of a system of your own."),
-    "isolation": ("isolation:isolation_command", "Show what each isolation level of a database prevents."),
-    "availability": ("availability:availability_command", "Estimate the nines of each protocol, from MTTF and MTTR."),
-    "convert": ("check:convert_command", "Write a history in another format."),
-    "list": ("catalogue:list_command", "List systems, faults, workloads, campaigns and more, with their options."),
-    "compare": ("compare:compare_command", "Show two runs side by side, and where they part."),
-    "cost": ("cost:cost_command", "Measure a write and a read of each protocol, near and across an ocean."),
-    "report": ("report:report_command", "Write the report of a run again."),
-    "serve": ("report:serve_command", "Show the reports in a browser."),
-    "init": ("init:init_command", "Describe a system of your own: write its files."),
+    "run": ("run:run_command", "Run a campaign: start clusters, inject faults, and check the histories."),
+    "explore": ("explore:explore_command", "Search for violations in many randomized runs, simulated or real."),
+    "shrink": ("shrink:shrink_command", "Reduce a simulated run to a minimal one with the same violation."),
+    "replay": ("replay:replay_command", "Repeat a run, on the same or another kind of cluster."),
+    "init": ("init:init_command", "Create the files for testing your own system."),
+    "check-client": ("check_client:check_client_command", "Look for bugs in the client of an external system."),
+    "isolation": ("isolation:isolation_command", "Test which anomalies each isolation level of a database prevents."),
+    "selftest": ("selftest:selftest_command", "Test Rashomon itself: enable each seeded bug, and see if it is found."),
+    "doctor": ("doctor:doctor_command", "Check whether this machine can run clusters."),
+    "serve": ("report:serve_command", "Serve the reports, so that you can read them in a browser."),
+    "report": ("report:report_command", "Regenerate the HTML report of a run."),
+    "compare": ("compare:compare_command", "Show two runs side by side, and mark where they diverge."),
+    "check": ("check:check_command", "Check a history that Rashomon, Jepsen or another tool recorded."),
+    "convert": ("check:convert_command", "Convert a history to another format."),
     "up": ("cluster:up_command", "Start a cluster and leave it running."),
-    "status": ("cluster:status_command", "Show the cluster that was left running."),
-    "exec": ("cluster:exec_command", "Run a command beside one of its replicas."),
-    "logs": ("cluster:logs_command", "Print what one of its replicas has written."),
-    "down": ("cluster:down_command", "Stop the cluster that was left running."),
-    "doctor": ("doctor:doctor_command", "Show what this machine can do, and the remedy for what it can't."),
+    "status": ("cluster:status_command", "Show the addresses, roles and health of the running cluster."),
+    "exec": ("cluster:exec_command", "Run a command in the network and directory of a replica."),
+    "logs": ("cluster:logs_command", "Print the output of the replicas."),
+    "down": ("cluster:down_command", "Stop the running cluster."),
+    "demo": ("demo:demo_command", "Show how asynchronous replication loses a write that Paxos keeps."),
+    "list": ("catalog:list_command", "List campaigns, systems, faults, workloads and more, with their options."),
+    "cost": ("cost:cost_command", "Measure the messages and latency of a write and a read in each protocol."),
+    "availability": ("availability:availability_command", "Estimate each protocol's availability from MTTF and MTTR."),
 }
-"""Each command with its function in this package, and its line in `rashomon --help`."""
+"""For each command, its `module:function` path within this package, and its summary in `rashomon --help`."""
+
+COMMAND_GROUPS: Mapping[str, tuple[str, ...]] = {
+    "Run tests": ("run", "explore", "shrink", "replay", "init", "check-client", "isolation", "selftest", "doctor"),
+    "Read results": ("serve", "report", "compare"),
+    "Check histories": ("check", "convert"),
+    "Clusters by hand": ("up", "status", "exec", "logs", "down"),
+    "Learn": ("demo", "list", "cost", "availability"),
+}
+"""The headings of `rashomon --help` and of the command reference, each with the names of the commands below it."""
 
 
 class _Group(click.Group):
@@ -61,8 +70,10 @@ class _Group(click.Group):
         return command
 
     def format_commands(self, context: click.Context, formatter: click.HelpFormatter) -> None:
-        with formatter.section("Commands"):
-            formatter.write_dl([(name, summary) for name, (_, summary) in COMMANDS.items()])
+        width = max(map(len, COMMANDS))  # aligns the summaries across all groups
+        for title, names in COMMAND_GROUPS.items():
+            with formatter.section(title):
+                formatter.write_dl([(name.ljust(width), COMMANDS[name][1]) for name in names])
 
     def make_context(self, *arguments: Any, **more: Any) -> click.Context:
         try:
@@ -86,8 +97,8 @@ class _Group(click.Group):
             os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
             sys.exit(EXIT_RUN_FAILED)
         except OSError as error:
-            place = f" ({error.filename})" if error.filename else ""
-            _fail(f"the system refused: {error.strerror}{place}", EXIT_RUN_FAILED)
+            path = f" ({error.filename})" if error.filename else ""
+            _fail(f"operating system error: {error.strerror}{path}", EXIT_RUN_FAILED)
         except (click.ClickException, click.exceptions.Exit, click.Abort):
             raise
         except Exception as error:
@@ -129,17 +140,23 @@ def _fail_usage(error: click.UsageError) -> NoReturn:
 @click.version_option(package_name="rashomon", prog_name="rashomon")
 @click.pass_context
 def main(context: click.Context) -> None:
-    """Break a cluster of replicas, and find out whether any consistent order explains what its clients saw.
+    """Test replicated systems: inject faults into a cluster, and check whether its clients observed consistent
+    behavior.
+
+    Use `rashomon COMMAND --help` for the options of a command.
+
+    Examples:
 
     \b
-    rashomon run quickstart                  a shipped campaign: three clusters, some twenty seconds each
-    rashomon run my-campaign.yaml            your own
-    rashomon explore explore --minutes 5     thousands of simulated runs, each with other faults
-    rashomon shrink results/latest           the smallest run with the same violation, step by step
-    rashomon check history.edn               the history of another tool
+    # See how a write gets lost.
+    rashomon demo
+    # Run a built-in campaign on three local clusters.
+    rashomon run quickstart
+    # Search thousands of simulated runs, each with different faults.
+    rashomon explore explore --minutes 5
 
-    Exit codes: 0 as expected, 1 a violation (or none where one was expected), 2 unknown, 3 bad input, 4 the run failed,
-    130 interrupted.
+    Exit codes: 0 as expected, 1 an unexpected violation (or an expected one was not found), 2 unknown, 3 bad input, 4
+    the run failed, 130 interrupted.
     """
     from rashomon.harness.clusters.cleanup import clean_up
 

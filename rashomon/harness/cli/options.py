@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from types import FrameType
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
@@ -22,6 +22,8 @@ if TYPE_CHECKING:
     from rashomon.harness.spec import RunSpec
 
 RESULTS = Path("results")
+
+_Command = TypeVar("_Command", bound=Callable[..., Any])
 
 
 class Duration(click.FloatRange):
@@ -75,49 +77,70 @@ class _RunDirectory(click.Path):
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Path:
         path = Path(str(super().convert(value, param, ctx)))
         if not (path / "run.yaml").is_file():
-            raise BadInput(f"{path}: is not the folder of a run (it has no run.yaml): name one such as results/latest")
+            raise BadInput(f"{path}: is not a run directory (it has no run.yaml): name one such as results/latest")
         return path.resolve()
 
 
 campaign_argument = click.argument("campaign", type=_Campaign())
 campaign_or_system_argument = click.argument("campaign", type=_Campaign(or_system=True))
-run_argument = click.argument("run_folder", metavar="RUN", type=_RunDirectory(path_type=Path))
+run_argument = click.argument("run_directory", metavar="RUN", type=_RunDirectory(path_type=Path))
 cluster_option = click.option(
     "--cluster",
     type=click.Choice(["local", "docker", "simulated"]),
-    help="The kind of cluster; default: that of the campaign or run.",
+    help="The kind of cluster: local processes, Docker containers, or a simulation. Default: as in the campaign or run.",
 )
-only_option = click.option("--only", metavar="TEXT", help="Only the cases whose name contains TEXT.")
+only_option = click.option("--only", metavar="TEXT", help="Run only the cases whose name contains TEXT.")
 trust_option = click.option(
     "--trust",
     is_flag=True,
-    help="Import the code that RUN names even if it has changed since, or comes from somebody else.",
+    help="Import the custom code that RUN names, even if the code has changed or the run comes from someone else.",
 )
-results_option = click.option("--results", metavar="FOLDER", type=click.Path(path_type=Path), default=RESULTS,
-                              show_default=True, help="Where the folders of runs are written.")  # fmt: skip
+results_option = click.option("--results", metavar="DIRECTORY", type=click.Path(path_type=Path), default=RESULTS,
+                              show_default=True, help="The directory that results are written to.")  # fmt: skip
 jobs_option = click.option(
-    "--jobs", type=click.IntRange(1, 1024), metavar="N", help="How many processes to use; default: one per core."
+    "--jobs", type=click.IntRange(1, 1024), metavar="N", help="The number of worker processes. Default: one per core."
 )
 executor_option = click.option(
     "--executor",
     metavar="WHERE",
     default="processes",
     show_default=True,
-    help="Where runs are simulated: in `processes` of this machine, or `dask:ADDRESS`, on the workers of a Dask scheduler.",
+    help="Where to run simulations: `processes` on this machine, or `dask:ADDRESS` on the workers of a Dask scheduler, "
+    "as in dask:tcp://scheduler:8786.",
 )
 first_seed_option = click.option(
     "--seed",
     type=click.IntRange(min=0),
     metavar="N",
-    help="The seed of the first run; the next runs have N+1, N+2, ...",
+    help="The seed of the first run. Later runs use N+1, N+2, and so on.",
 )
+
+
+def names_option(singular: str, plural: str, help: str) -> Callable[[_Command], _Command]:
+    """Create an option for a list of names, which is spelled either `--<singular>` or `--<plural>`.
+
+    The option can be repeated, and each value can hold several names separated by commas. The command receives a tuple of all
+    names in its parameter `plural`.
+    """
+
+    def split(context: click.Context, parameter: click.Parameter, values: Sequence[str]) -> tuple[str, ...]:
+        return tuple(name.strip() for value in values for name in value.split(","))
+
+    help = f"{help} Separate names with commas, or repeat the option."
+    spellings = f"--{singular}", f"--{plural}"
+    return click.option(*spellings, plural, metavar="NAME,...", multiple=True, callback=split, help=help)
+
+
+def systems_option(help: str) -> Callable[[_Command], _Command]:
+    """Create the option `--system`, which can also be spelled `--systems`."""
+    return names_option("system", "systems", help)
 
 
 def select_cases(cases: Sequence[RunSpec], text: str | None) -> list[RunSpec]:
     """Return the cases whose name contains `text`, or all cases if `text` is None. Raises `BadInput` if no case matches."""
     chosen = [case for case in cases if text is None or text in case.case]
     if not chosen:
-        raise BadInput(f"--only {text!r} fits no case: the cases are {'; '.join(case.case for case in cases)}")
+        raise BadInput(f"--only {text!r} matches no case: the cases are {'; '.join(case.case for case in cases)}")
     return chosen
 
 
@@ -144,7 +167,7 @@ def executor_and_jobs(executor: str, jobs: int | None) -> Iterator[tuple[RemoteE
         )
     if jobs is not None:
         raise BadInput(
-            "--jobs is for processes of this machine: how much a Dask worker does at once was said when it started"
+            "--jobs applies only to local processes: remove it, and set the parallelism when you start the Dask workers"
         )
     from rashomon.harness.explore.dask_executor import DaskExecutor  # not needed by most commands
 
@@ -170,7 +193,7 @@ def interruptible() -> Iterator[threading.Event]:
 
     def on_signal(number: int, frame: FrameType | None) -> None:
         if interrupt.is_set():
-            raise KeyboardInterrupt("twice: stopped at once; what was recorded is kept")
+            raise KeyboardInterrupt("twice: stopped immediately; the files recorded so far are kept")
         interrupt.set()
 
     with _handling((signal.SIGINT, signal.SIGTERM, signal.SIGHUP), on_signal):

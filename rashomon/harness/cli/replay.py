@@ -20,6 +20,7 @@ from rashomon.harness.cli.case import exit_code, print_network, run_case
 from rashomon.harness.cli.options import cluster_option, interruptible, results_option, run_argument, trust_option
 from rashomon.harness.cli.terminal import console
 from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_INTERRUPTED, EXIT_RUN_FAILED, EXIT_UNKNOWN, RashomonError
+from rashomon.harness.report.finding_lines import describe_kind, is_invariant
 from rashomon.harness.report.run_folder import read_results
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.directories import make_run_folder
@@ -34,29 +35,33 @@ _LABEL_STYLE = {"same": "green", "differs": "red", "note": "yellow"}
 @click.command("replay")
 @run_argument
 @cluster_option
-@click.option(
-    "--times", type=click.IntRange(1, 1000), metavar="N", help="Repeat the run N times, and count violations."
-)
+@click.option("--times", "--runs", "times", type=click.IntRange(1, 1000), metavar="N",
+              help="Repeat the run N times, and count the violations.")  # fmt: skip
 @trust_option
 @results_option
-def replay_command(run_folder: Path, cluster: Any, times: int | None, trust: bool, results: Path) -> None:
-    """Repeat RUN, the folder of a run: the same faults at the same times, the same operations of each client.
+def replay_command(run_directory: Path, cluster: Any, times: int | None, trust: bool, results: Path) -> None:
+    """Repeat the run in the directory RUN, with the same fault schedule and the same operations for each client.
 
-    A simulated run is repeated exactly, to the byte; one of an earlier version counts as the same if the clients saw the
-    same. Real clusters are not deterministic: messages may arrive in another order, and the verdict may differ.
+    A simulated run repeats byte for byte. If an earlier version of Rashomon recorded it, the replay counts as the same
+    if the clients observed the same results. Real clusters are not deterministic: messages may arrive in a different
+    order, and the verdict may differ.
+
+    Examples:
 
     \b
+    rashomon run lost-write --only primary-backup
     rashomon replay results/latest
-    rashomon replay results/latest --cluster docker --times 5
+    # Repeat the simulated run on real processes.
+    rashomon replay results/latest --cluster local --times 5
 
-    Exit codes: those of `rashomon run`, and 4 if the two runs differ in what a seed determines. With --times: 0 if at
-    least one run ends in a violation, 2 if none does.
+    Exit codes: as for `rashomon run`, and 4 if the runs differ in something that the seed should determine. With
+    --times: 0 if at least one run has a violation, 2 if none has.
     """
-    check_replayable(run_folder, trust)
+    check_replayable(run_directory, trust)
     with interruptible() as interrupt:
         if times is None:
-            sys.exit(replay_run(run_folder, cluster, results, interrupt))
-        sys.exit(replay_several_times(run_folder, cluster, times, results, interrupt))
+            sys.exit(replay_run(run_directory, cluster, results, interrupt))
+        sys.exit(replay_several_times(run_directory, cluster, times, results, interrupt))
 
 
 def replay_run(folder: Path, cluster: Any, results: Path, interrupt: threading.Event) -> int:
@@ -69,7 +74,7 @@ def replay_run(folder: Path, cluster: Any, results: Path, interrupt: threading.E
     if isinstance(outcome, RashomonError):
         return outcome.exit_code
     if interrupt.is_set():
-        out.print("[yellow]Interrupted[/]: the repetition was ended early, so it says nothing about the first run.")
+        out.print("[yellow]Interrupted[/]: the replay ended early, so it was not compared with the original run.")
         return exit_code([outcome], interrupted=True)
     comparison = compare_runs(folder, repetition)
     for label, sentence in comparison.lines:
@@ -115,19 +120,23 @@ def _anomalies(outcome: RunResult) -> list[str]:
     """Return the distinct anomaly names of a run's findings. A violated invariant is listed as
     `violated invariant "name"`.
     """
-    return list(dict.fromkeys(finding.anomaly for finding in outcome.findings))
+    names = (
+        describe_kind(finding.checker, finding.anomaly) if is_invariant(finding.checker) else finding.anomaly
+        for finding in outcome.findings
+    )
+    return list(dict.fromkeys(names))
 
 
 def _print_limits(out: Console, folder: Path, spec: RunSpec) -> None:
     """Print which parts of a simulated run cannot be reproduced on real replicas."""
     if spec.scenario is not None and (messages := len(spec.scenario.messages)):
         out.print(
-            f"[dim]{messages} lost, late or duplicated message{'s' if messages > 1 else ''} can't be repeated on real "
-            "replicas: only faults and operations are.[/]"
+            f"[dim]{messages} lost, delayed or duplicated message{'s' if messages > 1 else ''} cannot be reproduced on real "
+            "replicas. Only the faults and operations are repeated.[/]"
         )
     if _only_invariants_were_broken(folder):
         out.print(
-            "[dim]The finding was made by looking inside the simulated replicas; real runs are judged by what clients see.[/]"
+            "[dim]The finding came from the internal state of simulated replicas. Real runs are checked by what clients see.[/]"
         )
 
 

@@ -35,13 +35,14 @@ from rashomon.harness.systems.by_name import make_system
 @click.command("run")
 @campaign_argument
 @cluster_option
-@click.option("--seed", type=click.IntRange(min=0), metavar="N", help="Run every case once, with this seed.")
-@click.option("--duration", type=SECONDS, metavar="SECONDS", help="How long clients and faults work in each case.")
-@click.option("--replicas", type=click.IntRange(1, 25), metavar="N", help="How many replicas each cluster has.")
+@click.option("--seed", type=click.IntRange(min=0), metavar="N", help="Run every case once, with this random seed.")
+@click.option("--duration", type=SECONDS, metavar="SECONDS",
+              help="How long clients send operations and faults are injected in each case.")  # fmt: skip
+@click.option("--replicas", type=click.IntRange(1, 25), metavar="N", help="The number of replicas in each cluster.")
 @only_option
 @executor_option
 @results_option
-@click.option("--dry-run", is_flag=True, help="Print the cases with all defaults filled in; run nothing.")
+@click.option("--dry-run", is_flag=True, help="Print the cases with all defaults filled in, without running anything.")
 def run_command(
     campaign: Path,
     cluster: Literal["local", "docker", "simulated"] | None,
@@ -53,16 +54,23 @@ def run_command(
     results: Path,
     dry_run: bool,
 ) -> None:
-    """Run every case of CAMPAIGN, a YAML file or the name of a shipped campaign, and check what the clients saw.
+    """Run every case of CAMPAIGN: start a cluster, inject faults while clients send operations, and check the history.
+
+    CAMPAIGN is a YAML file, or the name of a built-in campaign from `rashomon list campaigns`.
+
+    Press Ctrl-C once to end the run early: faults are healed, the cluster is stopped, and the recorded history is
+    checked. Press it again to skip the checks.
+
+    Examples:
 
     \b
     rashomon run quickstart
-    rashomon run my-campaign.yaml --only raft --duration 60 --seed 7
-    rashomon run quickstart --cluster docker
+    rashomon run quickstart --only multi-paxos --duration 60 --seed 7
+    rashomon run quickstart --cluster simulated
     rashomon run multi-paxos --dry-run
 
-    The first Ctrl-C ends the run early: faults are healed, clusters are stopped, and what was recorded is checked. The
-    second one skips the checks.
+    Exit codes: 0 as expected, 1 an unexpected violation (or an expected one was not found), 2 unknown, 3 bad input, 4 a
+    run failed, 130 interrupted.
     """
     overrides = Overrides(cluster=cluster, seed=seed, duration_seconds=duration, replicas=replicas)
     cases = select_cases(load_campaign(campaign, overrides), only)
@@ -89,8 +97,8 @@ def _print_next_steps(out: Console, campaign: Path, cases: Sequence[RunSpec]) ->
     """Explain that a few valid runs prove little about the user's system, and print a command that searches further."""
     seed = max(case.seed for case in cases) + 1
     out.print(
-        f"{counted(len(cases), 'run')} without a violation {'is' if len(cases) == 1 else 'are'} a beginning: many bugs show in "
-        "one run of several. Look further, until the first violation:",
+        f"{counted(len(cases), 'run')} without a violation {'is' if len(cases) == 1 else 'are'} only a start, because many "
+        "bugs appear in only some runs. To keep testing until the first violation:",
         markup=False,
     )
     name = shlex.quote(str(campaign))
@@ -103,4 +111,6 @@ def _print_next_steps(out: Console, campaign: Path, cases: Sequence[RunSpec]) ->
     }
     leader_roles = {make_system(case.system.name).leader_role for case in cases} - {None}
     if leader_roles and not targets & {"leader", "primary", *leader_roles}:
-        out.print("  Also cut the leader off: `faults: {partition: {shape: isolate, target: leader}}`", markup=False)
+        out.print(
+            "  Also try isolating the leader: `faults: {partition: {shape: isolate, target: leader}}`", markup=False
+        )

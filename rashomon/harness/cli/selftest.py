@@ -20,6 +20,7 @@ from rich.console import Console
 from rich.markup import escape
 from rich.text import Text
 
+from rashomon.harness.checkers.finding_text import first_line
 from rashomon.harness.checkers.invariants import SIMULATION_CHECKERS
 from rashomon.harness.cli.options import (
     MINUTES_UP_TO_A_WEEK,
@@ -28,9 +29,11 @@ from rashomon.harness.cli.options import (
     first_seed_option,
     interruptible,
     jobs_option,
+    names_option,
     results_option,
+    systems_option,
 )
-from rashomon.harness.cli.terminal import LiveDisplay, console, counted, plain_table
+from rashomon.harness.cli.terminal import LiveDisplay, console, counted, plain_table, print_finding
 from rashomon.harness.errors import RunFailed
 from rashomon.harness.explore.exploration import CaseResult, DistinctFinding, ExplorationBudget
 from rashomon.harness.explore.save import SAVE_SECONDS, at_most_every, replay_command, save_run, shrink_command
@@ -49,6 +52,7 @@ from rashomon.harness.explore.selftest.table import (
     tables,
     write,
 )
+from rashomon.harness.report.finding_lines import describe_kind, split_finding
 from rashomon.harness.runs.directories import make_results_folder
 
 CAMPAIGN = "selftest"
@@ -57,25 +61,26 @@ SHRINK_SECONDS = 60.0
 """The time limit for shrinking each finding when `--shrink` is given."""
 
 TABLE_COLUMNS = 160
-"""The width of the tables in a log."""
-_RATIOS = {"by": 3, "what it takes": 2, "smallest": 2, "why": 3}
-"""How columns of text share the width that is left."""
+"""The width of the self-test's tables when the output is not a terminal."""
 _STYLES = {FOUND: "green", NO_FALSE_ALARM: "green", FALSE_ALARM: "bold red"}
 
 
 @click.command("selftest")
-@click.option("--system", "systems", multiple=True, metavar="NAME", help="Only this system; may be repeated.")
-@click.option("--bug", "bugs", multiple=True, metavar="NAME", help="Only this bug; may be repeated.")
-@click.option("--only", "sorts", multiple=True, type=click.Choice(SORTS), help="Only such cases; may be repeated.")
-@click.option("--runs", type=click.IntRange(1, 100_000_000), metavar="N",
-              help=f"At most N runs of each case; default: {RUNS}.")  # fmt: skip
-@click.option("--minutes", type=MINUTES_UP_TO_A_WEEK, metavar="M", help="At most M minutes for all cases together.")
+@systems_option("Test only these protocols.")
+@names_option("bug", "bugs", "Test only these seeded bugs.")
+@click.option("--only", "sorts", multiple=True, type=click.Choice(SORTS),
+              help="Run only cases of this type. `bug`: a seeded bug that must be found. `limit`: a correct protocol under "
+              "faults that it does not tolerate. `harmless`: a seeded bug that causes no violation. `correct`: a correct "
+              "protocol under faults that it tolerates. Can be repeated.")  # fmt: skip
+@click.option("--runs", "--times", "runs", type=click.IntRange(1, 100_000_000), metavar="N",
+              help=f"Stop after N runs of each case. Default: {RUNS}, or no limit if --minutes is given.")  # fmt: skip
+@click.option("--minutes", type=MINUTES_UP_TO_A_WEEK, metavar="M", help="Stop after M minutes in total.")
 @jobs_option
 @executor_option
 @first_seed_option
 @click.option("--shrink", is_flag=True, help="Shrink each finding, and show its size and the faults that it needs.")
 @results_option
-@click.option("--dry-run", is_flag=True, help="List the cases; run nothing.")
+@click.option("--dry-run", is_flag=True, help="List the cases without running them.")
 def selftest_command(
     systems: tuple[str, ...],
     bugs: tuple[str, ...],
@@ -89,22 +94,26 @@ def selftest_command(
     results: Path,
     dry_run: bool,
 ) -> None:
-    """Switch on every seeded bug of every protocol, and show which are found. Correct protocols must have no finding.
+    """Test Rashomon itself: check that it finds every seeded bug, and reports nothing for correct protocols.
 
-    Each bug of `rashomon list bugs` gets simulated runs, each with other faults, until a checker finds a violation. Correct
-    protocols get as many runs with all faults that they promise to tolerate. The table says which checker found each bug,
-    after how many runs and seconds, and which faults were needed. It is printed, and written as selftest.json and selftest.md.
+    Each bug in `rashomon list bugs` is simulated with randomized faults until a checker finds a violation. Correct
+    protocols are simulated with all faults that they promise to tolerate, and must produce no finding. A table shows
+    which checker found each bug, after how many runs and seconds, and which faults were needed. The table is also saved
+    as selftest.json and selftest.md.
+
+    Examples:
 
     \b
-    rashomon selftest                                        everything: some twenty minutes on two cores
-    rashomon selftest --system raft --shrink                 one protocol, with the smallest run of each finding
+    # Test everything, which takes about twenty minutes on two cores.
+    rashomon selftest
+    # Test one protocol, and shrink each finding.
+    rashomon selftest --system raft --shrink
     rashomon selftest --system paxos --bug local-reads
-    rashomon selftest --only bug --only limit --runs 200     what has to be found, without the correct protocols
-    rashomon selftest --minutes 2
-    rashomon run bugs --cluster local                        one bug of each protocol, on real replicas
+    # Run only the cases that must produce a finding.
+    rashomon selftest --only bug --only limit --runs 200
 
-    Exit codes: 0 all found and no false alarm, 1 a false alarm or a bug that wasn't found, 2 unknown, 3 bad input, 4 a run
-    failed, 130 interrupted (the table is written all the same).
+    Exit codes: 0 all bugs found and no false alarm, 1 a false alarm or a missed bug, 2 unknown, 3 bad input, 4 a run
+    failed, 130 interrupted (the table is still saved).
     """
     chosen = cases(systems, bugs, sorts)
     if dry_run:
@@ -236,13 +245,14 @@ def figures(selftest: Selftest) -> str:
 
 def _print_finding(out: Console, case: Case, result: CaseResult, finding: DistinctFinding) -> None:
     """Print a detected bug in one line. Print a false alarm in full, with the commands that repeat and shrink its run."""
-    title, kind = escape(case.title), escape(str(finding.kind))
+    title, kind = escape(case.title), escape(describe_kind(*finding.kind))
     if case.expects_finding:
         effort = f"[dim]run {result.runs:,}, {result.seconds:.1f} s[/]"
         out.print(f"  [green]found[/] {title}: {kind}  {effort}", soft_wrap=True)
     else:
-        sentence = f"{title}, seed {finding.seed}: {kind}: {escape(finding.sentence)}"
-        out.print(f"  [bold red]{FALSE_ALARM}[/] {sentence}", soft_wrap=True)
+        lines = split_finding(*finding.kind, finding.sentence)
+        label = f"[bold red]{FALSE_ALARM}[/] {title}, seed {finding.seed}: {escape(lines.qualified_label)}"
+        print_finding(out, label, lines, "  ")
         if finding.folder is not None:
             out.print(f"    repeat: {replay_command(finding.folder)}", markup=False, soft_wrap=True)
             out.print(f"    shrink: {shrink_command(finding.folder)}", markup=False, soft_wrap=True)
@@ -255,17 +265,15 @@ def _publish(summary: SelftestSummary, folder: Path) -> None:
     out = console(TABLE_COLUMNS)
     data, page = write(folder, summary)
     _print_tables(out, summary)
-    out.print(f"The table: {page}, and as JSON {data}", markup=False, soft_wrap=True)
+    out.print(f"The table is saved as {page} and {data}", markup=False, soft_wrap=True)
 
 
 def _print_tables(out: Console, summary: SelftestSummary) -> None:
     for part in tables(summary.rows):
         table = plain_table(title=part.title, title_justify="left", title_style="bold")
         for column in part.columns:
-            number = column in ("runs", "seconds")
-            table.add_column(
-                column, justify="right" if number else "left", no_wrap=number or column == "", ratio=_RATIOS.get(column)
-            )
+            is_number = column in ("runs", "seconds")
+            table.add_column(column, justify="right" if is_number else "left", no_wrap=is_number or column == "")
         protocol = None
         for row, cells in part.rows:
             if row.name and row.shown_protocol != protocol:
@@ -274,7 +282,7 @@ def _print_tables(out: Console, summary: SelftestSummary) -> None:
             first, outcome, *rest = cells
             style = _STYLES.get(row.outcome, "bold yellow")
             name = f"  {row.name}" if row.name else first
-            table.add_row(escape(name), f"[{style}]{escape(outcome)}[/]", *map(escape, rest))
+            table.add_row(escape(name), f"[{style}]{escape(outcome)}[/]", *(escape(first_line(cell)) for cell in rest))
         out.print()
         out.print(table)
     out.print()

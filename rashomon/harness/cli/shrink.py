@@ -25,12 +25,13 @@ from rashomon.harness.cli.options import (
     run_argument,
     trust_option,
 )
-from rashomon.harness.cli.terminal import LiveDisplay, console, counted
+from rashomon.harness.cli.terminal import LiveDisplay, console, counted, print_finding
 from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_INTERRUPTED, BadInput
 from rashomon.harness.explore.executor import RemoteExecutor
 from rashomon.harness.explore.shrink.passes import EXTRA_SECONDS, RunSize, ShrinkBudget
 from rashomon.harness.explore.shrink.shrink import ShrinkResult, shrink, shrink_in_parallel, time_is_up
 from rashomon.harness.explore.simulate_and_check import FindingKind, RunFinding, check_run
+from rashomon.harness.report.finding_lines import describe_kind, is_invariant, split_finding
 from rashomon.harness.report.narration.details import narrate_details
 from rashomon.harness.report.narration.narrator import Line
 from rashomon.harness.report.run_folder import read_results
@@ -50,18 +51,18 @@ _LONG_RUN_OPERATIONS = 5_000
 
 @click.command("shrink")
 @run_argument
-@click.option(
-    "--kind", metavar="TEXT", help="Which finding the smaller run must have: a part of its name, such as 'lost write'."
-)
+@click.option("--kind", metavar="TEXT",
+              help="The kind of finding to preserve, given as part of its name, such as 'lost write'. Default: an expected "
+              "anomaly, or else preferably one that clients can observe.")  # fmt: skip
 @click.option("--time-limit", type=SECONDS_UP_TO_A_DAY, default=60.0, show_default=True, metavar="SECONDS",
               help="How long to search for a smaller run.")  # fmt: skip
 @click.option("--replicas", type=click.IntRange(1, 25), metavar="N", default=1, show_default=True,
-              help="Keep at least N replicas: some bugs are easier to understand with three.")  # fmt: skip
+              help="Keep at least N replicas. Some bugs are easier to understand with three.")  # fmt: skip
 @executor_option
 @trust_option
 @results_option
 def shrink_command(
-    run_folder: Path,
+    run_directory: Path,
     kind: str | None,
     time_limit: float,
     replicas: int,
@@ -69,24 +70,28 @@ def shrink_command(
     trust: bool,
     results: Path,
 ) -> None:
-    """Find the smallest run that still has a finding of the simulated run RUN, and print what happens in it.
+    """Reduce the simulated run in the directory RUN to a minimal run with the same kind of finding, and print its
+    steps.
 
-    Operations, faults, lost and late messages, replicas and time are removed as long as the same kind of finding is made.
-    The smallest run is saved with a report. It can be repeated exactly, and on real replicas.
+    The command removes operations, faults, message losses and delays, replicas and time for as long as the finding
+    still occurs. The smallest run is saved with a report. You can replay it exactly, or on real replicas.
+
+    When the time limit is reached or you press Ctrl-C, the search ends with the smallest run so far. With a Dask
+    executor, one search runs on each core.
+
+    Examples:
 
     \b
+    # Find a violation, and shrink the run.
+    rashomon selftest --system paxos --bug local-reads
     rashomon shrink results/latest
-    rashomon shrink results/latest --kind "stale read" --time-limit 120
-    rashomon shrink results/latest --replicas 3
-    rashomon shrink results/latest --executor dask:tcp://scheduler:8786     as many searches as it has cores
+    rashomon shrink results/latest --replicas 3 --time-limit 120
 
-    The search ends with the smallest run so far when its time is up, or at Ctrl-C.
-
-    Exit codes: 0 shrunk, 3 bad input, 4 failed, or no run was small enough in time, 130 interrupted.
+    Exit codes: 0 shrunk, 3 bad input, 4 shrinking failed or found no small enough run in time, 130 interrupted.
     """
-    check_replayable(run_folder, trust)
+    check_replayable(run_directory, trust)
     with interruptible() as interrupt, executor_and_jobs(executor, None) as (workers, jobs):
-        sys.exit(shrink_run(run_folder, kind, time_limit, replicas, results, interrupt, workers, jobs))
+        sys.exit(shrink_run(run_directory, kind, time_limit, replicas, results, interrupt, workers, jobs))
 
 
 def shrink_run(
@@ -106,8 +111,8 @@ def shrink_run(
     spec = read_spec(folder)
     if not spec.cluster_kind.is_deterministic:
         raise BadInput(
-            f"{folder}: it ran on the cluster {spec.cluster!r}, and only simulated runs can be shrunk, since they repeat "
-            "exactly: use `rashomon explore`, or run the campaign with --cluster simulated"
+            f"{folder}: this run used a {spec.cluster!r} cluster, but only simulated runs can be shrunk, because only they "
+            "repeat exactly: use `rashomon explore`, or run the campaign with --cluster simulated"
         )
     check_results_writable(results)
     out = console()
@@ -130,11 +135,13 @@ def shrink_run(
     with LiveDisplay(out, lambda: Text(f"  {view()}", no_wrap=True, overflow="ellipsis"), view) as display:
         operations, findings = _findings_of_run(spec, folder, limit_seconds, is_cancelled)
         kind = _choose_kind(findings, folder, wanted, spec.expected_anomalies)
-        out.print(f"[bold]shrink[/]  {escape(spec.case)}  [dim]{escape(str(kind))}[/]")
+        out.print(f"[bold]shrink[/]  {escape(spec.case)}  [dim]{escape(describe_kind(*kind))}[/]")
         times = [finding.time_ns for finding in findings if finding.kind == kind and finding.time_ns is not None]
         found_at_ns = min(times) if times and operations >= _LONG_RUN_OPERATIONS and not kind.is_standstill else None
         if found_at_ns is not None:
-            out.print(f"  [dim]of its {operations:,} operations, those after the first such finding are left out[/]")
+            out.print(
+                f"  [dim]the run has {operations:,} operations; those after the first such finding are dropped[/]"
+            )
         seconds_left = max(0.0, limit_seconds - (time.monotonic() - began))
         if executor is None:
             shrunk = shrink(
@@ -204,19 +211,19 @@ def _choose_kind(
         if wanted.lower() in str(finding.kind).lower():
             return finding.kind
     known = "; ".join(dict.fromkeys(str(finding.kind) for finding in findings))
-    raise BadInput(f"{folder}: it has no finding like {wanted!r}, but {known}")
+    raise BadInput(f"{folder}: no finding matches {wanted!r}; the run has these findings: {known}")
 
 
 def print_sizes(out: Console, shrunk: ShrinkResult) -> None:
     """Print the size of the run before and after shrinking, and whether a smaller run may exist."""
     for name in _SIZES:
         before, after = getattr(shrunk.before, name), getattr(shrunk.after, name)
-        title = "messages lost, late or twice" if name == "messages" else name
-        out.print(f"  {title:<30}{before:>8g} -> {after:g}", highlight=False)
+        title = "message faults" if name == "messages" else name
+        out.print(f"  {title:<16}{before:>8g} -> {after:g}", highlight=False)
     end = "nothing more can be removed" if shrunk.minimal else "ended early: a smaller run may exist"
     out.print(f"  [dim]{shrunk.attempts} runs tried; {end}[/]", highlight=False)
     if shrunk.from_similar_run:
-        why = "this is a smaller run with the same faults: the given one could not be shrunk so far"
+        why = "this is a different run with the same faults, which could be shrunk further than the original"
         out.print(f"  [dim]{why} (seed {shrunk.spec.seed})[/]", highlight=False, soft_wrap=True)
 
 
@@ -224,7 +231,9 @@ def story_of(shrunk: ShrinkResult) -> list[Line]:
     """Describe the shrunk run step by step, up to its finding."""
     simulated = shrunk.simulated
     protocol = PROTOCOLS[shrunk.spec.system.name]
-    return narrate_details(simulated.trace or [], simulated.events, protocol, shrunk.finding.time_ns)
+    kind = shrunk.finding.kind
+    explained = kind.anomaly if is_invariant(kind.checker) else None  # the finding is printed right after these steps
+    return narrate_details(simulated.trace or [], simulated.events, protocol, shrunk.finding.time_ns, explained)
 
 
 def _save(shrunk: ShrinkResult, results: Path) -> Path:
@@ -232,7 +241,8 @@ def _save(shrunk: ShrinkResult, results: Path) -> Path:
     name = shrunk.spec.case.removesuffix(" shrunk")
     spec = shrunk.spec.model_copy(update={"case": f"{name} shrunk"})
     folder = make_run_folder(results, spec)
-    lines = [*map(str, story_of(shrunk)), "", shrunk.finding.sentence]
+    finding = split_finding(*shrunk.finding.kind, shrunk.finding.sentence)
+    lines = [*map(str, story_of(shrunk)), "", finding.headline, *(f"  {detail}" for detail in finding.details)]
     (folder / STORY).write_text("\n".join(lines) + "\n", "utf-8")
     run(spec, folder, NoProgress(), threading.Event())  # the run is small, so complete it even after an interrupt
     return folder
@@ -242,12 +252,13 @@ def _print_explanation(out: Console, shrunk: ShrinkResult, folder: Path) -> None
     out.print()
     for line in story_of(shrunk):
         out.print(str(line), markup=False, highlight=False, soft_wrap=True)
-    kind, sentence = escape(str(shrunk.finding.kind)), escape(shrunk.finding.sentence)
-    out.print(f"\n[bold red]{kind}[/]: {sentence}", highlight=False, soft_wrap=True)
-    place = shlex.quote(str(folder))
+    out.print()
+    finding = split_finding(*shrunk.finding.kind, shrunk.finding.sentence)
+    print_finding(out, f"[bold red]{escape(finding.qualified_label)}[/]", finding)
+    path = shlex.quote(str(folder))
     for text in (
         f"\nReport: {folder / 'report.html'}",
-        f"Repeat exactly:    rashomon replay {place}",
-        f"On real replicas:  rashomon replay {place} --cluster local --times 5",
+        f"Repeat exactly:    rashomon replay {path}",
+        f"On real replicas:  rashomon replay {path} --cluster local --times 5",
     ):
         out.print(text, markup=False, soft_wrap=True)

@@ -8,15 +8,20 @@ import time
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from types import TracebackType
-from typing import Any, Self
+from typing import TYPE_CHECKING, Any, Self
 
 from rich.console import Console, ConsoleOptions, RenderableType
 from rich.live import Live
+from rich.markup import escape
 from rich.segment import Segment
 from rich.table import Table
 from rich.text import Text
 
+from rashomon.harness.cli.tables import WholeWordTable
 from rashomon.harness.history.values import visible
+
+if TYPE_CHECKING:
+    from rashomon.harness.report.finding_lines import FindingLines
 
 VERDICT_STYLE = {"valid": "bold green", "violation": "bold red", "unknown": "bold yellow"}
 _LINE_EVERY_SECONDS = 5.0
@@ -87,9 +92,13 @@ class LiveDisplay:
         view: Callable[[], RenderableType],
         line: Callable[[], str] | None = None,
         delay_seconds: float = 0.0,
+        line_seconds: float = _LINE_EVERY_SECONDS,
     ) -> None:
-        """Without `line` only a terminal shows anything. Nothing is shown in the first `delay_seconds`."""
-        self._out, self._line, self._delay_seconds = out, line, delay_seconds
+        """Create a display that shows `view` in a terminal, after an initial `delay_seconds`.
+
+        If the output is not a terminal, `line` is printed every `line_seconds`. Without `line`, nothing is printed there.
+        """
+        self._out, self._line, self._delay_seconds, self._line_seconds = out, line, delay_seconds, line_seconds
         self._live = (
             Live(get_renderable=view, console=out, refresh_per_second=4, transient=True) if out.is_terminal else None
         )
@@ -111,29 +120,53 @@ class LiveDisplay:
         if self._live:
             if not self._live.is_started and now - self._began >= self._delay_seconds:
                 self._live.start(refresh=True)
-        elif self._line and now - self._printed >= _LINE_EVERY_SECONDS:
+        elif self._line and now - self._printed >= self._line_seconds:
             self._printed = now
             self._out.print(f"  {self._line()}", markup=False)
 
 
 def plain_table(**options: Any) -> Table:
-    """A table without lines, two spaces between its columns."""
-    return Table(box=None, header_style="bold", pad_edge=False, padding=(0, 2, 0, 0), **options)
+    """Create a table without borders, with two spaces between its columns. It never breaks or truncates a word."""
+    return WholeWordTable(box=None, header_style="bold", pad_edge=False, padding=(0, 2, 0, 0), **options)
 
 
-def counted(number: int, one: str, several: str | None = None) -> str:
-    """`1 run`, `1,204 runs`."""
-    return f"{number:,} {one if number == 1 else several or f'{one}s'}"
+def verdict_cell(verdict: str, as_expected: bool, expectation: str) -> str:
+    """Return the markup for a verdict in a table: `valid`, `violation (expected)` or `violation (expected: valid)`."""
+    cell = f"[{VERDICT_STYLE[verdict]}]{verdict}[/]"
+    if not as_expected:
+        return f"{cell} [bold red](expected: {escape(expectation)})[/]"
+    return cell if verdict == "valid" else f"{cell} (expected)"
+
+
+def counted(number: int, singular: str, plural: str | None = None) -> str:
+    """Format a number with the matching form of a noun: `1 run`, `1,204 runs`."""
+    return f"{number:,} {singular if number == 1 else plural or f'{singular}s'}"
+
+
+def print_finding(out: Console, label: str, finding: FindingLines, indent: str = "", after: str = "") -> None:
+    """Print `label` (Rich markup) and the headline of a finding, followed by one indented line for each detail.
+
+    `after` is the sentence that was printed just before. If the finding has the same headline, that is not printed again.
+    """
+    headline = "" if finding.has_headline(after) else f" {escape(finding.headline)}"
+    if headline or finding.details:
+        label += ":"
+    print_indented(out, f"{indent}{label}{headline}", f"{indent}    " if finding.details else f"{indent}  ")
+    for detail in finding.details:
+        print_indented(out, f"{indent}  {escape(detail)}", f"{indent}    ")
 
 
 def print_indented(out: Console, markup: str, indent: str) -> None:
-    """Print a sentence; its second and further lines are indented."""
-    if isinstance(out, _TolerantConsole) and not out.breaks_sentences:
-        out.print(markup)
-        return
-    first, *rest = Text.from_markup(visible(markup)).wrap(out, out.width - len(indent))
-    first.rstrip()
-    out.print(first, soft_wrap=True)
-    for line in Text(" ").join(rest).wrap(out, out.width - len(indent)) if rest else ():
-        line.rstrip()
-        out.print(Text(indent) + line, soft_wrap=True)
+    """Print Rich markup with a hanging indent: every line except the first starts with `indent`."""
+    is_wrapped = not isinstance(out, _TolerantConsole) or out.breaks_sentences
+    width = max(1, out.width - len(indent))
+    for index, paragraph in enumerate(Text.from_markup(visible(markup)).split("\n")):
+        lines = [paragraph]
+        if is_wrapped:
+            first, *rest = paragraph.wrap(out, width)
+            for line in rest:
+                line.rstrip()
+            lines = [first, *(Text(" ").join(rest).wrap(out, width) if rest else ())]
+        for number, line in enumerate(lines):
+            line.rstrip()
+            out.print(Text(indent) + line if index or number else line, soft_wrap=True)

@@ -10,7 +10,8 @@ from rich.markup import escape
 
 from rashomon.faults.cluster_kinds import CLUSTER_KINDS
 from rashomon.harness.checkers.fault_evidence import FaultsChecker
-from rashomon.harness.cli.terminal import VERDICT_STYLE, counted, print_indented
+from rashomon.harness.cli.terminal import VERDICT_STYLE, counted, print_finding, print_indented
+from rashomon.harness.report.finding_lines import split_finding
 from rashomon.harness.report.log_summary import warning_sentences
 from rashomon.harness.report.page import notes_on_client
 from rashomon.harness.report.summary import silent_sentence
@@ -21,33 +22,33 @@ def print_verdict(out: Console, result: RunResult) -> None:
     """Print the verdict of a run with its reason, the first findings, and the commands that replay and shrink it."""
     verdict = result.verdict
     findings = result.findings
-    expected = "as expected" if result.as_expected else f"NOT as expected ({escape(str(result.expectation))})"
-    # The reason of a violation is its first finding, which is printed below.
-    is_proven = findings and verdict == "violation"
-    count = counted(result.findings_total, "finding")
-    headline = f"{result.headline} ({count})" if result.headline else count
-    reason = headline if is_proven else result.reason
-    out.print(f"  [{VERDICT_STYLE[verdict]}]{verdict}[/], {expected}: {escape(reason)}")
+    expected = ", as expected" if result.as_expected else f" (expected: {escape(str(result.expectation))})"
+    reason, lost = result.reason, result.gone
+    if findings and verdict == "violation":  # the reason is the first finding, which is printed below
+        count = counted(result.findings_total, "finding")
+        reason = f"{result.headline} ({count})" if result.headline else count
+        if lost and result.headline and lost.lower().startswith(result.headline.lower()):
+            reason, lost = f"{lost}; {count}", None  # the headline is the beginning of this sentence
+    print_indented(out, f"  [{VERDICT_STYLE[verdict]}]{verdict}[/]{expected}: {escape(reason)}", "    ")
     if result.mismatch:
         is_shown = not set(result.anomalies).isdisjoint(result.expected_anomalies)
         hint = "; if the same bug causes them, list them in `expect` under `tolerate`" if is_shown else ""
         print_indented(out, f"    [bold red]{escape(result.mismatch)}[/]{hint}", "      ")
-    if result.gone:
-        print_indented(out, f"    [red]{escape(result.gone)}[/]", "      ")
+    if lost:
+        print_indented(out, f"    [red]{escape(lost)}[/]", "      ")
     if result.rests_on:
-        out.print(f"    rests on {escape(result.rests_on)}")
+        print_indented(out, f"    based on {escape(result.rests_on)}", "      ")
     if silent := silent_sentence(result):
         print_indented(out, f"    [yellow]{escape(silent)}[/]", "      ")
     if allowed := dict.fromkeys(finding.anomaly for finding in result.allowed):
-        print_indented(
-            out, f"    allowed anomalies (no violations at this level): {escape(', '.join(allowed))}", "      "
-        )
+        print_indented(out, f"    anomalies that this isolation level allows: {escape(', '.join(allowed))}", "      ")
     for caveat in result.caveats:
         print_indented(out, f"    [yellow]{escape(caveat)}[/]", "      ")
     if result.kept:
         print_indented(out, f"    {escape(result.kept.sentence)}", "      ")
-    for finding in findings[:3]:
-        print_indented(out, f"    [red]{escape(finding.anomaly)}[/]: {escape(finding.sentence)}", "      ")
+    for index, finding in enumerate(findings[:3]):
+        lines = split_finding(finding.checker, finding.anomaly, finding.sentence)
+        print_finding(out, f"[red]{escape(lines.label)}[/]", lines, "    ", after="" if index else result.headline)
     if (more := result.findings_total - min(3, len(findings))) > 0:
         out.print(f"    and {more} more in the report")
     if (demand := result.statistics("isolation").get("demand")) and demand not in reason:
@@ -84,8 +85,8 @@ def _print_errors(out: Console, result: RunResult) -> None:
         elif error.place not in result.reason:
             operations = counted(error.count, f"{error.f} operation")
             client_bugs.append(f"{operations} ended with {error.text}")
-    for mistake in client_bugs[:3]:
-        print_indented(out, f"    [yellow]mistake of the client[/]: {escape(mistake)}", "      ")
+    for bug in client_bugs[:3]:
+        print_indented(out, f"    [yellow]bug in the client[/]: {escape(bug)}", "      ")
     if kinds:
         named = "; ".join(f"{count:,} {texts[kind]}" for kind, count in kinds.most_common(4))
         more = f"; and {counted(len(kinds) - 4, 'more kind')}" if len(kinds) > 4 else ""

@@ -23,13 +23,14 @@ from pathlib import Path
 from typing import NamedTuple
 from urllib.parse import quote
 
+from rashomon.harness.checkers.finding_text import first_line
 from rashomon.harness.report.headline import headline, read_causes, why_lost
 from rashomon.harness.report.narration.narrator import Line
 from rashomon.harness.report.narration.overview import narrate_overview
 from rashomon.harness.report.render import policy, render, style
 from rashomon.harness.report.run_folder import read_run_folder
 from rashomon.harness.report.sequence_diagram import find_protocol, read_steps
-from rashomon.harness.report.summary import summarize
+from rashomon.harness.report.summary import Summary, summarize
 from rashomon.harness.report.text import as_dictionary
 
 _MAX_EVENTS = 500
@@ -79,15 +80,23 @@ def read_lane(folder: Path) -> ComparedRun:
     protocol = find_protocol(str(as_dictionary(run.spec.get("system")).get("name")))
     steps = read_steps(folder) or ()
     events = narrate_overview(steps, run.events, run.statuses, protocol)
+    title = headline(summary, causes)
     return ComparedRun(
         folder=folder,
         case=summary.case,
         name=_system(summary.case, str(as_dictionary(run.spec.get("workload")).get("name"))),
         verdict=summary.verdict,
-        headline=headline(summary, causes),
-        reason=summary.kept or (why_lost(causes.findings[0], steps) if causes.findings else "") or summary.reason,
+        headline=title,
+        reason=summary.kept
+        or (why_lost(causes.findings[0], steps) if causes.findings else "")
+        or _reason(summary, title),
         moments=events[:_MAX_EVENTS],
     )
+
+
+def _reason(summary: Summary, title: str) -> str:
+    """Return the first line of a run's reason, or its second line if the first is already shown as the title."""
+    return first_line("\n".join(summary.reason_lines(title)))
 
 
 def _system(case: str, workload: str) -> str:
@@ -150,8 +159,8 @@ def comparison_page(title: str, lanes: tuple[ComparedRun, ComparedRun], folder: 
         lanes=lanes,
         links=[_link(folder, lane.folder / "report.html") for lane in lanes],
         rows=rows,
-        parting=find_parting(rows),
-        answers_differ=any(row.has_other_answer for row in rows),
+        divergence=find_parting(rows),
+        replies_differ=any(row.has_other_answer for row in rows),
         style=style("base.css", "compare.css"),
         policy=policy(),
     )

@@ -19,6 +19,7 @@ from itertools import pairwise
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.report.fault_timeline import replica_order
+from rashomon.harness.report.finding_lines import FindingLines, split_finding
 from rashomon.harness.report.operations import OUTCOME_NAMES, DisplayedOperation, operation_of_finding
 from rashomon.harness.report.text import format_duration, format_seconds, format_time, plain_text
 
@@ -133,7 +134,12 @@ class FindingView:
     began: int
     ended: int
     picture: Picture | None
-    """None if the finding has no operations."""
+    """The picture of the finding's operations, or None if it has no operations."""
+
+    @property
+    def lines(self) -> FindingLines:
+        """The finding's text, split into a label, a headline and details."""
+        return split_finding(self.checker, self.anomaly, self.sentence)
 
 
 def read_findings(

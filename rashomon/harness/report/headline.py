@@ -19,6 +19,7 @@ from rashomon.faults.traits import FaultTraits
 from rashomon.harness.fault_catalogue import recorded_fault_traits
 from rashomon.harness.history.faults import RecordedInjection, find_injections
 from rashomon.harness.report.fault_timeline import RoleInterval, read_roles
+from rashomon.harness.report.finding_lines import is_invariant
 from rashomon.harness.report.finding_picture import FindingView, read_findings
 from rashomon.harness.report.operations import DisplayedOperation, last_time, read_operations
 from rashomon.harness.report.persisted_write import stored_before_answer
@@ -33,7 +34,7 @@ _LOST = {
     "lost write": "A write",
     "lost element": "An element",
     "lost entry": "An entry",
-    "lost mail": "A mail",
+    "lost mail": "A message",
 }
 _WRITES = ("write", "cas", "put", "delete")
 """The operations that overwrite a key. If some of them are lost, these are always the last writes to that key."""
@@ -78,8 +79,8 @@ class Causes:
             if not is_lost and (outage := self._cut_off(last.replica, last.call)):
                 # Name both faults, because a lease may tolerate each of them alone.
                 if any(traits.category == "clock" for _, traits in self._active_faults(last.replica, last.call)):
-                    return f"Old value read: {last.replica} {outage}, its clock wrong"
-                return f"An old value was read: {last.replica} {outage}"
+                    return f"Stale read: {last.replica} {outage}, with a faulty clock"
+                return f"Stale read: {last.replica} {outage}"
             if finding.anomaly in _LOST and write and (leader := self._stayed_leader(write, last)):
                 return f"{_LOST[finding.anomaly]} was lost: {leader} stayed leader without it"
         return ""
@@ -197,15 +198,19 @@ def headline(summary: Summary, causes: Causes) -> str:
     if summary.verdict == "valid":
         kept = summary.kept_by
         if kept:
-            return f"The write was kept: {' and '.join(kept)} had it"
-        return "Only anomalies that the demanded level allows" if summary.has_allowed else "All answers fit together"
+            return f"The write survived: {' and '.join(kept)} had it"
+        return "Only anomalies that the isolation level allows" if summary.has_allowed else "No violation found"
     if summary.verdict == "unknown" or not causes.findings:
         return "No verdict"
-    if known := causes.of(causes.findings[0]):  # what is below the headline must fit it
-        return known
+    first = causes.findings[0]  # the report shows this finding below the headline, so the two must agree
+    if cause := causes.of(first):
+        return cause
     if summary.gone:
         return _first_clause(summary.gone)
-    anomaly = causes.findings[0].anomaly
+    if is_invariant(first.checker):
+        # The anomaly's name is the rule that was violated. A finding with a single line is too long for a headline.
+        return first.lines.headline.rstrip(".") if "\n" in first.sentence else "A protocol invariant was violated"
+    anomaly = first.anomaly
     return f"{_LOST[anomaly]} was lost" if anomaly in _LOST else f"{anomaly[:1].upper()}{anomaly[1:]}"
 
 
@@ -233,7 +238,8 @@ def _rename_if_lost(finding: FindingView, lost: Collection[int | None]) -> Findi
     missed = _last_acknowledged_write(finding.operations) if finding.anomaly == "stale read" else None
     if missed is None or missed.index not in lost:
         return finding
-    return replace(finding, anomaly="lost write", sentence=f"{finding.sentence}; the final reads miss it too")
+    sentence = f"{finding.sentence}\nThe write is also missing from the final reads."
+    return replace(finding, anomaly="lost write", sentence=sentence)
 
 
 def why_lost(finding: FindingView, steps: Iterable[Mapping[str, Any]]) -> str:
@@ -244,7 +250,7 @@ def why_lost(finding: FindingView, steps: Iterable[Mapping[str, Any]]) -> str:
     if lost is None or lost.replica is None:
         return ""
     stored = stored_before_answer(steps, lost.f, lost.key, lost.value or "")
-    return f"{lost.replica} answered before another replica had it on disk" if stored == (lost.replica,) else ""
+    return f"{lost.replica} replied before any other replica had the write on disk" if stored == (lost.replica,) else ""
 
 
 def _last_acknowledged_write(operations: Sequence[DisplayedOperation]) -> DisplayedOperation | None:

@@ -12,8 +12,11 @@ from collections.abc import Iterable
 from pathlib import Path
 from xml.etree import ElementTree
 
+from rashomon.harness.checkers.finding_text import first_line
 from rashomon.harness.files import write_atomically
+from rashomon.harness.report.finding_lines import split_finding
 from rashomon.harness.report.summary import Summary
+from rashomon.harness.report.text import plain_text
 
 # Characters that XML 1.0 (section 2.2) doesn't allow.
 _ILLEGAL = re.compile("[^\t\n\r\x20-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")
@@ -72,7 +75,7 @@ def _case(suite: ElementTree.Element, run: Summary) -> str | None:
     if kind is None:
         ElementTree.SubElement(case, "system-out").text = details
     else:
-        message = valid_xml(f"{run.verdict}, {run.mismatch or f'expected {run.expected}'}: {run.reason}")
+        message = valid_xml(f"{run.verdict} ({run.mismatch or f'expected: {run.expected}'}): {first_line(run.reason)}")
         problem = ElementTree.SubElement(case, kind, message=message, type=run.verdict)
         problem.text = details
     return kind
@@ -85,8 +88,12 @@ def _problem(run: Summary) -> str | None:
 
 
 def _explanation(run: Summary) -> list[str]:
-    lines = [line for line in (run.error, run.reason, run.gone, run.silent) if line]
-    lines += [f"- {sentence}" for sentence in run.sentences]
+    is_first_finding = run.sentences[:1] == [run.reason]  # the reason is then listed below, with the other findings
+    reason = "" if is_first_finding or (run.error and run.error in run.reason and not run.findings) else run.reason
+    lines = [line for line in (run.error, reason, run.gone, run.silent) if line]
+    for finding, sentence in zip(run.findings, run.sentences, strict=True):
+        text = split_finding(finding.checker, plain_text(finding.anomaly), sentence)
+        lines += [f"- {text.headline}", *(f"  {detail}" for detail in text.details)]
     if run.findings_total > len(run.findings):
         lines.append(f"- and {run.findings_total - len(run.findings)} more findings")
     return lines

@@ -87,13 +87,13 @@ def chronicle(lines: Sequence[LogLine], events: Iterable[Entry]) -> list[Entry]:
             entries.extend(Entry("log", line.time, line.text, line.replica) for line in folded)
         folded.clear()
 
-    everything: list[Entry | LogLine] = [*events, *lines]  # of equal times the events come first
-    for one in sorted(everything, key=lambda one: one.time):
-        if isinstance(one, LogLine) and one.rank >= _MAX_EXPANDED_LINES:
-            folded.append(one)
+    items: list[Entry | LogLine] = [*events, *lines]  # at equal times, events come before log lines
+    for item in sorted(items, key=lambda item: item.time):
+        if isinstance(item, LogLine) and item.rank >= _MAX_EXPANDED_LINES:
+            folded.append(item)
             continue
         flush_folded()
-        entries.append(one if isinstance(one, Entry) else Entry("log", one.time, one.text, one.replica))
+        entries.append(item if isinstance(item, Entry) else Entry("log", item.time, item.text, item.replica))
     flush_folded()
     return entries
 

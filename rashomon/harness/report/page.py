@@ -188,7 +188,7 @@ def _events(faults: Sequence[RecordedInjection], findings: Sequence[FindingView]
         if fault.ended is not None:
             yield Entry("fault", fault.ended, f"{fault.fault} is healed")
     for finding in findings[:_MAX_FINDINGS_IN_LOG]:
-        yield Entry("finding", finding.ended, f"{finding.anomaly}: {finding.sentence}")
+        yield Entry("finding", finding.ended, f"{finding.lines.label}: {finding.lines.headline}")
 
 
 @dataclass(frozen=True)
@@ -206,7 +206,7 @@ def _checks(result: RunResult) -> list[_Check]:
         _Check(
             checker=plain_text(check.checker, 60),
             verdict=check.verdict,
-            sentence=plain_text(check.sentence or "No sentence was recorded.", 2000),
+            sentence=plain_text(check.sentence or "No summary was recorded.", 2000),
             statistics=check.statistics,
         )
         for check in result.checks
@@ -219,7 +219,9 @@ def _strongest_model(result: RunResult) -> list[_Figure]:
     if strongest is None:
         return []
     name = " and ".join(as_sentences(strongest)) or "none"
-    return [_Figure("Strongest model", name, "proved to hold, of linearizable, sequential and causal")]
+    return [
+        _Figure("Strongest model", name, "the strongest of linearizable, sequential and causal that was proved to hold")
+    ]
 
 
 def _figures(run: Summary) -> list[_Figure]:
@@ -235,7 +237,7 @@ def _figures(run: Summary) -> list[_Figure]:
             "–" if gap is None else f"{gap:.2f} s",
             "the longest time without any successful operation",
         ),
-        _Figure("Faults verified", faults, "measured to have taken effect"),
+        _Figure("Faults verified", faults, "the faults whose effect was confirmed by a measurement"),
         _Figure("Workload", "–" if work is None else f"{work:.1f} s", "how long clients sent operations"),
         _Figure("Total time", "–" if total is None else f"{total:.1f} s", "from starting the cluster to the verdict"),
         _Figure("Seed", run.seed, "the source of all random choices of the run"),
@@ -271,16 +273,16 @@ def _warnings(run: RunFolder, summary: Summary) -> list[str]:
     if summary.error:
         warnings.append(f"The run failed: {summary.error}")
     if summary.interrupted:
-        warnings.append("The run was interrupted: only the part before that was checked.")
+        warnings.append("The run was interrupted. Only the operations before the interruption were checked.")
     if summary.silent:
         warnings.append(f"{summary.silent}: see the replicas' logs below.")
     warnings += [f"The network can't be trusted: {sentence}" for sentence in as_sentences(run.results.tainted)]
     warnings += [f"{sentence[:1].upper()}{sentence[1:]}" for sentence in as_sentences(run.results.caveats)]
-    warnings += [f"The history is invalid: {found}" for found in as_sentences(run.results.audit)]
-    mistakes = [error for error in _errors(run.results) if error.is_mistake]
+    warnings += [f"The history is malformed: {problem}" for problem in as_sentences(run.results.audit)]
+    client_bugs = [error for error in _errors(run.results) if error.is_mistake]
     warnings += [
-        f"A mistake of the client: {format_count(error.count)} {error.f} operations ended with {error.text}"
-        for error in mistakes[:3]
+        f"A bug in the client: {format_count(error.count)} {error.f} operations ended with {error.text}"
+        for error in client_bugs[:3]
     ]
     return warnings + run.problems
 
@@ -321,7 +323,7 @@ def ask_about_client(result: RunResult, followers: Sequence[str] = ()) -> str:
         return ""
     seen = plain_text(result.statistics(ClientErrors.name).get("question") or "")
     question = seen or question_of_client(findings[0], result.client_checked, is_http(str(system)), followers)
-    return f"First look at the client: {question}" if question else ""
+    return f"Check the client first: {question}" if question else ""
 
 
 def is_http(system: str) -> bool:

@@ -153,7 +153,7 @@ def _finding(finding: FindingView, shown: Sequence[DisplayedOperation], keys: _S
     wanted = {(operation.process, _micro(operation.call)) for operation in finding.operations}
     rows = [row for row, operation in enumerate(shown) if (operation.process, _micro(operation.call)) in wanted]
     return {
-        "anomaly": finding.anomaly,
+        "anomaly": finding.lines.label,
         "key": keys.position(finding.key) if finding.key in keys.texts else -1,
         "from": _micro(finding.began),
         "to": _micro(finding.ended),

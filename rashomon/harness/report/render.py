@@ -15,6 +15,7 @@ from typing import Any
 from jinja2 import Environment, FileSystemLoader, StrictUndefined
 from markupsafe import Markup
 
+from rashomon.harness.checkers.finding_text import first_line
 from rashomon.harness.history.values import visible
 from rashomon.harness.report import text
 from rashomon.harness.report.operations import OUTCOME_NAMES
@@ -70,6 +71,7 @@ def _environment() -> Environment:
         text.format_time,
         text.format_value,
         text.plain_text,
+        first_line,
     ]
     environment.filters.update({function.__name__: function for function in formats})
     environment.globals.update(outcome_names=OUTCOME_NAMES, format_duration=text.format_duration)

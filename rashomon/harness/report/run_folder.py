@@ -89,7 +89,7 @@ def _load_results(path: Path, problems: list[str]) -> dict[str, Any]:
         results = None
     if isinstance(results, dict):
         return results
-    problems.append("results.json is damaged: `rashomon check` checks the history again.")
+    problems.append("results.json is damaged: use `rashomon check` to check the history again.")
     return {}
 
 
@@ -125,7 +125,7 @@ def is_run_folder(path: Path) -> bool:
 
 def _read_text(path: Path, problems: list[str]) -> str | None:
     if path.is_symlink() or (path.exists() and not path.is_file()):
-        problems.append(f"{path.name} is no file: it was not read.")
+        problems.append(f"{path.name} is not a regular file, so it was not read.")
         return None
     try:
         return path.read_text("utf-8", errors="replace")

@@ -255,7 +255,7 @@ class _DiagramBuilder:
             self.diagram.marks.append(Mark(_FIRST_LANE, self.y, "fault", plain_text(step["text"], 120)))
         elif kind == "broken":
             replica = step["replica"] if step["replica"] in self.lane else CLIENT
-            text = plain_text(f"{step.get('invariant', '')}: {step.get('text', '')}", 400)
+            text = plain_text(f'{step.get("text", "")}\nViolated invariant: "{step.get("invariant", "")}"', 600)
             self.diagram.marks.append(Mark(self.lane[replica], self.y, "broken", text))
         else:
             self.diagram.marks.append(Mark(self.lane[step["replica"]], self.y, kind, REPLICA_PHRASES[kind].label))

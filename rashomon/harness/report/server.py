@@ -13,7 +13,7 @@ from rashomon.node.server import refuse_web_pages
 _LISTING = """<!doctype html><html lang="en"><meta charset="utf-8"><title>{{ title }}</title>
 <style>body{font:16px/1.6 system-ui,sans-serif;max-width:50rem;margin:3rem auto;padding:0 1rem}
 :root{color-scheme:light dark}</style><h1>{{ title }}</h1>
-{% if not entries %}<p>No results yet. Make some with <code>rashomon run quickstart</code>.</p>{% endif %}
+{% if not entries %}<p>No results yet. Start with <code>rashomon run quickstart</code>.</p>{% endif %}
 <ul>{% for name in entries %}<li><a href="{{ name|urlencode }}">{{ name }}</a></li>{% endfor %}</ul></html>"""
 
 
@@ -24,16 +24,16 @@ def make_app(results: Path) -> Flask:
     root = results.resolve()
 
     @app.get("/")
-    @app.get("/<path:way>")
-    def show(way: str = "") -> Response | str | tuple[str, int]:
-        place = safe_join(str(root), way) if way else str(root)
-        if place is None or not _is_inside(Path(place), root):
+    @app.get("/<path:relative>")
+    def show(relative: str = "") -> Response | str | tuple[str, int]:
+        joined = safe_join(str(root), relative) if relative else str(root)
+        if joined is None or not _is_inside(Path(joined), root):
             return "Not found.", 404
-        path = Path(place)
+        path = Path(joined)
         if path.is_file():
-            return send_from_directory(root, way)
-        if way and not way.endswith("/"):
-            return Response(status=308, headers={"Location": redirect(f"/{way}/").location or "/"})
+            return send_from_directory(root, relative)
+        if relative and not relative.endswith("/"):
+            return Response(status=308, headers={"Location": redirect(f"/{relative}/").location or "/"})
         for page in ("index.html", "report.html"):
             if _is_inside(path / page, root) and (path / page).is_file():
                 return send_from_directory(path, page)
@@ -41,7 +41,7 @@ def make_app(results: Path) -> Flask:
             (entry.name + ("/" if entry.is_dir() else "") for entry in path.iterdir() if entry.name[0] != "."),
             reverse=True,
         )
-        return render_template_string(_LISTING, title=f"results/{way}", entries=entries)
+        return render_template_string(_LISTING, title=f"results/{relative}", entries=entries)
 
     return app
 

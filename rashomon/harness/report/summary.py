@@ -9,6 +9,7 @@ from typing import Any
 
 from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.checkers.result import Finding, Verdict
+from rashomon.harness.report.finding_lines import is_same_sentence
 from rashomon.harness.report.operations import OUTCOMES, DisplayedOperation
 from rashomon.harness.report.run_folder import read_results, read_spec
 from rashomon.harness.report.text import as_number, as_sentences, name_with_options, plain_text
@@ -75,8 +76,12 @@ class Summary:
 
     @property
     def sentences(self) -> list[str]:
-        """The sentence of each finding."""
+        """The full text of each finding, made safe to display."""
         return [plain_text(finding.sentence, 2000) for finding in self.findings]
+
+    def reason_lines(self, headline: str) -> list[str]:
+        """Return the lines of the verdict's reason, except a line that only repeats `headline`."""
+        return [line for line in self.reason.split("\n") if not is_same_sentence(line, headline)]
 
 
 def read_summary(folder: Path) -> Summary:

@@ -46,7 +46,7 @@ def compare_simulated(first: Path, second: Path) -> Iterator[tuple[Label, str]]:
         if left == right:
             yield "same", f"{name} is byte-identical: {len(left)} lines"
         elif was_interrupted and left[:common] == right[:common]:
-            yield "same", f"{name} is byte-identical as far as both go: {common} lines"
+            yield "same", f"{name} is byte-identical up to the end of the shorter run: {common} lines"
         elif name == _HISTORY:
             yield _compare_histories(_parse(left), _parse(right), was_interrupted)
         else:
@@ -54,7 +54,7 @@ def compare_simulated(first: Path, second: Path) -> Iterator[tuple[Label, str]]:
 
 
 def _compare_histories(left: list[_Line], right: list[_Line], was_interrupted: bool) -> tuple[Label, str]:
-    lengths = f"{len(left)} lines in the one run and {len(right)} in the other"
+    lengths = f"{len(left)} lines in the first run and {len(right)} in the second"
     left, right = ([line for line in lines if _field(line, "process") != HARNESS] for lines in (left, right))
     for old, new in zip(left, right, strict=False):
         if _essential_fields(old) != _essential_fields(new):
@@ -80,7 +80,7 @@ def _compare_internals(name: str, left: list[_Line], right: list[_Line], was_int
             return "note", _describe_difference(name, old, new)
     if len(left) != len(right) and not was_interrupted:
         return "note", f"{name} has {len(left)} lines in the first run and {len(right)} in the second"
-    return "same", f"{name} is the same in all that both runs record: {min(len(left), len(right))} lines"
+    return "same", f"{name} is the same in all fields that both runs record: {min(len(left), len(right))} lines"
 
 
 def _agree_on_common_fields(left: Any, right: Any) -> bool:
@@ -96,14 +96,14 @@ def _field(line: _Line, name: str) -> Any:
 
 
 def _describe_difference(name: str, old: _Line, new: _Line) -> str:
-    return f"{name} differs from line {old.number} on: {_shorten(old.text)} against {_shorten(new.text)}"
+    return f"{name} first differs at line {old.number}: {_shorten(old.text)} versus {_shorten(new.text)}"
 
 
 def _read_lines(path: Path) -> list[bytes]:
     try:
         return path.read_bytes().splitlines()
     except OSError as error:
-        raise BadInput(f"cannot read {path} ({error.strerror}): a run without it can't be compared") from error
+        raise BadInput(f"cannot read {path} ({error.strerror}): the runs cannot be compared without it") from error
 
 
 def _parse(lines: list[bytes]) -> list[_Line]:

@@ -77,7 +77,7 @@ def check_results_writable(results: Path) -> None:
 
 
 def _cannot_create_directory(parent: Path, error: OSError) -> RunFailed:
-    return RunFailed(f"cannot make a folder in {parent} ({error.strerror}): choose another folder for results")
+    return RunFailed(f"cannot create a directory in {parent} ({error.strerror}): choose another results directory")
 
 
 def _file_name(name: str) -> str:

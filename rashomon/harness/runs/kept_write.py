@@ -46,7 +46,7 @@ class KeptWrite(NamedTuple):
     @property
     def sentence(self) -> str:
         """The explanation for users, such as `n2 and n3 had the write on disk before n1 replied`."""
-        before_reply = f"before {self.acknowledged_by} answered"
+        before_reply = f"before {self.acknowledged_by} replied"
         at_fault = f"when {self.acknowledged_by} {recorded_fault_traits(self.accident.fault).outage_phrase}"
         early = [replica for replica in self.kept_by if replica in self.stored_before_answer]
         late = [replica for replica in self.kept_by if replica not in early]

@@ -160,7 +160,7 @@ class RealRun:
             observers.stop()
             observers.join(_STOP_SECONDS)
             if watch.found.is_set():
-                self._record.note(f"the run ended at its first violation, after {phases.seconds['work']:.1f} s of work")
+                self._record.note(f"the run ended at its first violation, after {phases.seconds['work']:.1f} s")
             self._stalled_since = phases.stalled_since
             first, last = phases.clients.outcomes.first_ok_at, phases.clients.outcomes.last_return_at
             self._record.last_operation = None if last is None else setup + last / 1e9
@@ -180,8 +180,8 @@ class RealRun:
         with suppress(OSError), (self.folder / "statuses.jsonl").open(encoding="utf-8") as samples:
             if leaders := leaders_at_once(map(json.loads, samples)):
                 self._record.note(
-                    f"{', '.join(leaders)} said at once that they lead, as in a sharded system, so a fault of the leader hits "
-                    "any of them; if only one can lead, mend the client's `role`"
+                    f"{', '.join(leaders)} reported being the leader at the same time, as in a sharded system, so a fault that "
+                    "targets the leader may hit any of them; if there can be only one leader, fix the client's `role` method"
                 )
 
     def _save_logs(self, cluster: RealCluster, history: HistoryWriter) -> None:
@@ -217,7 +217,7 @@ class RealRun:
         faults |= {fault.fault for fault in (scenario.faults if scenario else ())}
         wipes = any(fault_traits(name).loses_data for name in faults)
         if wipes and not PROTOCOLS[self.spec.system.name].changes_members:
-            self._record.note("the replicas' invariants were not judged: no protocol keeps them when a disk is lost")
+            self._record.note("the invariants were not checked, because a fault that loses data can violate them")
             return
         protocol = with_bugs(self.spec.system.name, self.spec.system.bugs)
         invariants = check_recorded_actions(self.spec, protocol, files, until_ns)

@@ -46,13 +46,13 @@ def check_run(
     except BadHistory as error:
         raise BadInput(str(error)) from error
     if problems := validate(events):
-        raise BadInput(f"{history}: not a history that can be judged: {problems[0]}")
+        raise BadInput(f"{history}: the history is malformed: {problems[0]}")
     spec, format, missing = read_spec_of_any_format(history.parent)
     if format == 1:
         events = list(map(translate_event, events))
     if missing and format == FORMAT:
         raise BadInput(
-            f"{history.parent / 'run.yaml'}: {missing[0]!r} is missing, since the file was cut or changed: name a model with "
+            f"{history.parent / 'run.yaml'}: {missing[0]!r} is missing, so the file was truncated or edited: name a model with "
             "--model"
         )
     _import_code(spec, history.parent, trust)
@@ -67,7 +67,7 @@ def check_run(
     results = run_checkers(checkers, events, options)
     if missing:
         results[0].statistics["warning"] = (
-            f"run.yaml, of format {format}, lacks {', '.join(missing)}: defaults were used"
+            f"run.yaml has format {format} and lacks {', '.join(missing)}: defaults were used"
         )
     return results
 
@@ -85,4 +85,4 @@ def _import_code(spec: RunSpec, folder: Path, trust: bool) -> None:
         except UnknownName as error:
             raise BadInput(f"{folder / 'run.yaml'}: {error}: name a model with --model") from error
         if imported_class(name, base) is None:
-            raise BadInput(f"{folder / 'run.yaml'}: {name} is no {registry.kind}: name a model with --model")
+            raise BadInput(f"{folder / 'run.yaml'}: {name} is not a {registry.kind}: name a model with --model")

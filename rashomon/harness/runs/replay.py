@@ -48,12 +48,12 @@ def read_spec(folder: Path) -> RunSpec:
     spec, format, missing = read_spec_of_any_format(folder)
     if format != FORMAT and spec.scenario is None:
         raise BadInput(
-            f"{folder / 'run.yaml'}: the run has format {format}, and this version would draw other operations from its "
-            "seed: run its campaign again"
+            f"{folder / 'run.yaml'}: the run has format {format}, and this version would generate different operations from "
+            "its seed: run its campaign again"
         )
     if missing:
         raise BadInput(
-            f"{folder / 'run.yaml'}: {missing[0]!r} is missing, so the run can't be repeated: the file was cut or changed"
+            f"{folder / 'run.yaml'}: {missing[0]!r} is missing, so the run can't be repeated: the file was truncated or edited"
         )
     return spec
 
@@ -66,7 +66,7 @@ def read_spec_of_any_format(folder: Path) -> tuple[RunSpec, int, list[str]]:
     refuse_links(folder)
     document = read_document(folder / "run.yaml")
     if not isinstance(document.data, dict):
-        raise document.error("this is not the specification of a run: name the folder of a run, such as results/latest")
+        raise document.error("this is not the specification of a run: name a run directory, such as results/latest")
     format = document.data.pop("format", 1)
     if type(format) is not int or not 1 <= format <= FORMAT:
         sentence = f"format {format!r:.40} is unknown: this version reads 1 to {FORMAT}, so update Rashomon"
@@ -104,8 +104,8 @@ def check_replayable(folder: Path, trust: bool) -> None:
     system = source_of(spec.system.name).copied_file
     if system is not None and not system.exists():
         raise BadInput(
-            f"{folder}: {system}, which describes the system, is gone: the run has copies of its files in {folder / 'system'}: "
-            f"look at them, copy them to {system.parent}, then repeat this command"
+            f"{folder}: the system description {system} no longer exists. The run has copies of its files in "
+            f"{folder / 'system'}: review them, copy them to {system.parent}, and repeat this command"
         )
     find_code_again(spec, folder, spec.code_of_others(), trust)
     try:
@@ -137,10 +137,10 @@ def find_code_again(spec: RunSpec, folder: Path, names: Iterable[str], trust: bo
             or (str(path), sha256) != (recorded.path, recorded.sha256)
             or path.is_relative_to(folder.resolve())
         ):
-            copies = f" (copies of what it used are in {folder / 'system'})" if source.copied_file else ""
+            copies = f" (copies of the original files are in {folder / 'system'})" if source.copied_file else ""
             raise BadInput(
-                f"{folder}: the run names the code {name}, and {path} is not the file that it used, or has changed{copies}: "
-                "look at it, then add --trust"
+                f"{folder}: the run uses the code {name}, but {path} is a different file or has changed{copies}: "
+                "review it, then add --trust"
             )
 
 
@@ -215,30 +215,30 @@ def _compare_faults(comparison: Comparison, specs: Specs, histories: Histories) 
     plans = [planned_injections(spec) for spec in specs]
     # An ordered scenario targets the current leader, which may be a different replica in each run.
     same_names = not any(spec.scenario is not None and spec.scenario.order for spec in specs)
-    for one, other in zip_longest(*plans):
-        if one != other:
-            comparison.differ(f"the schedules differ: {_describe(one)} against {_describe(other)}")
+    for first, second in zip_longest(*plans):
+        if first != second:
+            comparison.differ(f"the schedules differ: {_describe(first)} versus {_describe(second)}")
             return
     injected = [_last_event_of_injections(events) for events in histories]
     ends = [_end_of_work(events) for events in histories]
-    for (one, other), end in zip((injected, reversed(injected)), reversed(ends), strict=True):
-        for number in sorted(set(one) - set(other)):
-            if one[number]["time"] < end - _MARGIN_NS:
-                comparison.differ(f"{one[number]['fault']} {number} was injected in one of the runs only")
+    for (this_run, other_run), end in zip((injected, reversed(injected)), reversed(ends), strict=True):
+        for number in sorted(set(this_run) - set(other_run)):
+            if this_run[number]["time"] < end - _MARGIN_NS:
+                comparison.differ(f"{this_run[number]['fault']} #{number} was injected in only one of the runs")
     both = sorted(set(injected[0]) & set(injected[1]))
-    by_number = {one.number: one for one in plans[0]}
+    plans_by_number = {plan.number: plan for plan in plans[0]}
     for number in both:
-        one = by_number.get(number)
+        planned = plans_by_number.get(number)
         hits = [_targets_and_links(injections[number]) for injections in injected]
-        if one is None or any(injections[number]["fault"] != one.fault for injections in injected):
+        if planned is None or any(injections[number]["fault"] != planned.fault for injections in injected):
             comparison.differ(f"injection {number} is not the one that was planned")
-        elif same_names and not _hits_roles(one, specs[0]) and None not in hits and hits[0] != hits[1]:
-            comparison.differ(f"{_describe(one)} hit {hits[0]} in the one run and {hits[1]} in the other")
+        elif same_names and not _hits_roles(planned, specs[0]) and None not in hits and hits[0] != hits[1]:
+            comparison.differ(f"{_describe(planned)} hit {hits[0]} in the first run and {hits[1]} in the second")
     if both or plans[0]:
         faults = f"{len(plans[0])} fault{'s' * (len(plans[0]) != 1)}"
         comparison.agree(f"the same schedule of {faults}, of which both runs injected {len(both)}")
     elif any(stream.trigger is not None for stream in specs[0].nemesis.streams):
-        comparison.agree("the same triggers of faults")
+        comparison.agree("the same fault triggers")
     else:
         comparison.agree("no faults in either run")
 
@@ -251,7 +251,7 @@ def _hits_roles(planned: PlannedInjection, spec: RunSpec) -> bool:
 def _describe(planned: PlannedInjection | None) -> str:
     if planned is None:
         return "none"
-    return f"{planned.fault} {planned.number} at {planned.at_seconds:g} s"
+    return f"{planned.fault} #{planned.number} at {planned.at_seconds:g} s"
 
 
 def _last_event_of_injections(events: list[Event]) -> dict[int, dict[str, Any]]:
@@ -288,9 +288,9 @@ def _compare_operations(comparison: Comparison, specs: Specs, histories: Histori
     planned = [_planned_operations(spec, events) for spec, events in zip(specs, histories, strict=True)]
     both = sorted(planned[0].keys() & planned[1].keys())
     for process, number in both:
-        one, other = (operations[process, number] for operations in planned)
-        if one != other:
-            comparison.differ(f"operation {number} of process {process} differs: {one!r} against {other!r}")
+        first, second = (operations[process, number] for operations in planned)
+        if first != second:
+            comparison.differ(f"operation {number} of process {process} differs: {first!r} versus {second!r}")
             return
     processes = {process for process, _ in both}
     comparison.agree(

@@ -26,7 +26,7 @@ _SHORT_FAULT_SECONDS = 1.0
 """A fault shorter than this is not reported as an outage, because no operation may have had time to succeed."""
 _LONG_OUTAGE_SECONDS = 5.0
 _MAX_LISTED = 3
-NETWORK, CRASH, LEADER = "network faults", "crashes", "faults of the leader"
+NETWORK, CRASH, LEADER = "network faults", "crashes", "leader faults"
 
 
 def rests_on(
@@ -41,17 +41,17 @@ def rests_on(
     injections = find_injections(events)
     total = f"{len(successes):,} ok operation{'s' * (len(successes) != 1)}"
     if not injections:
-        return f"{total}; no fault was tried"
+        return f"{total}; no fault was injected"
     verified = [injection for injection in injections if injection.proof == "verified"]
     during = sum(bisect_right(successes, end) - bisect_left(successes, begin) for begin, end in _windows(verified))
     counts = Counter(injection.fault for injection in verified)
     kinds = ", ".join(f"{count} {fault}" for fault, count in counts.most_common())
     number = f"{len(verified)} fault{'s' * (len(verified) != 1)}"
-    effective = f"{number} took effect ({kinds})" if kinds else "no fault was measured to take effect"
+    effective = f"{number} took effect ({kinds})" if kinds else "no fault had a measurable effect"
     possible = [injection for injection in injections if injection.proof != "ineffective"]
     untested = [category for category in _untested_categories(possible, leader_role) if category not in also_tested]
     sentence = f"{total} ({during:,} during faults); {effective}"
-    return f"{sentence}; never tried: {', '.join(untested)}" if untested else sentence
+    return f"{sentence}; not tested: {', '.join(untested)}" if untested else sentence
 
 
 def caveats(history: Sequence[Event]) -> list[str]:
@@ -61,19 +61,19 @@ def caveats(history: Sequence[Event]) -> list[str]:
     if measured := measure(history):
         verified = {injection.number for injection in injections if injection.proof == "verified"}
         faults = [fault for fault in measured["progress"] if fault["number"] in verified]
-        silent = [
-            f"{one['fault']} {one['number']} ({one['from']:.1f} to {one['to']:.1f} s)"
-            for one in faults
-            if not one["succeeded"] and one["busy_seconds"] >= _SHORT_FAULT_SECONDS
+        outages = [
+            f"{fault['fault']} #{fault['number']} ({fault['from']:.1f} to {fault['to']:.1f} s)"
+            for fault in faults
+            if not fault["succeeded"] and fault["busy_seconds"] >= _SHORT_FAULT_SECONDS
         ]
-        if silent:
-            number = f"{len(silent)} of {len(faults)} fault{'s' * (len(faults) != 1)}"
-            more = f" and {len(silent) - _MAX_LISTED} more" if len(silent) > _MAX_LISTED else ""
-            named = ", ".join(silent[:_MAX_LISTED])
-            warnings.append(f"no operation succeeded during {number} until the healing began: {named}{more}")
+        if outages:
+            number = f"{len(outages)} of {len(faults)} fault{'s' * (len(faults) != 1)}"
+            more = f" and {len(outages) - _MAX_LISTED} more" if len(outages) > _MAX_LISTED else ""
+            listed = ", ".join(outages[:_MAX_LISTED])
+            warnings.append(f"no operation succeeded during {number}, until healing began: {listed}{more}")
         if (measured["longest_unavailable_seconds"] or 0) >= _LONG_OUTAGE_SECONDS:
             begin, end = measured["longest_unavailable_window"]
-            warnings.append(f"no operation succeeded for {end - begin:.1f} s in a row ({begin:.1f} to {end:.1f} s)")
+            warnings.append(f"no operation succeeded for {end - begin:.1f} s ({begin:.1f} to {end:.1f} s)")
     return [*warnings, *filter(None, [describe_failed_healings(injections)])]
 
 

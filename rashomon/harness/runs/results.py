@@ -179,7 +179,7 @@ class RunRecord:
         if self.error is not None:
             return "unknown", f"the run failed: {self.error}"
         if self.audit:
-            return "unknown", f"the history breaks the rules of histories: {self.audit[0]}"
+            return "unknown", f"the history is malformed: {self.audit[0]}"
         if self.tainted is not None:
             return "unknown", f"the network of this run can't be trusted: {self.tainted}"
         verdict = worst(check.verdict for check in self.checks)
@@ -187,16 +187,16 @@ class RunRecord:
         if verdict == "violation":
             return verdict, decisive[0].findings[0].sentence if decisive[0].findings else decisive[0].sentence
         if succeeded < self.spec.minimum_operations:
-            early = "the run was ended early, and " if self.interrupted else ""
-            least = self.spec.minimum_operations
-            return "unknown", f"{early}only {succeeded} operations succeeded: fewer than {least} prove nothing"
+            early = "the run ended early, and " if self.interrupted else ""
+            minimum = self.spec.minimum_operations
+            return "unknown", f"{early}only {succeeded} operations succeeded, but a verdict needs at least {minimum}"
         for f, counts in self.operations.by_function.items():
             tried = counts.unsuccessful
             if self.spec.minimum_operations and not counts.ok and tried >= MANY:
                 why = next((f" ({error.text})" for error in self.errors if error.f == f), "")
-                return "unknown", f"none of {tried:,} {f} operations succeeded{why}: the others prove little"
+                return "unknown", f"none of {tried:,} {f} operations succeeded{why}, so the run proves little"
         if not decisive:
-            return "unknown", "no checker judged this run"
+            return "unknown", "no checker was run"
         return verdict, decisive[0].sentence
 
 

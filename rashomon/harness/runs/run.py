@@ -89,7 +89,7 @@ def run(
         save_system(spec, folder / "system")
     except OSError as error:
         raise RunFailed(
-            f"cannot write in {folder} ({error.strerror}): free some space, or choose another folder"
+            f"cannot write in {folder} ({error.strerror}): free some space, or choose another directory"
         ) from error
     execution = _Run(spec, folder, progress, interrupt, create, simulate, observe)
     with logging_to(folder / "harness.log"):
@@ -126,7 +126,7 @@ class _Run:
         self._history: HistoryWriter | None = None
 
     def execute(self) -> None:
-        _log.info("case %s, seed %d, folder %s", self.spec.case, self.spec.seed, self.folder)
+        _log.info("case %s, seed %d, directory %s", self.spec.case, self.spec.seed, self.folder)
         checkers: list[Checker] = []
         options = CheckOptions()
         simulated: SimulatedRun | None = None
@@ -162,8 +162,8 @@ class _Run:
         except (ClusterError, NetworkError) as error:
             self._fail(RunFailed(str(error)))
         except OSError as error:
-            place = f" ({error.filename})" if error.filename else ""
-            self._fail(RunFailed(f"the system refused: {error.strerror or error}{place}"))
+            path = f" ({error.filename})" if error.filename else ""
+            self._fail(RunFailed(f"operating system error: {error.strerror or error}{path}"))
         except Exception as error:
             _log.exception("the run failed")
             log = self.folder / "harness.log"

@@ -101,7 +101,7 @@ class _TriggeredStream:
         if not self._injected:
             self._history.append(never_triggered(self._why_never(problem)))
         elif problem:
-            self._history.note(f"{self._faults} is not triggered any more: {problem}")
+            self._history.note(f"{self._faults} can no longer be triggered: {problem}")
 
     def _now(self) -> float:
         return self._history.now() / 1e9
@@ -199,20 +199,21 @@ class _TriggeredStream:
 
     def _why_never(self, problem: str | None) -> str:
         trigger = self._trigger
-        awaited = f'the line "{trigger.log}"' if trigger.log else f"{trigger.file} to be {trigger.is_ or 'changed'}"
-        sentence = f"{self._faults} waited in vain for {redact(awaited)}"
+        awaited = f'the log line "{trigger.log}"' if trigger.log else f"{trigger.file} to be {trigger.is_ or 'changed'}"
+        sentence = f"{self._faults} was never triggered while waiting for {redact(awaited)}"
         if problem:
             return f"{sentence}: {problem}"
         if self._unused:
-            reasons = ["too near to the end of the run"]
-            reasons += ["not at the leader"] * (trigger.of == "leader") + ["left out by `share`"] * (trigger.share < 1)
-            return f"{sentence}: that came {self._unused:,} time{'s' * (self._unused != 1)}, but {' or '.join(reasons)}"
+            reasons = ["too close to the end of the run"]
+            reasons += ["not on the leader"] * (trigger.of == "leader") + ["skipped by `share`"] * (trigger.share < 1)
+            times = f"{self._unused:,} time{'s' * (self._unused != 1)}"
+            return f"{sentence}: the event occurred {times}, but was {' or '.join(reasons)}"
         if trigger.log and self._came_at_other_times():
-            return f"{sentence}: it came only while it was not awaited, such as before the clients began"
+            return f"{sentence}: the line was logged only while the trigger was inactive, such as before the clients started"
         if not self._others:
-            return f"{sentence}: no replica {'wrote a line' if trigger.log else 'changed a file'} while clients worked"
-        nearest = _most_similar(trigger.log or trigger.file, list(self._others.values()))
-        return f"{sentence}; the nearest that came: " + ", ".join(f'"{event}"' for event in nearest)
+            return f"{sentence}: no replica {'logged a line' if trigger.log else 'changed a file'} while clients were running"
+        similar = _most_similar(trigger.log or trigger.file, list(self._others.values()))
+        return f"{sentence}; the most similar events were: " + ", ".join(f'"{event}"' for event in similar)
 
     def _came_at_other_times(self) -> bool:
         for replica in self._cluster.replicas:

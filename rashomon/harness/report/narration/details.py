@@ -36,10 +36,17 @@ class _Append(NamedTuple):
 
 
 def narrate_details(
-    trace: Iterable[Fields], events: Sequence[Event], protocol: type[Protocol], until_ns: int | None = None
+    trace: Iterable[Fields],
+    events: Sequence[Event],
+    protocol: type[Protocol],
+    until_ns: int | None = None,
+    explained_invariant: str | None = None,
 ) -> list[Line]:
-    """Describe the run from its trace and its history, up to `until_ns` if given."""
-    narrator = Narrator(protocol, detailed=True)
+    """Describe a run step by step from its trace and its history, up to `until_ns` if that is given.
+
+    A violation of `explained_invariant` is only marked, because the caller prints its explanation after the steps.
+    """
+    narrator = Narrator(protocol, detailed=True, explained_invariant=explained_invariant)
     entries = [*_select_steps(list(trace), protocol, narrator), *_select_faults(events, narrator)]
     entries = [entry for entry in entries if until_ns is None or entry.time_ns <= until_ns]
     entries.sort(key=lambda entry: entry.time_ns)

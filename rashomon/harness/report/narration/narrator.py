@@ -37,9 +37,9 @@ class ReplicaPhrase(NamedTuple):
 
 
 REPLICA_PHRASES = {
-    "kill": ReplicaPhrase("killed", "is killed", ", and loses what it had not synced"),
+    "kill": ReplicaPhrase("killed", "is killed", ", and loses its unsynced data"),
     "die": ReplicaPhrase("crashed", "crashes", ": {why}"),
-    "start": ReplicaPhrase("restarted", "restarts", " with what is on its disk"),
+    "start": ReplicaPhrase("restarted", "restarts", " from the data on its disk"),
     "pause": ReplicaPhrase("paused", "is paused"),
     "resume": ReplicaPhrase("resumed", "is resumed"),
     "wipe": ReplicaPhrase("lost its disk", "loses its disk"),
@@ -77,9 +77,10 @@ class Narrator:
     of a violation of `explained_invariant` are omitted, because the caller shows them elsewhere.
     """
 
-    def __init__(self, protocol: type[Protocol] | None, detailed: bool) -> None:
+    def __init__(self, protocol: type[Protocol] | None, detailed: bool, explained_invariant: str | None = None) -> None:
         self._protocol = protocol
         self._detailed = detailed
+        self._explained_invariant = explained_invariant
 
     # ---- the contents of messages and records
 
@@ -108,7 +109,7 @@ class Narrator:
     # ---- clients
 
     def request(self, time_ns: int, replica: str, client: str, operation: Fields) -> Line:
-        text = f"{client if self._detailed else CLIENT} asks {replica}: {describe_operation(operation)}"
+        text = f"{client if self._detailed else CLIENT} sends to {replica}: {describe_operation(operation)}"
         return Line(time_ns, "request", text, replica)
 
     def reply(self, time_ns: int, replica: str, client: str, operation: Fields, outcome: Fields) -> Line:
@@ -118,8 +119,8 @@ class Narrator:
         else:  # show a null result only for an operation without a value, such as a read
             content = None if result is None and operation.get("value") is not None else show(result)
         if not self._detailed:
-            return Line(time_ns, "answer", f"{replica} answers: {content or status}", replica)
-        text = f"{replica} answers {client}'s {describe_operation(operation)}: {status}"
+            return Line(time_ns, "answer", f"{replica} replies: {content or status}", replica)
+        text = f"{replica} replies to {client}'s {describe_operation(operation)}: {status}"
         return Line(time_ns, "answer", f"{text}, {content}" if content else text, replica)
 
     # ---- replicas
@@ -132,9 +133,9 @@ class Narrator:
         for peer, fate, late_ns in deliveries:
             delay = f"{late_ns / 1e6:.3g} ms"
             if fate == "late":
-                parts.append(f"{delay} late at {peer}")
+                parts.append(f"delayed by {delay} on the way to {peer}")
             elif fate == "duplicated":
-                parts.append(f"again at {peer} {delay} later")
+                parts.append(f"a duplicate reaches {peer} {delay} later")
         return Line(time_ns, "message", "; ".join(parts), source)
 
     def persist(self, time_ns: int, replicas: Sequence[str], description: str) -> Line:
@@ -163,10 +164,15 @@ class Narrator:
         return Line(time_ns, "fault", f"{fault} ends ({description})" if self._detailed else f"{fault} ends")
 
     def violation(self, time_ns: int, invariant: str, sentence: str) -> Line:
-        return Line(time_ns, "violation", f"{VIOLATION_PREFIX}{invariant}. {sentence}")
+        """Describe the violation of an invariant in a single line: first what went wrong, then the invariant's name."""
+        if invariant == self._explained_invariant:
+            return Line(time_ns, "violation", f"{VIOLATION_PREFIX}see below")
+        return Line(
+            time_ns, "violation", f'{VIOLATION_PREFIX}{" ".join(sentence.splitlines())} (invariant: "{invariant}")'
+        )
 
     def repeated(self, line: Line, count: int) -> Line:
         return line if count == 1 else line._replace(text=f"{line.text} [{count} times]")
 
     def omission(self, time_ns: int, count: int) -> Line:
-        return Line(time_ns, "note", f"({count} earlier lines are left out)")
+        return Line(time_ns, "note", f"({count} earlier lines are omitted)")

@@ -1,18 +1,18 @@
-// Helpers to draw on canvases that share one time axis. At the left of each canvas is a margin for labels.
+// Helpers for drawing on canvases that share one time axis. Each canvas has a left margin for labels.
 const RIGHT_MARGIN = 12;
 const OUTCOMES = ["ok", "fail", "info"];
 const OUTCOME_NAMES = ["ok", "fail", "unknown outcome"];
 const SANS = '12px system-ui, -apple-system, "Segoe UI", Roboto, "Helvetica Neue", "Noto Sans", Arial, sans-serif';
 const SMALL = SANS.replace("12px", "11px");
 const MONO = '11px ui-monospace, SFMono-Regular, Menlo, Consolas, "DejaVu Sans Mono", monospace';
-const COLOURS = [
+const COLORS = [
   "card", "ink", "soft", "line", "faint", "ok", "fail", "info", "info-faded", "on-ok", "on-fail", "on-info", "violation",
   "fault", "fault-band", "on-fault", "leader", "on-leader", "role", "on-role",
 ];
 
-function readColours() {
+function readColors() {
   const style = getComputedStyle(document.documentElement);
-  return Object.fromEntries(COLOURS.map((name) => [name, style.getPropertyValue(`--${name}`).trim()]));
+  return Object.fromEntries(COLORS.map((name) => [name, style.getPropertyValue(`--${name}`).trim()]));
 }
 
 // Clear the canvas and fit its size to the page and the screen. Returns its context and a frame, which converts time to pixels.
@@ -52,7 +52,7 @@ function clipped(context, frame, draw) {
   context.restore();
 }
 
-// Shorten the text to the width; empty if fewer than two characters would fit.
+// Truncate text to fit a width in pixels. Returns an empty string if fewer than two characters would fit.
 function shorten(context, text, width) {
   if (width < 14) return "";
   if (context.measureText(text).width <= width) return text;
@@ -66,20 +66,20 @@ function shorten(context, text, width) {
   return low < 2 ? "" : `${text.slice(0, low)}…`;
 }
 
-function drawLabelAtLeft(context, frame, colours, text, y, colour = colours.ink) {
+function drawLabelAtLeft(context, frame, colors, text, y, color = colors.ink) {
   context.font = SANS;
-  context.fillStyle = colour;
+  context.fillStyle = color;
   context.textAlign = "right";
   context.fillText(shorten(context, text, frame.left - 12), frame.left - 8, y);
   context.textAlign = "left";
 }
 
-function hatch(context, x, y, width, height, colour, gap = 5) {
+function hatch(context, x, y, width, height, color, gap = 5) {
   context.save();
   context.beginPath();
   context.rect(x, y, width, height);
   context.clip();
-  context.strokeStyle = colour;
+  context.strokeStyle = color;
   context.lineWidth = 1;
   context.beginPath();
   const first = x - height - ((x - height) % gap);
@@ -98,10 +98,10 @@ function timeTicks(frame) {
   return [ticks, step];
 }
 
-// The background of each plot: the times of faults and of the final reads, and lines at the ticks of the time axis.
-function drawBackground(context, frame, colours, model) {
+// Draw the background of a plot: shading for faults and for the final reads, and a grid line at each tick.
+function drawBackground(context, frame, colors, model) {
   clipped(context, frame, () => {
-    context.fillStyle = colours["fault-band"];
+    context.fillStyle = colors["fault-band"];
     for (const fault of model.faults) {
       const to = fault.to ?? model.end;
       if (to < frame.from || fault.from > frame.to) continue;
@@ -109,28 +109,28 @@ function drawBackground(context, frame, colours, model) {
     }
     if (model.finalReads !== null) {
       const x = frame.x(model.finalReads);
-      context.fillStyle = colours.faint;
+      context.fillStyle = colors.faint;
       context.fillRect(x, 0, frame.right - x, frame.height);
-      context.strokeStyle = colours.soft;
+      context.strokeStyle = colors.soft;
       context.setLineDash([3, 3]);
       line(context, x, 0, x, frame.height);
       context.setLineDash([]);
     }
-    context.strokeStyle = colours.line;
+    context.strokeStyle = colors.line;
     for (const time of timeTicks(frame)[0]) line(context, frame.x(time), 0, frame.x(time), frame.height);
   });
 }
 
-// Hatch the times whose operations the page doesn't contain.
-function drawUncovered(context, frame, colours, model) {
+// Hatch the parts of the run whose operations are not included in this page.
+function drawUncovered(context, frame, colors, model) {
   if (!model.covered) return;
   for (const [from, to] of [[0, model.covered[0]], [model.covered[1], model.end]]) {
     const left = Math.max(frame.left, frame.x(from));
     const right = Math.min(frame.right, frame.x(to));
     if (right <= left) continue;
-    hatch(context, left, 0, right - left, frame.height, colours.line, 8);
+    hatch(context, left, 0, right - left, frame.height, colors.line, 8);
     context.font = SMALL;
-    context.fillStyle = colours.soft;
+    context.fillStyle = colors.soft;
     context.fillText(shorten(context, "too many operations for this page: see history.jsonl", right - left - 12), left + 6, 10);
   }
 }

@@ -1,5 +1,5 @@
 // Decodes the data of the page (see page_data.py), and computes throughput and latency.
-const MOST_BUCKETS = 20000;
+const MAX_BUCKETS = 20000;
 
 function readModel(data) {
   const columns = data.operations;
@@ -33,13 +33,13 @@ function labelOf(model, row, withKey) {
   return parts.filter((part) => part !== null).join(" ");
 }
 
-// Returns a function that computes throughput and latency in time buckets of a round width, and caches them by width.
+// Returns a function that computes throughput and latency per time bucket. It rounds the bucket width up, and caches its results.
 function cachedSeries(model) {
-  const kept = new Map();
-  return (leastWidth) => {
-    const width = roundStep(Math.max(leastWidth, model.end / MOST_BUCKETS, 1000));
-    if (!kept.has(width)) kept.set(width, computeSeries(model, width));
-    return kept.get(width);
+  const cache = new Map();
+  return (minWidth) => {
+    const width = roundStep(Math.max(minWidth, model.end / MAX_BUCKETS, 1000));
+    if (!cache.has(width)) cache.set(width, computeSeries(model, width));
+    return cache.get(width);
   };
 }
 
@@ -64,7 +64,7 @@ function computeSeries(model, width) {
   return { width, buckets, counts, latencies };
 }
 
-// The position of the first operation that was called after `time`; the rows are sorted by call.
+// Returns the index of the first operation that was invoked after `time`. The rows must be sorted by invocation time.
 function firstAfter(rows, call, time) {
   let low = 0;
   let high = rows.length;
@@ -76,7 +76,7 @@ function firstAfter(rows, call, time) {
   return low;
 }
 
-// Assign each interval to the first free lane, so that intervals in one lane don't overlap. Expects them sorted by their beginning.
+// Assign each interval to the first free lane, so that intervals in one lane don't overlap. The intervals must be sorted by start time.
 function pack(intervals, gap = 0) {
   const busyUntil = [];
   return intervals.map(([from, to]) => {

@@ -1,4 +1,4 @@
-// Connects the plots with the pointer, the keyboard, the filters and the address, such as `#finding=0` or `#t=3,4.5&key=x`.
+// Connects the plots to the pointer, the keyboard, the filters and the URL fragment, such as `#finding=0` or `#t=3,4.5&key=x`.
 const root = document.documentElement;
 const byId = (id) => document.getElementById(id);
 const began = performance.now();
@@ -12,7 +12,7 @@ async function copyText(button) {
     button.textContent = "Copied";
     setTimeout(() => (button.textContent = "Copy"), 1500);
   } catch {
-    // The browser refused: select the text, so that the reader can copy it.
+    // Clipboard access was denied. Select the text, so that the reader can copy it.
     getSelection().selectAllChildren(source);
   }
 }
@@ -24,7 +24,7 @@ root.dataset.ready = "true";
 function startPlots(model) {
   const choice = { key: -1, process: -1, finding: -1 };
   const makers = { overview: overviewPlot, axis: axisPlot, faults: faultsPlot, roles: rolesPlot, log: logPlot, throughput: throughputPlot, latency: latencyPlot };
-  let colours = readColours();
+  let colors = readColors();
   let scheduled = false;
   let pinned = false;
   const view = makeView(model.end, schedule);
@@ -48,7 +48,7 @@ function startPlots(model) {
     for (const plot of plots) {
       const [context, frame] = prepare(plot.canvas, plot.height(), plot.whole ? { from: 0, to: model.end } : view);
       plot.frame = frame;
-      plot.draw(context, frame, colours);
+      plot.draw(context, frame, colors);
     }
     const step = (view.to - view.from) / 200;
     byId("range").textContent = `${formatTime(view.from, step)} to ${formatTime(view.to, step)}`;
@@ -61,7 +61,7 @@ function startPlots(model) {
   function choose(change) {
     Object.assign(choice, change);
     timeline.arrange();
-    pickers.key.selectedIndex = choice.key < 0 ? 0 : [...pickers.key.options].findIndex((option, place) => place && option.text === model.texts.key[choice.key]);
+    pickers.key.selectedIndex = choice.key < 0 ? 0 : [...pickers.key.options].findIndex((option, position) => position && option.text === model.texts.key[choice.key]);
     pickers.process.selectedIndex = choice.process + 1;
     if (pickers.finding) pickers.finding.selectedIndex = choice.finding + 1;
     schedule();
@@ -94,7 +94,7 @@ function startPlots(model) {
   });
   for (const link of document.querySelectorAll("[data-finding]")) {
     link.addEventListener("click", () => {
-      // A click on the link of the current address causes no `hashchange`.
+      // Clicking a link to the current URL does not fire `hashchange`.
       if (location.hash === link.hash) followFragment();
     });
   }
@@ -170,7 +170,7 @@ function startPlots(model) {
   function markInterval(plot, x0, x1) {
     const context = plot.canvas.getContext("2d");
     draw();
-    context.fillStyle = colours.ok;
+    context.fillStyle = colors.ok;
     context.globalAlpha = 0.25;
     context.fillRect(Math.min(x0, x1), 0, Math.abs(x1 - x0), plot.frame.height);
     context.globalAlpha = 1;
@@ -237,16 +237,16 @@ function startPlots(model) {
     if (pinned && !tip.contains(event.target)) hideDetails();
   });
 
-  // Size, colours and printing
+  // Size, colors and printing
 
-  function recolour() {
-    colours = readColours();
+  function recolor() {
+    colors = readColors();
     draw();
   }
   new ResizeObserver(schedule).observe(plotsElement);
-  matchMedia("(prefers-color-scheme: dark)").addEventListener("change", recolour);
-  window.addEventListener("beforeprint", () => ((root.dataset.light = ""), recolour()));
-  window.addEventListener("afterprint", () => (delete root.dataset.light, recolour()));
+  matchMedia("(prefers-color-scheme: dark)").addEventListener("change", recolor);
+  window.addEventListener("beforeprint", () => ((root.dataset.light = ""), recolor()));
+  window.addEventListener("afterprint", () => (delete root.dataset.light, recolor()));
 
   choose({});
   if (!followFragment() && !showFinding(0)) view.all();

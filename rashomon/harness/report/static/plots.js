@@ -1,27 +1,27 @@
-// The plots above the timeline. Each has a `height`, a function `draw`, and a function `detailsAt`: the details of what is at a point.
+// The plots above the timeline. Each has the functions `height`, `draw` and `detailsAt`, which returns the tooltip for a point.
 
-const LABEL_WIDTH = 260; // of a line of a log
-const MOST_LINES = 12; // lines of a log in the details
+const LABEL_WIDTH = 260; // the maximum width of a log line, in pixels
+const MAX_LINES = 12; // the maximum number of log lines in a tooltip
 
 function overviewPlot(model, view) {
   const height = 46;
-  const times = 15; // below the strip, for its own times
+  const times = 15; // the height of the time labels below the overview
   return {
     height: () => height + times,
     whole: true,
-    draw(context, frame, colours) {
+    draw(context, frame, colors) {
       const pixels = Math.max(1, frame.right - frame.left);
-      drawBackground(context, frame, colours, model);
+      drawBackground(context, frame, colors, model);
       const series = model.series(model.end / (pixels / 3));
-      let most = 1;
-      for (let bucket = 0; bucket < series.buckets; bucket++) most = Math.max(most, totalOf(series, bucket));
-      const scale = (height - 8) / most;
+      let maximum = 1;
+      for (let bucket = 0; bucket < series.buckets; bucket++) maximum = Math.max(maximum, totalOf(series, bucket));
+      const scale = (height - 8) / maximum;
       const width = Math.max(1, series.width * frame.pixels - 0.5);
       for (let bucket = 0; bucket < series.buckets; bucket++) {
-        drawStack(context, colours, series, bucket, frame.x(bucket * series.width), width, height, scale);
+        drawStack(context, colors, series, bucket, frame.x(bucket * series.width), width, height, scale);
       }
-      drawUncovered(context, frame, colours, model);
-      context.fillStyle = colours.violation;
+      drawUncovered(context, frame, colors, model);
+      context.fillStyle = colors.violation;
       for (const finding of model.findings) {
         const x = Math.min(Math.max(frame.x((finding.from + finding.to) / 2), frame.left), frame.right);
         context.beginPath();
@@ -33,16 +33,16 @@ function overviewPlot(model, view) {
       const left = frame.x(view.from);
       const right = Math.max(left + 3, frame.x(view.to));
       context.globalAlpha = 0.65;
-      context.fillStyle = colours.card;
+      context.fillStyle = colors.card;
       context.fillRect(frame.left, 0, left - frame.left, height);
       context.fillRect(right, 0, frame.right - right, height);
       context.globalAlpha = 1;
-      context.strokeStyle = colours.ink;
+      context.strokeStyle = colors.ink;
       context.lineWidth = 1.5;
       context.strokeRect(left, 0.75, right - left, height - 1.5);
-      drawLabelAtLeft(context, frame, colours, "whole run", height / 2, colours.soft);
+      drawLabelAtLeft(context, frame, colors, "whole run", height / 2, colors.soft);
       context.clearRect(0, height, frame.width, times);
-      if (isZoomed(view)) drawTimes(context, frame, colours, height + 8, SMALL);
+      if (isZoomed(view)) drawTimes(context, frame, colors, height + 8, SMALL);
     },
     detailsAt: () => null,
   };
@@ -53,22 +53,22 @@ function totalOf(series, bucket) {
 }
 
 // Draw the operations of one time bucket as a stacked bar, by outcome.
-function drawStack(context, colours, series, bucket, x, width, bottom, scale) {
+function drawStack(context, colors, series, bucket, x, width, bottom, scale) {
   let y = bottom;
   for (const outcome of [0, 1, 2]) {
     const tall = series.counts[outcome][bucket] * scale;
     if (!tall) continue;
-    context.fillStyle = colours[OUTCOMES[outcome]];
+    context.fillStyle = colors[OUTCOMES[outcome]];
     context.fillRect(x, y - tall, width, tall);
     y -= tall;
   }
 }
 
-// Write the times of the ticks, each in the middle of its tick.
-function drawTimes(context, frame, colours, y, font) {
+// Draw the time label of each tick, centered on the tick.
+function drawTimes(context, frame, colors, y, font) {
   const [ticks, step] = timeTicks(frame);
   context.font = font;
-  context.fillStyle = colours.soft;
+  context.fillStyle = colors.soft;
   context.textAlign = "center";
   for (const time of ticks) {
     const x = frame.x(time);
@@ -77,14 +77,14 @@ function drawTimes(context, frame, colours, y, font) {
   context.textAlign = "left";
 }
 
-// The times of all plots below it.
+// The time axis that all plots below it share.
 function axisPlot(model, view) {
   return {
     height: () => 24,
-    draw(context, frame, colours) {
-      drawTimes(context, frame, colours, 11, SANS);
-      if (isZoomed(view)) drawLabelAtLeft(context, frame, colours, "below", 11, colours.soft);
-      context.strokeStyle = colours.line;
+    draw(context, frame, colors) {
+      drawTimes(context, frame, colors, 11, SANS);
+      if (isZoomed(view)) drawLabelAtLeft(context, frame, colors, "below", 11, colors.soft);
+      context.strokeStyle = colors.line;
       for (const time of timeTicks(frame)[0]) line(context, frame.x(time), 19, frame.x(time), 24);
       line(context, frame.left, 23, frame.right, 23);
     },
@@ -99,7 +99,7 @@ function faultsPlot(model) {
   for (const kind of new Set(model.faults.map((fault) => fault.fault))) {
     const faults = model.faults.filter((fault) => fault.fault === kind).sort((a, b) => a.from - b.from);
     const packed = pack(faults.map((fault) => [fault.from, fault.to ?? model.end]));
-    faults.forEach((fault, place) => boxes.push({ fault, lane: lanes.length + packed[place] }));
+    faults.forEach((fault, position) => boxes.push({ fault, lane: lanes.length + packed[position] }));
     for (let lane = 0; lane <= Math.max(...packed); lane++) lanes.push(lane === 0 ? kind : "");
   }
   const notes = model.notes.length ? lanes.push("notes") - 1 : -1;
@@ -109,30 +109,30 @@ function faultsPlot(model) {
   };
   return {
     height: () => lanes.length * ROW + 4,
-    draw(context, frame, colours) {
-      drawBackground(context, frame, colours, { ...model, faults: [] });
-      lanes.forEach((name, lane) => name && drawLabelAtLeft(context, frame, colours, name, lane * ROW + ROW / 2, lane === notes ? colours.soft : colours.ink));
+    draw(context, frame, colors) {
+      drawBackground(context, frame, colors, { ...model, faults: [] });
+      lanes.forEach((name, lane) => name && drawLabelAtLeft(context, frame, colors, name, lane * ROW + ROW / 2, lane === notes ? colors.soft : colors.ink));
       clipped(context, frame, () => {
         for (const entry of boxes) {
           const [x, y, width, height] = box(frame, entry);
           if (x + width < frame.left || x > frame.right) continue;
           const verified = entry.fault.state === "verified";
-          context.fillStyle = verified ? colours.fault : colours.card;
+          context.fillStyle = verified ? colors.fault : colors.card;
           context.fillRect(x, y, width, height);
           if (!verified) {
-            hatch(context, x, y, width, height, colours["fault-band"]);
-            context.strokeStyle = colours.fault;
+            hatch(context, x, y, width, height, colors["fault-band"]);
+            context.strokeStyle = colors.fault;
             context.setLineDash([4, 3]);
             context.strokeRect(x + 0.5, y + 0.5, width - 1, height - 1);
             context.setLineDash([]);
           }
           context.font = SMALL;
-          context.fillStyle = verified ? colours["on-fault"] : colours.fault;
+          context.fillStyle = verified ? colors["on-fault"] : colors.fault;
           const visibleLeft = Math.max(x, frame.left);
           const text = `#${entry.fault.number} ${entry.fault.description || entry.fault.targets}`;
           context.fillText(shorten(context, text, Math.min(x + width, frame.right) - visibleLeft - 8), visibleLeft + 5, y + height / 2 + 0.5);
         }
-        drawNotes(context, frame, colours, model, notes * ROW, ROW);
+        drawNotes(context, frame, colors, model, notes * ROW, ROW);
       });
     },
     detailsAt(frame, x, y) {
@@ -147,9 +147,9 @@ function faultsPlot(model) {
   };
 }
 
-function drawNotes(context, frame, colours, model, top, row) {
+function drawNotes(context, frame, colors, model, top, row) {
   context.font = SMALL;
-  context.fillStyle = colours.soft;
+  context.fillStyle = colors.soft;
   for (let first = 0, next; first < model.notes.length; first = next) {
     const x = frame.x(model.notes[first].time);
     next = first + 1;
@@ -185,19 +185,19 @@ function describeFault(fault) {
 
 function rolesPlot(model) {
   const ROW = 20;
-  const place = new Map(model.replicas.map((replica, row) => [replica, row]));
+  const position = new Map(model.replicas.map((replica, row) => [replica, row]));
   return {
     height: () => model.replicas.length * ROW + 4,
-    draw(context, frame, colours) {
-      drawBackground(context, frame, colours, model);
-      model.replicas.forEach((replica, row) => drawLabelAtLeft(context, frame, colours, replica, row * ROW + ROW / 2 + 1));
+    draw(context, frame, colors) {
+      drawBackground(context, frame, colors, model);
+      model.replicas.forEach((replica, row) => drawLabelAtLeft(context, frame, colors, replica, row * ROW + ROW / 2 + 1));
       clipped(context, frame, () => {
         for (const interval of model.roles) {
           const x = frame.x(interval.from);
           const width = Math.max(1, frame.x(interval.to) - x);
           if (x + width < frame.left || x > frame.right) continue;
-          const y = place.get(interval.replica) * ROW + 3;
-          drawRole(context, frame, colours, interval, x, y, width, ROW - 5);
+          const y = position.get(interval.replica) * ROW + 3;
+          drawRole(context, frame, colors, interval, x, y, width, ROW - 5);
         }
       });
     },
@@ -210,23 +210,23 @@ function rolesPlot(model) {
   };
 }
 
-// A mark for each line of a log, and the text of the most informative lines where there is room for it.
+// Shows a mark for each log line, and the text of the most informative lines where there is room.
 function logPlot(model) {
   const ROW = 20;
   const replicas = [...new Set(model.log.map((entry) => entry.replica))].sort((a, b) => a.localeCompare(b, "en", { numeric: true }));
   const byRank = [...model.log].sort((a, b) => a.rank - b.rank);
   return {
     height: () => replicas.length * ROW + 4,
-    draw(context, frame, colours) {
-      drawBackground(context, frame, colours, model);
-      replicas.forEach((replica, row) => drawLabelAtLeft(context, frame, colours, replica, row * ROW + ROW / 2));
+    draw(context, frame, colors) {
+      drawBackground(context, frame, colors, model);
+      replicas.forEach((replica, row) => drawLabelAtLeft(context, frame, colors, replica, row * ROW + ROW / 2));
       clipped(context, frame, () => {
         const taken = replicas.map(() => []);
         for (const entry of byRank) {
           const x = frame.x(entry.time);
           if (x < frame.left || x > frame.right) continue;
           const row = replicas.indexOf(entry.replica);
-          context.fillStyle = colours.soft;
+          context.fillStyle = colors.soft;
           context.fillRect(x, (row + 1) * ROW - 4, 1.5, 4);
           context.font = SMALL;
           const next = Math.min(frame.right, ...taken[row].map(([from]) => from).filter((from) => from >= x));
@@ -234,7 +234,7 @@ function logPlot(model) {
           if (text.length < 8 || taken[row].some(([from, to]) => from <= x && x <= to)) continue;
           taken[row].push([x, x + context.measureText(text).width + 8]);
           context.fillRect(x, row * ROW + 3, 1.5, ROW - 3);
-          context.fillStyle = colours.ink;
+          context.fillStyle = colors.ink;
           context.fillText(text, x + 4, row * ROW + ROW / 2 - 1);
         }
       });
@@ -243,8 +243,8 @@ function logPlot(model) {
       const replica = replicas[Math.floor(y / ROW)];
       const near = model.log.filter((entry) => entry.replica === replica && Math.abs(frame.x(entry.time) - x) < 6);
       if (!near.length) return null;
-      const more = near.length > MOST_LINES ? [["", `and ${near.length - MOST_LINES} more`]] : [];
-      return { title: `${replica} wrote`, lines: [...near.slice(0, MOST_LINES).map((entry) => [formatTime(entry.time), entry.text]), ...more] };
+      const more = near.length > MAX_LINES ? [["", `and ${near.length - MAX_LINES} more`]] : [];
+      return { title: `${replica} logged`, lines: [...near.slice(0, MAX_LINES).map((entry) => [formatTime(entry.time), entry.text]), ...more] };
     },
   };
 }
@@ -254,30 +254,30 @@ function roleName(interval) {
   return interval.role || "up, role unknown";
 }
 
-function drawRole(context, frame, colours, interval, x, y, width, height) {
-  let ink = colours["on-role"];
+function drawRole(context, frame, colors, interval, x, y, width, height) {
+  let ink = colors["on-role"];
   const silent = interval.state !== "up" || !interval.role;
   if (silent) {
     const paused = interval.state === "paused";
-    context.fillStyle = colours.card;
+    context.fillStyle = colors.card;
     context.fillRect(x, y, width, height);
-    if (paused) hatch(context, x, y, width, height, colours.info, 4);
-    context.strokeStyle = paused ? colours.info : colours.soft;
+    if (paused) hatch(context, x, y, width, height, colors.info, 4);
+    context.strokeStyle = paused ? colors.info : colors.soft;
     context.setLineDash(paused ? [] : [4, 3]);
     context.strokeRect(x + 0.5, y + 0.5, Math.max(0, width - 1), height - 1);
     context.setLineDash([]);
-    ink = colours.ink;
+    ink = colors.ink;
   } else {
-    context.fillStyle = interval.isLeader ? colours.leader : colours.role;
+    context.fillStyle = interval.isLeader ? colors.leader : colors.role;
     context.fillRect(x, y, Math.max(1, width - 1), height);
-    if (interval.isLeader) ink = colours["on-leader"];
+    if (interval.isLeader) ink = colors["on-leader"];
   }
   context.font = interval.isLeader ? `600 ${SMALL}` : SMALL;
   const left = Math.max(x, frame.left);
   const text = roleName(interval) + (silent || !interval.term ? "" : ` · ${interval.term}`);
   const shown = shorten(context, text, Math.min(x + width, frame.right) - left - 9);
   if (shown && interval.state === "paused") {
-    context.fillStyle = colours.card;
+    context.fillStyle = colors.card;
     context.fillRect(left + 2, y + 1, context.measureText(shown).width + 6, height - 2);
   }
   context.fillStyle = ink;
@@ -290,7 +290,7 @@ function describeRole(interval) {
     lines: [
       ["from", formatTime(interval.from)],
       ["to", formatTime(interval.to)],
-      ["believes in", interval.leader],
+      ["known leader", interval.leader],
       ["term", interval.term],
       ["commit index", interval.commit === null ? "" : String(interval.commit)],
     ],
@@ -302,28 +302,28 @@ function throughputPlot(model) {
   const seriesOf = (frame) => model.series(6 / frame.pixels);
   return {
     height: () => height,
-    draw(context, frame, colours) {
-      drawBackground(context, frame, colours, model);
+    draw(context, frame, colors) {
+      drawBackground(context, frame, colors, model);
       const series = seriesOf(frame);
       const perSecond = 1e6 / series.width;
       const first = Math.max(0, Math.floor(frame.from / series.width));
       const last = Math.min(series.buckets - 1, Math.floor(frame.to / series.width));
-      let most = 0;
-      for (let bucket = first; bucket <= last; bucket++) most = Math.max(most, totalOf(series, bucket));
-      const step = roundStep(Math.max((most * perSecond) / 3, 1));
-      const top = Math.max(step, Math.ceil((most * perSecond) / step) * step);
+      let maximum = 0;
+      for (let bucket = first; bucket <= last; bucket++) maximum = Math.max(maximum, totalOf(series, bucket));
+      const step = roundStep(Math.max((maximum * perSecond) / 3, 1));
+      const top = Math.max(step, Math.ceil((maximum * perSecond) / step) * step);
       const scale = (height - 10) / top;
       for (let value = 0; value <= top; value += step) {
-        drawLabelAtLeft(context, frame, colours, value.toLocaleString("en"), Math.max(6, height - value * scale - (value ? 0 : 6)), colours.soft);
-        context.strokeStyle = colours.line;
+        drawLabelAtLeft(context, frame, colors, value.toLocaleString("en"), Math.max(6, height - value * scale - (value ? 0 : 6)), colors.soft);
+        context.strokeStyle = colors.line;
         line(context, frame.left, height - value * scale - (value ? 0 : 1), frame.right, height - value * scale - (value ? 0 : 1));
       }
       clipped(context, frame, () => {
         const width = Math.max(1, series.width * frame.pixels - 1);
         for (let bucket = first; bucket <= last; bucket++) {
-          drawStack(context, colours, series, bucket, frame.x(bucket * series.width), width, height, perSecond * scale);
+          drawStack(context, colors, series, bucket, frame.x(bucket * series.width), width, height, perSecond * scale);
         }
-        drawUncovered(context, frame, colours, model);
+        drawUncovered(context, frame, colors, model);
       });
     },
     detailsAt(frame, x) {
@@ -343,25 +343,25 @@ function latencyPlot(model) {
   const seriesOf = (frame) => model.series(8 / frame.pixels);
   return {
     height: () => height,
-    draw(context, frame, colours) {
-      drawBackground(context, frame, colours, model);
+    draw(context, frame, colors) {
+      drawBackground(context, frame, colors, model);
       const series = seriesOf(frame);
       const lengths = series.latencies;
-      const least = Math.floor(Math.log10(Math.max(1, Math.min(...lengths.map((entry) => entry.p50), 1e6))));
-      const most = Math.max(least + 1, Math.ceil(Math.log10(Math.max(1, ...lengths.map((entry) => entry.max)))));
-      const y = (took) => height - 8 - ((Math.log10(Math.max(1, took)) - least) / (most - least)) * (height - 16);
-      for (let power = least; power <= most; power++) {
-        drawLabelAtLeft(context, frame, colours, formatDuration(10 ** power), y(10 ** power), colours.soft);
-        context.strokeStyle = colours.line;
+      const minimum = Math.floor(Math.log10(Math.max(1, Math.min(...lengths.map((entry) => entry.p50), 1e6))));
+      const maximum = Math.max(minimum + 1, Math.ceil(Math.log10(Math.max(1, ...lengths.map((entry) => entry.max)))));
+      const y = (took) => height - 8 - ((Math.log10(Math.max(1, took)) - minimum) / (maximum - minimum)) * (height - 16);
+      for (let power = minimum; power <= maximum; power++) {
+        drawLabelAtLeft(context, frame, colors, formatDuration(10 ** power), y(10 ** power), colors.soft);
+        context.strokeStyle = colors.line;
         line(context, frame.left, y(10 ** power), frame.right, y(10 ** power));
       }
       clipped(context, frame, () => {
         const x = (entry) => frame.x((entry.bucket + 0.5) * series.width);
         const shown = lengths.filter((entry) => x(entry) > frame.left - 60 && x(entry) < frame.right + 60);
-        context.fillStyle = colours.soft;
+        context.fillStyle = colors.soft;
         for (const entry of shown) context.fillRect(x(entry) - 1.5, y(entry.max) - 1.5, 3, 3);
         for (const [name, dash, width] of [["p95", [4, 3], 1.25], ["p50", [], 2]]) {
-          context.strokeStyle = colours.ok;
+          context.strokeStyle = colors.ok;
           context.lineWidth = width;
           context.setLineDash(dash);
           context.beginPath();
@@ -374,7 +374,7 @@ function latencyPlot(model) {
           context.stroke();
         }
         context.setLineDash([]);
-        drawUncovered(context, frame, colours, model);
+        drawUncovered(context, frame, colors, model);
       });
     },
     detailsAt(frame, x) {

@@ -1,8 +1,8 @@
-// The plot of all operations: one bar for each, one lane for each process. Only the visible ones are drawn.
+// The plot of all operations, with one bar per operation and one lane per process. Only visible bars are drawn.
 const LANE_HEIGHT = 20;
 const BAR_HEIGHT = 13;
-const TAIL_WIDTH = 44; // of an unknown outcome, after the time at which its client gave up
-const MOST_LANES_WITH_ONE_PROCESS = 16;
+const TAIL_WIDTH = 44; // the length in pixels by which an operation with an unknown outcome extends past its timeout
+const MAX_LANES_WITH_ONE_PROCESS = 16;
 
 function timelinePlot(model, choice) {
   let lanes = [];
@@ -17,17 +17,17 @@ function timelinePlot(model, choice) {
       if (shown.length) chosen.push({ process, rows: shown });
     });
     chosen.sort((a, b) => model.call[a.rows[0]] - model.call[b.rows[0]]);
-    // With many processes, those that worked one after the other share a lane.
+    // If there are many processes, processes that do not overlap in time share a lane.
     const span = ({ rows }) => [model.call[rows[0]], busyUntil(rows[rows.length - 1])];
-    const laneNumbers = chosen.length <= MOST_LANES_WITH_ONE_PROCESS ? chosen.map((_, place) => place) : pack(chosen.map(span));
+    const laneNumbers = chosen.length <= MAX_LANES_WITH_ONE_PROCESS ? chosen.map((_, position) => position) : pack(chosen.map(span));
     lanes = [];
-    chosen.forEach((entry, place) => (lanes[laneNumbers[place]] ??= []).push(entry));
+    chosen.forEach((entry, position) => (lanes[laneNumbers[position]] ??= []).push(entry));
     const name = (lane) => model.texts.process[lane[0].process];
     lanes.sort((a, b) => name(a).localeCompare(name(b), "en", { numeric: true }));
     highlighted = new Set(choice.finding >= 0 ? model.findings[choice.finding].rows : []);
   }
 
-  // An operation that never ended would occupy its lane to the end of the run: reserve just enough to draw its beginning.
+  // An operation that never ended would occupy its lane to the end of the run. Reserve only enough time to draw its start.
   function busyUntil(row) {
     return model.took[row] < 0 ? model.call[row] + model.end / 200 : model.ended[row];
   }
@@ -42,19 +42,19 @@ function timelinePlot(model, choice) {
 
   function visit(frame, entry, draw) {
     const margin = (TAIL_WIDTH + 6) / frame.pixels;
-    let place = Math.max(0, firstAfter(entry.rows, model.call, frame.from - margin) - 1);
-    for (; place < entry.rows.length && model.call[entry.rows[place]] <= frame.to; place++) draw(entry.rows[place]);
+    let position = Math.max(0, firstAfter(entry.rows, model.call, frame.from - margin) - 1);
+    for (; position < entry.rows.length && model.call[entry.rows[position]] <= frame.to; position++) draw(entry.rows[position]);
   }
 
-  function drawLane(context, frame, colours, entries, y) {
+  function drawLane(context, frame, colors, entries, y) {
     const labels = [];
-    // Bars of the same outcome that touch on the screen are drawn as one: there can be thousands, thinner than a pixel.
+    // Merge adjacent bars that have the same outcome, because there can be thousands that are thinner than a pixel.
     const runs = [null, null, null];
     let drawn = 0;
     const flush = (outcome) => {
       if (!runs[outcome]) return;
       const [left, right] = runs[outcome];
-      context.fillStyle = colours[OUTCOMES[outcome]];
+      context.fillStyle = colors[OUTCOMES[outcome]];
       context.fillRect(left, y, right - left > 4 ? right - left - 0.75 : right - left, BAR_HEIGHT);
       runs[outcome] = null;
       drawn++;
@@ -67,7 +67,7 @@ function timelinePlot(model, choice) {
         if (width > 52) labels.push([row, left, width]);
         if (outcome === 2 && width > 3) {
           flush(0);
-          drawUnknownOutcome(context, colours, left, width, y);
+          drawUnknownOutcome(context, colors, left, width, y);
           drawn++;
           return;
         }
@@ -80,15 +80,15 @@ function timelinePlot(model, choice) {
       });
     }
     for (const outcome of [0, 1, 2]) flush(outcome);
-    for (const [row, left, width] of labels) drawLabel(context, frame, colours, row, left, width, y);
+    for (const [row, left, width] of labels) drawLabel(context, frame, colors, row, left, width, y);
     return drawn;
   }
 
-  // An unknown outcome gradients out beyond the time at which its client gave up, since it may still take effect.
-  function drawUnknownOutcome(context, colours, left, width, y) {
-    context.drawImage(gradientImage(colours.info, colours["info-faded"]), left, y, width, BAR_HEIGHT);
-    context.drawImage(gradientImage(colours["info-faded"], "transparent"), left + width, y + BAR_HEIGHT / 2 - 3, TAIL_WIDTH, 6);
-    context.fillStyle = colours.info;
+  // An operation with an unknown outcome fades out after its client gave up, because it may still take effect.
+  function drawUnknownOutcome(context, colors, left, width, y) {
+    context.drawImage(gradientImage(colors.info, colors["info-faded"]), left, y, width, BAR_HEIGHT);
+    context.drawImage(gradientImage(colors["info-faded"], "transparent"), left + width, y + BAR_HEIGHT / 2 - 3, TAIL_WIDTH, 6);
+    context.fillStyle = colors.info;
     context.fillRect(left, y, 1.5, BAR_HEIGHT);
   }
 
@@ -110,36 +110,36 @@ function timelinePlot(model, choice) {
     return gradients.get(name);
   }
 
-  function drawLabel(context, frame, colours, row, left, width, y) {
+  function drawLabel(context, frame, colors, row, left, width, y) {
     const start = Math.max(left, frame.left);
     context.font = MONO;
-    context.fillStyle = colours[`on-${OUTCOMES[model.outcome[row]]}`];
+    context.fillStyle = colors[`on-${OUTCOMES[model.outcome[row]]}`];
     context.fillText(shorten(context, labelOf(model, row, choice.key < 0), Math.min(left + width, frame.right) - start - 8), start + 4, y + BAR_HEIGHT / 2 + 0.5);
   }
 
-  // Frame the operations of the selected finding, and label them where there is room.
-  function drawHighlighted(context, frame, colours, entries, y) {
+  // Outline the operations of the selected finding, and label them where there is room.
+  function drawHighlighted(context, frame, colors, entries, y) {
     const rows = entries.flatMap((entry) => entry.rows.filter((row) => highlighted.has(row)));
     rows.sort((a, b) => model.call[a] - model.call[b]);
     let free = frame.left;
-    rows.forEach((row, place) => {
+    rows.forEach((row, position) => {
       const { left, width } = box(frame, row);
       const right = left + width;
       if (right < frame.left || left > frame.right) return;
-      context.strokeStyle = colours.violation;
+      context.strokeStyle = colors.violation;
       context.lineWidth = 2;
       context.strokeRect(left - 1.5, y - 1.5, width + 3, BAR_HEIGHT + 3);
       context.font = MONO;
       const text = labelOf(model, row, choice.key < 0);
       const length = context.measureText(text).width + 10;
-      const next = place + 1 < rows.length ? box(frame, rows[place + 1]).left - 4 : frame.right;
+      const next = position + 1 < rows.length ? box(frame, rows[position + 1]).left - 4 : frame.right;
       const x = next - right >= length ? right + 5 : left - free >= length ? left - length + 3 : null;
       free = right + 4;
       if (width > length || x === null) return;
       free = Math.max(free, x + length);
-      context.fillStyle = colours.card;
+      context.fillStyle = colors.card;
       context.fillRect(x - 1, y - 1, length - 7, BAR_HEIGHT + 2);
-      context.fillStyle = colours.violation;
+      context.fillStyle = colors.violation;
       context.fillText(text, x + 1, y + BAR_HEIGHT / 2 + 0.5);
     });
   }
@@ -153,14 +153,14 @@ function timelinePlot(model, choice) {
   return {
     arrange,
     height: () => Math.max(2, lanes.length) * LANE_HEIGHT + 6,
-    draw(context, frame, colours) {
-      drawBackground(context, frame, colours, model);
+    draw(context, frame, colors) {
+      drawBackground(context, frame, colors, model);
       let drawn = 0;
-      lanes.forEach((entries, lane) => drawLabelAtLeft(context, frame, colours, laneName(frame, entries), lane * LANE_HEIGHT + LANE_HEIGHT / 2 + 1, colours.soft));
+      lanes.forEach((entries, lane) => drawLabelAtLeft(context, frame, colors, laneName(frame, entries), lane * LANE_HEIGHT + LANE_HEIGHT / 2 + 1, colors.soft));
       clipped(context, frame, () => {
-        lanes.forEach((entries, lane) => (drawn += drawLane(context, frame, colours, entries, lane * LANE_HEIGHT + 4)));
-        if (highlighted.size) lanes.forEach((entries, lane) => drawHighlighted(context, frame, colours, entries, lane * LANE_HEIGHT + 4));
-        drawUncovered(context, frame, colours, model);
+        lanes.forEach((entries, lane) => (drawn += drawLane(context, frame, colors, entries, lane * LANE_HEIGHT + 4)));
+        if (highlighted.size) lanes.forEach((entries, lane) => drawHighlighted(context, frame, colors, entries, lane * LANE_HEIGHT + 4));
+        drawUncovered(context, frame, colors, model);
       });
       document.documentElement.dataset.drawn = drawn;
     },
@@ -196,7 +196,7 @@ function describeOperation(model, row) {
       ["error", textOf(model, "error", row)],
       ["replica", textOf(model, "replica", row)],
       ["called", formatTime(called, 1)],
-      [model.outcome[row] === 2 ? "given up" : "returned", never ? "never" : formatTime(model.ended[row], 1)],
+      [model.outcome[row] === 2 ? "client gave up" : "returned", never ? "never" : formatTime(model.ended[row], 1)],
       ["duration", never ? null : formatDuration(model.took[row])],
       ["line", `index ${model.index[row]} in history.jsonl`],
     ],

@@ -1,17 +1,17 @@
-// The part of the run that all plots show, in microseconds since the run began.
-const SHORTEST_VIEW = 50;
+// The time range that all plots show, in microseconds since the run began.
+const MIN_VIEW = 50;
 
 function makeView(end, onChange) {
   const view = { from: 0, to: end, end };
   view.set = (from, to) => {
-    const length = Math.min(Math.max(to - from, SHORTEST_VIEW), end);
+    const length = Math.min(Math.max(to - from, MIN_VIEW), end);
     const middle = (from + to) / 2;
     view.from = Math.min(Math.max(middle - length / 2, 0), end - length);
     view.to = view.from + length;
     onChange();
   };
   view.zoom = (factor, at = (view.from + view.to) / 2) => {
-    const length = Math.min(Math.max((view.to - view.from) * factor, SHORTEST_VIEW), end);
+    const length = Math.min(Math.max((view.to - view.from) * factor, MIN_VIEW), end);
     const share = (at - view.from) / (view.to - view.from);
     view.set(at - share * length, at + (1 - share) * length);
   };
@@ -28,10 +28,10 @@ function isZoomed(view) {
   return view.to - view.from < view.end * 0.98;
 }
 
-// Round up to one of 1, 2, 5, 10, 20, 50, ...
-function roundStep(least) {
-  let size = 10 ** Math.floor(Math.log10(least));
-  for (const factor of [1, 2, 5, 10]) if (size * factor >= least * 0.999999) return size * factor;
+// Round up to the next number in the series 1, 2, 5, 10, 20, 50, ...
+function roundStep(minimum) {
+  let size = 10 ** Math.floor(Math.log10(minimum));
+  for (const factor of [1, 2, 5, 10]) if (size * factor >= minimum * 0.999999) return size * factor;
   return size * 10;
 }
 

@@ -11,13 +11,12 @@ import click
 from pydantic import BaseModel
 from rich.markup import escape
 from rich.padding import Padding
-from rich.table import Table
 from rich.text import Text
 
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.isolation.models import describe_models
 from rashomon.harness.checkers.models import MODELS
-from rashomon.harness.cli.terminal import console
+from rashomon.harness.cli.terminal import console, plain_table
 from rashomon.harness.errors import BadInput
 from rashomon.harness.fault_catalogue import FAULTS
 from rashomon.node.bugs import all_bugs
@@ -104,27 +103,51 @@ CATALOGUES: Mapping[str, Callable[[], Iterator[Entry]]] = {
     "checkers": lambda: _entries(CHECKERS, lambda name, checker: str(checker.question)),
     "models": lambda: chain(_entries(MODELS, lambda name, model: _functions(model.functions)), describe_models()),
 }
+"""For each topic of `rashomon list`, the function that yields its entries."""
+
+TOPIC_SUMMARIES: Mapping[str, str] = {
+    "campaigns": "Built-in test campaigns, which `rashomon run` accepts by name.",
+    "systems": "Built-in replication protocols and external systems that can be tested.",
+    "bugs": "Seeded bugs that can be enabled in the built-in protocols.",
+    "machines": "State machines that the protocols replicate, with their operations.",
+    "faults": "Faults that can be injected, such as partitions, kills and clock skew.",
+    "workloads": "Workloads, which generate the operations that clients send.",
+    "checkers": "Checkers, each with the question that it decides about a history.",
+    "models": "Models and isolation levels that a history can be checked against.",
+}
+"""The line that `rashomon list` prints about each topic when it is called without an argument."""
 
 
 @click.command("list")
-@click.argument("what", metavar="WHAT", required=False)
-def list_command(what: str | None) -> None:
-    """List campaigns, systems, bugs, machines, faults, workloads, checkers or models, each with its options.
+@click.argument("topic", metavar="[TOPIC]", required=False)
+def list_command(topic: str | None) -> None:
+    """List the available campaigns, systems, faults and other parts, with their options.
+
+    TOPIC is campaigns, systems, bugs, machines, faults, workloads, checkers or models. Without TOPIC, the command describes
+    these topics.
+
+    Examples:
 
     \b
+    rashomon list
     rashomon list campaigns
     rashomon list faults
     """
-    if what is None:
-        raise BadInput(f"missing argument 'WHAT': choose from {', '.join(CATALOGUES)}")
-    if what not in CATALOGUES:
-        raise BadInput(str(unknown_name("list", what, CATALOGUES)))
     out = console()
-    for name, description, options in CATALOGUES[what]():
+    if topic is None:
+        table = plain_table(show_header=False)
+        for name, summary in TOPIC_SUMMARIES.items():
+            table.add_row(Text(name, style="bold"), Text(summary))
+        out.print(table)
+        out.print("\nTo list a topic, name it: rashomon list campaigns")
+        return
+    if topic not in CATALOGUES:
+        raise BadInput(str(unknown_name("topic", topic, CATALOGUES)))
+    for name, description, options in CATALOGUES[topic]():
         out.print(f"[bold]{escape(name)}[/]")
         out.print(Padding(Text(description), (0, 0, 0, 2)))
         if options and options.model_fields:
-            table = Table.grid(padding=(0, 2, 0, 0))
+            table = plain_table(show_header=False)
             for option, field in options.model_fields.items():
                 default = json.dumps(field.get_default(call_default_factory=True), default=str)
                 table.add_row(Text(f"{option}: {default}", style="cyan"), Text(field.description or ""))
