@@ -56,13 +56,13 @@ def run_campaign(
     check_results_writable(results)
     print_network(out, cases)
     finished: list[RunResult] = []
-    folders: list[Path] = []
+    directories: list[Path] = []
     code = EXIT_AS_EXPECTED
     waiting = list(cases)
     while waiting:
         case = waiting.pop(0)
         number = len(cases) - len(waiting)
-        outcome, folder = run_case(out, f"{case.campaign} {number}/{len(cases)}", case, results, interrupt, simulate)
+        outcome, directory = run_case(out, f"{case.campaign} {number}/{len(cases)}", case, results, interrupt, simulate)
         seeds = [other for other in cases if case.differs_only_by_seed(other)] if case.until_violation else []
         if len(seeds) > 1 and isinstance(outcome, RunResult) and not interrupt.is_set():
             tried = f"{seeds.index(case) + 1} of {len(seeds)} seeds tried"
@@ -73,7 +73,7 @@ def run_campaign(
             elif case != seeds[-1]:
                 out.print(f"    {tried}; trying the next seed")
                 continue
-        folders.append(folder)
+        directories.append(directory)
         if isinstance(outcome, RashomonError):
             code = max(code, outcome.exit_code)
         else:
@@ -95,7 +95,7 @@ def run_campaign(
         )
         if proves_nothing and code == EXIT_AS_EXPECTED:
             code = EXIT_UNKNOWN
-    _write_overview(out, folders, results)
+    _write_overview(out, directories, results)
     return code
 
 
@@ -139,11 +139,11 @@ def _format_verified_faults(faults: FaultCounts | None) -> str:
     return f"{faults.verified} of {faults.injected}{ineffective}"
 
 
-def _write_overview(out: Console, folders: Sequence[Path], results: Path) -> None:
+def _write_overview(out: Console, directories: Sequence[Path], results: Path) -> None:
     """Write the campaign's index page, which lists all its runs, and add the runs that just finished to its JUnit file."""
-    campaign = folders[0].parent
+    campaign = directories[0].parent
     try:
-        write_junit(campaign, runs=folders)
+        write_junit(campaign, runs=directories)
         index = write_index(campaign)
         out.print(f"\nAll runs of this campaign: {index}", markup=False, soft_wrap=True)
     except Exception as error:  # the verdicts do not depend on the index page

@@ -75,7 +75,7 @@ def run_case(
 
     If `show` is given, it prints the result instead of `print_verdict`.
     """
-    folder = make_run_folder(results, case)
+    directory = make_run_folder(results, case)
     in_order = case.scenario is not None and case.scenario.order
     length = "steps in order" if in_order else f"{case.duration_seconds:g} s"
     out.print(
@@ -84,13 +84,13 @@ def run_case(
     )
     try:
         with RunProgress(out, case.duration_seconds, interrupt) as progress:
-            outcome = run(case, folder, progress, interrupt, simulate=simulate)
+            outcome = run(case, directory, progress, interrupt, simulate=simulate)
     except RashomonError as error:
         out.print(f"  [bold red]failed[/]: {escape(str(error))}")
-        out.print(f"    recorded files: {folder}", markup=False, soft_wrap=True)
-        return error, folder
+        out.print(f"    recorded files: {directory}", markup=False, soft_wrap=True)
+        return error, directory
     (show or print_verdict)(out, outcome)
-    return outcome, folder
+    return outcome, directory
 
 
 def exit_code(finished: Sequence[RunResult], interrupted: bool = False) -> int:

@@ -51,9 +51,9 @@ def compare_command(runs: tuple[Path, ...], systems: tuple[str, ...], results: P
         return
     if len(runs) != 2 or systems:
         raise BadInput("name either two run directories, or one campaign with a scenario")
-    for folder in runs:
-        if not (folder / "run.yaml").is_file():
-            raise BadInput(f"{folder}: is not a run directory: name two run directories, such as results/latest")
+    for directory in runs:
+        if not (directory / "run.yaml").is_file():
+            raise BadInput(f"{directory}: is not a run directory: name two run directories, such as results/latest")
     _compare(out, (runs[0], runs[1]), results / COMPARISON)
 
 
@@ -75,17 +75,17 @@ def compare_systems(
         raise BadInput(
             f"{campaign}: must have one scenario and exactly two systems: name the systems, as in --systems raft,multi-paxos"
         )
-    folders = make_run_folder(results, cases[0]), make_run_folder(results, cases[1])
-    for case, folder in zip(cases, folders, strict=True):
-        run(case, folder, NoProgress(), interrupt)
+    directories = make_run_folder(results, cases[0]), make_run_folder(results, cases[1])
+    for case, directory in zip(cases, directories, strict=True):
+        run(case, directory, NoProgress(), interrupt)
     assert cases[0].scenario is not None
     title = cases[0].scenario.name
-    _compare(out, folders, folders[0].parent / COMPARISON, f"{title[:1].upper()}{title[1:]}")
-    write_index(folders[0].parent)
+    _compare(out, directories, directories[0].parent / COMPARISON, f"{title[:1].upper()}{title[1:]}")
+    write_index(directories[0].parent)
 
 
-def _compare(out: Console, folders: tuple[Path, Path], page: Path, title: str = "") -> None:
-    runs = read_lane(folders[0]), read_lane(folders[1])
+def _compare(out: Console, directories: tuple[Path, Path], page: Path, title: str = "") -> None:
+    runs = read_lane(directories[0]), read_lane(directories[1])
     title = title or " and ".join(dict.fromkeys(compared.name for compared in runs))
     print_comparison(out, runs)
     page.parent.mkdir(parents=True, exist_ok=True)

@@ -105,8 +105,8 @@ def _free_memory() -> int | None:
 
 
 def _disk(results: Path) -> Ability:
-    folder = next(parent for parent in (results.absolute(), *results.absolute().parents) if parent.is_dir())
-    free = shutil.disk_usage(folder).free
+    directory = next(parent for parent in (results.absolute(), *results.absolute().parents) if parent.is_dir())
+    free = shutil.disk_usage(directory).free
     detail = f"{free / _GIB:.1f} GiB free for {results}"
     if free >= _MIN_DISK_BYTES:
         return Ability("disk", True, detail)

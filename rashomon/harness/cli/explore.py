@@ -170,7 +170,7 @@ def explore_campaign(
     started = datetime.now(UTC)
     exploration = Exploration(cases, budget, jobs=jobs, first_seed=first_seed, executor=executor)
     campaign = cases[0].campaign
-    folder = make_results_folder(results, campaign, "explore")
+    directory = make_results_folder(results, campaign, "explore")
     out = console(quiet=quiet)
     limits = []
     if budget.runs is not None:
@@ -187,7 +187,7 @@ def explore_campaign(
         _print_findings(out, new)
 
     def save_unfinished() -> None:
-        write(folder, {**as_json(exploration, campaign, started), "interrupted": True})
+        write(directory, {**as_json(exploration, campaign, started), "interrupted": True})
 
     save = at_most_every(SAVE_SECONDS, save_unfinished)
 
@@ -202,7 +202,7 @@ def explore_campaign(
         except RunFailed as error:  # save the summary before raising the error
             failure = error
     summary = as_json(exploration, campaign, started)
-    saved = write(folder, summary)
+    saved = write(directory, summary)
     print_summary(out, exploration, saved)
     if failure is not None:
         raise failure
@@ -280,10 +280,10 @@ def _print_findings(out: Console, findings: Sequence[DistinctFinding]) -> None:
         print_finding(out, f"[red]{escape(lines.qualified_label)}[/], seed {finding.seed}", lines, "  ")
         if finding.problem:
             out.print(f"    [yellow]{escape(finding.problem)}[/]")
-    if (folder := findings[0].folder) is not None:
-        out.print(f"    report: {Path(folder) / 'report.html'}", markup=False, soft_wrap=True)
-        out.print(f"    repeat: {replay_command(folder)}", markup=False, soft_wrap=True)
-        out.print(f"    shrink: {shrink_command(folder)}", markup=False, soft_wrap=True)
+    if (directory := findings[0].folder) is not None:
+        out.print(f"    report: {Path(directory) / 'report.html'}", markup=False, soft_wrap=True)
+        out.print(f"    repeat: {replay_command(directory)}", markup=False, soft_wrap=True)
+        out.print(f"    shrink: {shrink_command(directory)}", markup=False, soft_wrap=True)
 
 
 def print_summary(out: Console, exploration: Exploration, saved: Path) -> None:

@@ -69,11 +69,11 @@ def explore_real(
         code, failed_clients = check_new_clients(out, [subject.cases[0] for subject in subjects], results, interrupt)
         if code:
             return code
-        folder, state = earlier or (make_results_folder(results, first.campaign, "explore"), state)
+        directory, state = earlier or (make_results_folder(results, first.campaign, "explore"), state)
         search = Search(subjects, state)
         _print_plan(out, search, budget)
-        has_failed = _explore(out, search, budget, folder, results, interrupt)
-    _print_summary(out, search, folder, campaign)
+        has_failed = _explore(out, search, budget, directory, results, interrupt)
+    _print_summary(out, search, directory, campaign)
     if failed_clients:
         names = escape(", ".join(failed_clients))
         out.print(f"[yellow]Check the client[/] of {names} first: it failed `rashomon check-client`.")
@@ -98,7 +98,7 @@ def _subjects(out: Console, campaign: Path, only: str | None) -> list[Subject]:
 
 
 def _explore(
-    out: Console, search: Search, budget: ExplorationBudget, folder: Path, results: Path, interrupt: threading.Event
+    out: Console, search: Search, budget: ExplorationBudget, directory: Path, results: Path, interrupt: threading.Event
 ) -> bool:
     """Execute runs until the budget is used up. Return whether the search was abandoned because runs kept failing.
 
@@ -106,7 +106,7 @@ def _explore(
     """
     state, began = search.state, time.monotonic()
     runs_before, seconds_before, failures = len(state.runs), state.seconds, 0
-    save_state(folder, state)
+    save_state(directory, state)
     while failures < _MAX_CONSECUTIVE_FAILURES and not interrupt.is_set():
         is_time_up = budget.minutes is not None and time.monotonic() - began >= budget.minutes * 60
         if is_time_up or len(state.runs) - runs_before == budget.runs or (trial := search.next_trial()) is None:
@@ -119,7 +119,7 @@ def _explore(
         failures = failures + 1 if outcome.verdict == "failed" else 0
         finding = search.record(trial, outcome)
         state.seconds = round(seconds_before + time.monotonic() - began, 3)
-        save_state(folder, state)
+        save_state(directory, state)
         _print_outcome(out, state, trial, outcome, finding)
     if failures >= _MAX_CONSECUTIVE_FAILURES:
         out.print(
@@ -131,14 +131,14 @@ def _explore(
 
 def _run(out: Console, trial: Trial, results: Path, interrupt: threading.Event) -> RunOutcome:
     (case,) = load_entry(trial.entry)
-    folder, trigger_events = make_run_folder(results, case), MomentCounter()
+    directory, trigger_events = make_run_folder(results, case), MomentCounter()
     observe = trigger_events.observe if trial.purpose == "shape" or case.replicas == 1 else None
     try:
         with RunProgress(out, case.duration_seconds, interrupt) as progress:
-            result = run(case, folder, progress if out.is_terminal else NoProgress(), interrupt, observe=observe)
+            result = run(case, directory, progress if out.is_terminal else NoProgress(), interrupt, observe=observe)
     except RashomonError as error:
-        return RunOutcome("failed", str(error), str(folder))
-    return RunOutcome(result.verdict, result.reason, str(folder), result.anomalies, trigger_events.counts)
+        return RunOutcome("failed", str(error), str(directory))
+    return RunOutcome(result.verdict, result.reason, str(directory), result.anomalies, trigger_events.counts)
 
 
 def _describe(trial: Trial) -> str:
@@ -191,7 +191,7 @@ def _print_outcome(
         out.print(f"    run: {outcome.folder}", markup=False, soft_wrap=True)
 
 
-def _print_summary(out: Console, search: Search, folder: Path, campaign: Path) -> None:
+def _print_summary(out: Console, search: Search, directory: Path, campaign: Path) -> None:
     state = search.state
     for number, finding in enumerate(state.findings):
         best = finding.best
@@ -203,7 +203,7 @@ def _print_summary(out: Console, search: Search, folder: Path, campaign: Path) -
         parts += [] if finding.is_reduced else ["the next invocation will continue to reduce it"]
         out.print(f"  {'; '.join(parts)}", markup=False)
         out.print(f"  report: {Path(finding.folder) / 'report.html'}", markup=False, soft_wrap=True)
-        command = shlex.join(["rashomon", "run", str(campaign_path(folder, number))])
+        command = shlex.join(["rashomon", "run", str(campaign_path(directory, number))])
         if any(source_of(name).is_python_class for name in load_entry(best.entry)[0].code_of_others()):
             # The user's classes are in the directory of the original campaign.
             command = f"PYTHONPATH={shlex.quote(str(campaign.parent))} {command}"
@@ -224,7 +224,7 @@ def _print_summary(out: Console, search: Search, folder: Path, campaign: Path) -
     tried = sum(event.tried > 0 for event in state.moments)
     kinds = counted(len(state.moments), "kind")
     out.print(f"The search found {kinds} of log lines and file changes, and used {tried} to trigger faults.")
-    out.print(f"The next invocation resumes from {folder / STATE}", markup=False, soft_wrap=True)
+    out.print(f"The next invocation resumes from {directory / STATE}", markup=False, soft_wrap=True)
 
 
 def _undecided(search: Search) -> list[int]:

@@ -271,13 +271,13 @@ def _as_yaml(keys: Mapping[str, Any]) -> str:
     return "".join(lines)
 
 
-def write_new_files(folder: Path, texts: Mapping[str, str]) -> None:
+def write_new_files(directory: Path, texts: Mapping[str, str]) -> None:
     """Write all files or none. Raises `BadInput` if one exists already."""
     written: list[Path] = []
     try:
         for name, text in texts.items():
-            with (folder / name).open("x", encoding="utf-8") as file:
-                written.append(folder / name)
+            with (directory / name).open("x", encoding="utf-8") as file:
+                written.append(directory / name)
                 file.write(text)
     except BaseException as error:
         for path in written:

@@ -64,10 +64,10 @@ def replay_command(run_directory: Path, cluster: Any, times: int | None, trust: 
         sys.exit(replay_several_times(run_directory, cluster, times, results, interrupt))
 
 
-def replay_run(folder: Path, cluster: Any, results: Path, interrupt: threading.Event) -> int:
+def replay_run(directory: Path, cluster: Any, results: Path, interrupt: threading.Event) -> int:
     """Repeat a run, compare the replay with the original, and return the exit code."""
     out = console()
-    spec = read_spec(folder)
+    spec = read_spec(directory)
     spec = adapt_to_cluster(spec, cluster or spec.cluster)
     print_network(out, [spec])
     outcome, repetition = run_case(out, "replay", spec, results, interrupt)
@@ -76,18 +76,18 @@ def replay_run(folder: Path, cluster: Any, results: Path, interrupt: threading.E
     if interrupt.is_set():
         out.print("[yellow]Interrupted[/]: the replay ended early, so it was not compared with the original run.")
         return exit_code([outcome], interrupted=True)
-    comparison = compare_runs(folder, repetition)
+    comparison = compare_runs(directory, repetition)
     for label, sentence in comparison.lines:
         out.print(f"  [{_LABEL_STYLE[label]}]{label}[/]: {escape(sentence)}")
     return exit_code([outcome]) if comparison.same else EXIT_RUN_FAILED
 
 
-def replay_several_times(folder: Path, cluster: Any, times: int, results: Path, interrupt: threading.Event) -> int:
+def replay_several_times(directory: Path, cluster: Any, times: int, results: Path, interrupt: threading.Event) -> int:
     """Repeat a run `times` times, and print how many ended in a violation. Returns the exit code."""
-    spec, out = read_spec(folder), console()
+    spec, out = read_spec(directory), console()
     cluster = cluster or spec.cluster
     if not CLUSTER_KINDS[cluster].is_deterministic:
-        _print_limits(out, folder, spec)
+        _print_limits(out, directory, spec)
     spec = adapt_to_cluster(spec, cluster)
     print_network(out, [spec])
     violations = finished = 0
@@ -127,19 +127,19 @@ def _anomalies(outcome: RunResult) -> list[str]:
     return list(dict.fromkeys(names))
 
 
-def _print_limits(out: Console, folder: Path, spec: RunSpec) -> None:
+def _print_limits(out: Console, directory: Path, spec: RunSpec) -> None:
     """Print which parts of a simulated run cannot be reproduced on real replicas."""
     if spec.scenario is not None and (messages := len(spec.scenario.messages)):
         out.print(
             f"[dim]{messages} lost, delayed or duplicated message{'s' if messages > 1 else ''} cannot be reproduced on real "
             "replicas. Only the faults and operations are repeated.[/]"
         )
-    if _only_invariants_were_broken(folder):
+    if _only_invariants_were_broken(directory):
         out.print(
             "[dim]The finding came from the internal state of simulated replicas. Real runs are checked by what clients see.[/]"
         )
 
 
-def _only_invariants_were_broken(folder: Path) -> bool:
-    finders = {check.checker for check in read_results(folder, []).checks if check.findings}
+def _only_invariants_were_broken(directory: Path) -> bool:
+    finders = {check.checker for check in read_results(directory, []).checks if check.findings}
     return finders == {ReportedViolations.name}

@@ -153,7 +153,7 @@ def selftest_simulated(
     """
     started, began = datetime.now(UTC), time.monotonic()
     selftest = Selftest(cases, budget, jobs=jobs, first_seed=first_seed, executor=executor)
-    folder = make_results_folder(results, CAMPAIGN, CAMPAIGN)
+    directory = make_results_folder(results, CAMPAIGN, CAMPAIGN)
     out = console(TABLE_COLUMNS)
     out.print(f"[bold]selftest[/]  {counted(len(cases), 'case')}, {counted(jobs, 'process', 'processes')}")
 
@@ -176,7 +176,7 @@ def selftest_simulated(
             shrunk=shrink_seconds > 0,
         )
 
-    save = at_most_every(SAVE_SECONDS, lambda: write(folder, summary_so_far(interrupted=True)))
+    save = at_most_every(SAVE_SECONDS, lambda: write(directory, summary_so_far(interrupted=True)))
 
     def on_progress() -> None:
         display.update()
@@ -190,7 +190,7 @@ def selftest_simulated(
         except RunFailed as error:  # save the table before raising the error
             failure = error
     summary = summary_so_far(interrupt.is_set())
-    _publish(summary, folder)
+    _publish(summary, directory)
     if failure is not None:
         raise failure
     return summary, exit_code(summary)

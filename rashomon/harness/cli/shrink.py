@@ -95,7 +95,7 @@ def shrink_command(
 
 
 def shrink_run(
-    folder: Path,
+    directory: Path,
     wanted: str | None,
     limit_seconds: float,
     min_replicas: int,
@@ -108,10 +108,10 @@ def shrink_run(
 
     If `executor` is given, it runs `searches` searches in parallel.
     """
-    spec = read_spec(folder)
+    spec = read_spec(directory)
     if not spec.cluster_kind.is_deterministic:
         raise BadInput(
-            f"{folder}: this run used a {spec.cluster!r} cluster, but only simulated runs can be shrunk, because only they "
+            f"{directory}: this run used a {spec.cluster!r} cluster, but only simulated runs can be shrunk, because only they "
             "repeat exactly: use `rashomon explore`, or run the campaign with --cluster simulated"
         )
     check_results_writable(results)
@@ -133,8 +133,8 @@ def shrink_run(
         return interrupt.is_set()
 
     with LiveDisplay(out, lambda: Text(f"  {view()}", no_wrap=True, overflow="ellipsis"), view) as display:
-        operations, findings = _findings_of_run(spec, folder, limit_seconds, is_cancelled)
-        kind = _choose_kind(findings, folder, wanted, spec.expected_anomalies)
+        operations, findings = _findings_of_run(spec, directory, limit_seconds, is_cancelled)
+        kind = _choose_kind(findings, directory, wanted, spec.expected_anomalies)
         out.print(f"[bold]shrink[/]  {escape(spec.case)}  [dim]{escape(describe_kind(*kind))}[/]")
         times = [finding.time_ns for finding in findings if finding.kind == kind and finding.time_ns is not None]
         found_at_ns = min(times) if times and operations >= _LONG_RUN_OPERATIONS and not kind.is_standstill else None
@@ -166,13 +166,13 @@ def shrink_run(
 
 
 def _findings_of_run(
-    spec: RunSpec, folder: Path, limit_seconds: float, is_cancelled: Callable[[], bool]
+    spec: RunSpec, directory: Path, limit_seconds: float, is_cancelled: Callable[[], bool]
 ) -> tuple[int, Sequence[RunFinding]]:
     """Return the number of operations in a run, and its findings.
 
     A short run is simulated again. For a long run that would take too much time, so the stored results are used.
     """
-    operations, findings = _saved_findings(folder)
+    operations, findings = _saved_findings(directory)
     if operations >= _LONG_RUN_OPERATIONS and findings:
         return operations, findings
     budget = ShrinkBudget(limit_seconds / 2 + EXTRA_SECONDS, None, is_cancelled)
@@ -183,9 +183,9 @@ def _findings_of_run(
     return len(simulated.events) // 2, findings
 
 
-def _saved_findings(folder: Path) -> tuple[int, Sequence[RunFinding]]:
+def _saved_findings(directory: Path) -> tuple[int, Sequence[RunFinding]]:
     """Read the number of operations and the findings from `results.json`. A missing or damaged file yields no findings."""
-    result = read_results(folder, [])
+    result = read_results(directory, [])
     return result.operations.total, [
         RunFinding(FindingKind(check.checker, finding.anomaly), "", finding.prefix_end)
         for check in result.checks
@@ -195,7 +195,7 @@ def _saved_findings(folder: Path) -> tuple[int, Sequence[RunFinding]]:
 
 
 def _choose_kind(
-    findings: Sequence[RunFinding], folder: Path, wanted: str | None, expected: Sequence[str]
+    findings: Sequence[RunFinding], directory: Path, wanted: str | None, expected: Sequence[str]
 ) -> FindingKind:
     """Choose the kind of finding that shrinking must preserve.
 
@@ -203,7 +203,9 @@ def _choose_kind(
     that clients can observe.
     """
     if not findings:
-        raise BadInput(f"{folder}: the run has no finding, so there is nothing to shrink: name a run with a violation")
+        raise BadInput(
+            f"{directory}: the run has no finding, so there is nothing to shrink: name a run with a violation"
+        )
     if wanted is None:
         kinds = [finding.kind for finding in findings]
         return min(kinds, key=lambda kind: (anomaly_name(*kind) not in expected, kind.checker in SIMULATION_CHECKERS))
@@ -211,7 +213,7 @@ def _choose_kind(
         if wanted.lower() in str(finding.kind).lower():
             return finding.kind
     known = "; ".join(dict.fromkeys(str(finding.kind) for finding in findings))
-    raise BadInput(f"{folder}: no finding matches {wanted!r}; the run has these findings: {known}")
+    raise BadInput(f"{directory}: no finding matches {wanted!r}; the run has these findings: {known}")
 
 
 def print_sizes(out: Console, shrunk: ShrinkResult) -> None:
@@ -240,24 +242,24 @@ def _save(shrunk: ShrinkResult, results: Path) -> Path:
     """Save the shrunk run like any other run, together with its step-by-step description. Return the run directory."""
     name = shrunk.spec.case.removesuffix(" shrunk")
     spec = shrunk.spec.model_copy(update={"case": f"{name} shrunk"})
-    folder = make_run_folder(results, spec)
+    directory = make_run_folder(results, spec)
     finding = split_finding(*shrunk.finding.kind, shrunk.finding.sentence)
     lines = [*map(str, story_of(shrunk)), "", finding.headline, *(f"  {detail}" for detail in finding.details)]
-    (folder / STORY).write_text("\n".join(lines) + "\n", "utf-8")
-    run(spec, folder, NoProgress(), threading.Event())  # the run is small, so complete it even after an interrupt
-    return folder
+    (directory / STORY).write_text("\n".join(lines) + "\n", "utf-8")
+    run(spec, directory, NoProgress(), threading.Event())  # the run is small, so complete it even after an interrupt
+    return directory
 
 
-def _print_explanation(out: Console, shrunk: ShrinkResult, folder: Path) -> None:
+def _print_explanation(out: Console, shrunk: ShrinkResult, directory: Path) -> None:
     out.print()
     for line in story_of(shrunk):
         out.print(str(line), markup=False, highlight=False, soft_wrap=True)
     out.print()
     finding = split_finding(*shrunk.finding.kind, shrunk.finding.sentence)
     print_finding(out, f"[bold red]{escape(finding.qualified_label)}[/]", finding)
-    path = shlex.quote(str(folder))
+    path = shlex.quote(str(directory))
     for text in (
-        f"\nReport: {folder / 'report.html'}",
+        f"\nReport: {directory / 'report.html'}",
         f"Repeat exactly:    rashomon replay {path}",
         f"On real replicas:  rashomon replay {path} --cluster local --times 5",
     ):

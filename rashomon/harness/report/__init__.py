@@ -29,54 +29,56 @@ __all__ = ["write_index", "write_junit", "write_report"]
 _LOCK_SECONDS = 10.0
 
 
-def write_report(folder: Path) -> Path:
+def write_report(directory: Path) -> Path:
     """Write the report of a run; return its path. See `make_report`."""
-    return make_report(folder)[0]
+    return make_report(directory)[0]
 
 
-def make_report(folder: Path) -> tuple[Path, Summary]:
+def make_report(directory: Path) -> tuple[Path, Summary]:
     """Write `report.html` and `junit.xml` into a run directory. Return the path of the report, and the run's summary.
 
     The inputs are `run.yaml`, `history.jsonl`, `statuses.jsonl`, `results.json` and the logs. If one of them is missing
     or damaged, the report says so. Raises `OSError` if the report cannot be written.
     """
-    run = read_run_folder(folder)
+    run = read_run_folder(directory)
     page, summary = report_page(run)
-    write_junit_file(folder / "junit.xml", summary.campaign, [summary])
-    return write_atomically(folder / "report.html", page), summary
+    write_junit_file(directory / "junit.xml", summary.campaign, [summary])
+    return write_atomically(directory / "report.html", page), summary
 
 
-def write_index(campaign_folder: Path) -> Path:
+def write_index(campaign_directory: Path) -> Path:
     """Write `index.html`, a table of all runs of a campaign, into the campaign's directory. Return the path of the page."""
-    return write_atomically(campaign_folder / "index.html", index_page(campaign_folder, run_folders(campaign_folder)))
+    return write_atomically(
+        campaign_directory / "index.html", index_page(campaign_directory, run_folders(campaign_directory))
+    )
 
 
-def write_junit(campaign_folder: Path, runs: Sequence[Path] | None = None) -> Path:
+def write_junit(campaign_directory: Path, runs: Sequence[Path] | None = None) -> Path:
     """Write `junit.xml` into a campaign's directory, and return its path.
 
     `runs` are the directories of runs that have just finished. Each replaces the earlier run of the same case in the
     file. Other cases are kept, because several commands may each run a part of the campaign. If `runs` is None, the
     file lists all runs of the campaign.
     """
-    path = campaign_folder / "junit.xml"
+    path = campaign_directory / "junit.xml"
     if runs is None:
-        return write_junit_file(path, campaign_folder.name, map(read_summary, run_folders(campaign_folder)))
-    with _locked(campaign_folder):
-        earlier = [campaign_folder / name for name in read_folder_names(path)]
-        summaries = [read_summary(folder) for folder in (*filter(is_run_folder, earlier), *runs)]
+        return write_junit_file(path, campaign_directory.name, map(read_summary, run_folders(campaign_directory)))
+    with _locked(campaign_directory):
+        earlier = [campaign_directory / name for name in read_folder_names(path)]
+        summaries = [read_summary(directory) for directory in (*filter(is_run_folder, earlier), *runs)]
         newest = {(summary.case, summary.cluster): summary for summary in summaries}
-        return write_junit_file(path, campaign_folder.name, newest.values())
+        return write_junit_file(path, campaign_directory.name, newest.values())
 
 
 @contextmanager
-def _locked(folder: Path) -> Iterator[None]:
+def _locked(directory: Path) -> Iterator[None]:
     """Lock a directory against other Rashomon processes. After waiting for `_LOCK_SECONDS`, continue without the lock."""
     if sys.platform == "win32":  # Windows cannot lock a directory
         yield
         return
     import fcntl  # not on Windows
 
-    descriptor = os.open(folder, os.O_RDONLY)
+    descriptor = os.open(directory, os.O_RDONLY)
     deadline = time.monotonic() + _LOCK_SECONDS
     try:
         while True:

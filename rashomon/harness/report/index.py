@@ -15,31 +15,31 @@ COMPARISON = "compare.html"
 """The name of the page that `rashomon compare` writes into the directory of the campaign."""
 
 
-def run_folders(campaign_folder: Path) -> list[Path]:
+def run_folders(campaign_directory: Path) -> list[Path]:
     """Return the run directories of a campaign, newest first. Their names start with a timestamp."""
     return sorted(
-        (path for path in campaign_folder.iterdir() if not path.is_symlink() and is_run_folder(path)),
+        (path for path in campaign_directory.iterdir() if not path.is_symlink() and is_run_folder(path)),
         key=lambda path: path.name,
         reverse=True,
     )
 
 
-def index_page(campaign_folder: Path, folders: Sequence[Path]) -> str:
+def index_page(campaign_directory: Path, directories: Sequence[Path]) -> str:
     """Return the HTML page that lists the given runs of a campaign."""
-    runs = [(read_summary(folder), _link(campaign_folder, folder)) for folder in folders]
+    runs = [(read_summary(directory), _link(campaign_directory, directory)) for directory in directories]
     return render(
         "index.html",
         policy=policy(),
         style=style("base.css", "index.css"),
-        campaign=campaign_folder.name,
-        has_comparison=(campaign_folder / COMPARISON).is_file(),
+        campaign=campaign_directory.name,
+        has_comparison=(campaign_directory / COMPARISON).is_file(),
         runs=runs,
         verdicts={verdict: sum(run.verdict == verdict for run, _ in runs) for verdict in VERDICTS},
         unexpected=[run for run, _ in runs if not run.as_expected],
     )
 
 
-def _link(campaign_folder: Path, folder: Path) -> str | None:
+def _link(campaign_directory: Path, folder: Path) -> str | None:
     """Return the relative URL of a run's report, or None if the run has no report."""
     report = folder / "report.html"
-    return quote(report.relative_to(campaign_folder).as_posix()) if report.is_file() else None
+    return quote(report.relative_to(campaign_directory).as_posix()) if report.is_file() else None

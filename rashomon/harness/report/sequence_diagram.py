@@ -96,12 +96,16 @@ class Diagram:
 
 
 def read_diagram(
-    folder: Path, protocol: str, replicas: Sequence[str], until_ns: int | None, faults: Iterable[RecordedInjection] = ()
+    directory: Path,
+    protocol: str,
+    replicas: Sequence[str],
+    until_ns: int | None,
+    faults: Iterable[RecordedInjection] = (),
 ) -> Diagram | None:
     """Build the sequence diagram of a stored run up to `until_ns`. Return None if the run has no trace, as on real
     replicas.
     """
-    steps = read_steps(folder, until_ns)
+    steps = read_steps(directory, until_ns)
     if steps is None:
         return None
     lanes = sorted(replicas, key=replica_number)

@@ -91,13 +91,13 @@ def read_summary(folder: Path) -> Summary:
 
 def summarize(result: RunResult, operations: Iterable[DisplayedOperation] = ()) -> Summary:
     """Summarize the result of a run. If the result has no operation counts, count `operations` instead."""
-    folder, kept, faults = result.directory, result.kept, result.faults
+    directory, kept, faults = result.directory, result.kept, result.faults
     availability = result.statistics("availability")
     outcomes = result.operations.by_outcome() if result.operations.total else _count_outcomes(operations)
     return Summary(
-        folder=folder.name,
-        campaign=_text(result.campaign, folder.parent.name),
-        case=_text(result.case, folder.name),
+        folder=directory.name,
+        campaign=_text(result.campaign, directory.parent.name),
+        case=_text(result.case, directory.name),
         seed=_text(result.seed, "–"),
         cluster=_text(result.cluster, "–"),
         replicas=result.replicas,
@@ -124,7 +124,7 @@ def summarize(result: RunResult, operations: Iterable[DisplayedOperation] = ()) 
         faults_verified=faults.verified if faults else None,
         findings=result.findings,
         findings_total=result.findings_total,
-        replay=_text(result.replay, f"rashomon replay {folder}"),
+        replay=_text(result.replay, f"rashomon replay {directory}"),
         expected_anomalies=as_sentences(result.expected_anomalies),
         mismatch=_text(result.mismatch),
         silent=silent_sentence(result),

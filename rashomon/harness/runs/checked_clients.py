@@ -20,14 +20,14 @@ FAILED = f"{PASSED}-failed"
 """The name of the directory with a JSON file for each client that failed the check: `[workload, bug description]`."""
 
 
-def mark_of(system: str, folder: str = PASSED) -> Path:
+def mark_of(system: str, directory: str = PASSED) -> Path:
     """Return the path of the file that records a client's check. Pass `FAILED` to get the file that records a failure.
 
     The file is named after a hash of the system's files, so a changed client has no marker.
     """
     source = source_of(system).find()
     assert source is not None  # the campaign that names this system was already loaded
-    path = state_folder() / folder
+    path = state_folder() / directory
     path.mkdir(exist_ok=True)
     return path / source[1]
 

@@ -121,7 +121,7 @@ def _shorten(line: bytes) -> str:
     return text if len(text) <= _MAX_LINE_LENGTH else f"{text[:_MAX_LINE_LENGTH]}..."
 
 
-def _was_interrupted(folder: Path) -> bool:
+def _was_interrupted(directory: Path) -> bool:
     problems: list[str] = []
-    result = read_results(folder, problems)
+    result = read_results(directory, problems)
     return result.interrupted or bool(problems) or not result.started  # a run without results was cut short

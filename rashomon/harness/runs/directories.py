@@ -25,7 +25,7 @@ def files_beside(description: Path) -> list[Path]:
     return sorted({description.parent / name for name in _REFERENCED_FILE.findall(description.read_text("utf-8"))})
 
 
-def save_system(spec: RunSpec, folder: Path) -> None:
+def save_system(spec: RunSpec, directory: Path) -> None:
     """Copy an external system's description and client into a directory. Do nothing for other systems.
 
     Files of up to 1 MB are copied too, if the scripts refer to them and they are in the same directory as the
@@ -33,12 +33,12 @@ def save_system(spec: RunSpec, folder: Path) -> None:
     """
     if (description := source_of(spec.system.name).copied_file) is None:
         return
-    folder.mkdir(exist_ok=True)
+    directory.mkdir(exist_ok=True)
     referenced = [file for file in files_beside(description) if file.parent == description.parent and file.is_file()]
     for file in files_of_system(description) + [
         path for path in referenced if path.stat().st_size <= _MAX_COPIED_FILE_BYTES
     ]:
-        shutil.copy(file, folder)
+        shutil.copy(file, directory)
 
 
 def make_run_folder(results: Path, spec: RunSpec) -> Path:
@@ -46,9 +46,9 @@ def make_run_folder(results: Path, spec: RunSpec) -> Path:
 
     Raises `RunFailed` if the directory cannot be created.
     """
-    folder = make_results_folder(results, spec.campaign, spec.case)
-    _update_latest_link(results, folder)
-    return folder
+    directory = make_results_folder(results, spec.campaign, spec.case)
+    _update_latest_link(results, directory)
+    return directory
 
 
 def campaign_folder(results: Path, campaign: str) -> Path:
@@ -90,20 +90,20 @@ def _make_unique(parent: Path, name: str) -> Path:
     """Create a directory with the given name. If the name is taken, append a number to it."""
     number = 1
     while True:
-        folder = parent / (name if number == 1 else f"{name}-{number}")
+        directory = parent / (name if number == 1 else f"{name}-{number}")
         try:
-            folder.mkdir()
-            return folder
+            directory.mkdir()
+            return directory
         except FileExistsError:
             number += 1
 
 
-def _update_latest_link(results: Path, folder: Path) -> None:
+def _update_latest_link(results: Path, directory: Path) -> None:
     """Point the symbolic link `results/latest` to a run directory. Do nothing if the link cannot be created."""
     latest = results / "latest"
     temporary_link = results / f".latest-{os.getpid()}-{threading.get_ident()}"
     with suppress(OSError):
         if latest.exists() and not latest.is_symlink():
             return
-        temporary_link.symlink_to(folder.relative_to(results))
+        temporary_link.symlink_to(directory.relative_to(results))
         temporary_link.replace(latest)

@@ -203,9 +203,11 @@ class RealRun:
         with suppress(OSError):
             if line := line_of_stall(self.folder, cluster.known_members, self._stalled_since):
                 history.append(observation(STALL_IN_LOGS, line))
-            if folder := cluster.full_folder():
+            if directory := cluster.full_folder():
                 size = f"the logs have {sum(cluster.log_sizes().values()) / 1e6:,.0f} MB"
-                history.append(observation(STALL_IN_LOGS, size, doubt=f"the disk of {folder} is full: free some space"))
+                history.append(
+                    observation(STALL_IN_LOGS, size, doubt=f"the disk of {directory} is full: free some space")
+                )
 
     def _check_recorded_actions(self, history: HistoryWriter, until_ns: int) -> None:
         """Check the replicas' action logs against the protocol's invariants, and append the result to the history."""

@@ -72,17 +72,17 @@ def check_run(
     return results
 
 
-def _import_code(spec: RunSpec, folder: Path, trust: bool) -> None:
+def _import_code(spec: RunSpec, directory: Path, trust: bool) -> None:
     """Import the run's custom workload and checkers, after `verify_custom_code` has accepted them. Raises `BadInput`."""
     named: list[tuple[str, Registry, type]] = [(spec.workload.name, WORKLOADS, Workload)]
     named += [(name, CHECKERS, Checker) for name in spec.checks.checkers]
     for name, registry, base in named:
         if ":" not in name or imported_class(name, base) is not None:
             continue
-        find_code_again(spec, folder, [name], trust)
+        find_code_again(spec, directory, [name], trust)
         try:
             registry[name]
         except UnknownName as error:
-            raise BadInput(f"{folder / 'run.yaml'}: {error}: name a model with --model") from error
+            raise BadInput(f"{directory / 'run.yaml'}: {error}: name a model with --model") from error
         if imported_class(name, base) is None:
-            raise BadInput(f"{folder / 'run.yaml'}: {name} is not a {registry.kind}: name a model with --model")
+            raise BadInput(f"{directory / 'run.yaml'}: {name} is not a {registry.kind}: name a model with --model")

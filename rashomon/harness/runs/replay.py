@@ -58,13 +58,13 @@ def read_spec(folder: Path) -> RunSpec:
     return spec
 
 
-def read_spec_of_any_format(folder: Path) -> tuple[RunSpec, int, list[str]]:
+def read_spec_of_any_format(directory: Path) -> tuple[RunSpec, int, list[str]]:
     """Read the spec of a stored run. Return the spec, its format number, and the missing keys that were given defaults.
 
     Raises `BadInput` if `run.yaml` is missing or invalid, or if a newer version of Rashomon wrote it.
     """
-    refuse_links(folder)
-    document = read_document(folder / "run.yaml")
+    refuse_links(directory)
+    document = read_document(directory / "run.yaml")
     if not isinstance(document.data, dict):
         raise document.error("this is not the specification of a run: name a run directory, such as results/latest")
     format = document.data.pop("format", 1)
@@ -96,25 +96,25 @@ def _missing_keys(complete: Any, given: Any, prefix: str = "") -> Iterator[str]:
             yield from _missing_keys(value, part, f"{prefix}{index}.")
 
 
-def check_replayable(folder: Path, trust: bool) -> None:
+def check_replayable(directory: Path, trust: bool) -> None:
     """Raise `BadInput` if a stored run cannot be replayed. Unless `trust` is set, also reject custom code that has
     changed.
     """
-    spec = read_spec(folder)
+    spec = read_spec(directory)
     system = source_of(spec.system.name).copied_file
     if system is not None and not system.exists():
         raise BadInput(
-            f"{folder}: the system description {system} no longer exists. The run has copies of its files in "
-            f"{folder / 'system'}: review them, copy them to {system.parent}, and repeat this command"
+            f"{directory}: the system description {system} no longer exists. The run has copies of its files in "
+            f"{directory / 'system'}: review them, copy them to {system.parent}, and repeat this command"
         )
-    find_code_again(spec, folder, spec.code_of_others(), trust)
+    find_code_again(spec, directory, spec.code_of_others(), trust)
     try:
         check_case(spec)
     except ValidationError as error:
-        raise BadInput(f"{folder / 'run.yaml'}: {explain(error, RunSpec)[0]}") from error
+        raise BadInput(f"{directory / 'run.yaml'}: {explain(error, RunSpec)[0]}") from error
 
 
-def find_code_again(spec: RunSpec, folder: Path, names: Iterable[str], trust: bool = False) -> None:
+def find_code_again(spec: RunSpec, directory: Path, names: Iterable[str], trust: bool = False) -> None:
     """Raise `BadInput` unless the named custom code has the same path and hash as when the run was recorded.
 
     This check keeps a run directory from someone else from executing its own code. `trust` disables it. If Python
@@ -135,11 +135,11 @@ def find_code_again(spec: RunSpec, folder: Path, names: Iterable[str], trust: bo
         if (
             recorded is None
             or (str(path), sha256) != (recorded.path, recorded.sha256)
-            or path.is_relative_to(folder.resolve())
+            or path.is_relative_to(directory.resolve())
         ):
-            copies = f" (copies of the original files are in {folder / 'system'})" if source.copied_file else ""
+            copies = f" (copies of the original files are in {directory / 'system'})" if source.copied_file else ""
             raise BadInput(
-                f"{folder}: the run uses the code {name}, but {path} is a different file or has changed{copies}: "
+                f"{directory}: the run uses the code {name}, but {path} is a different file or has changed{copies}: "
                 "review it, then add --trust"
             )
 
@@ -151,11 +151,11 @@ def _find_at_recorded_path(name: str, recorded: CodeFile, trust: bool) -> tuple[
     """
     file = Path(recorded.path)
     module = file.parent if file.name == "__init__.py" else file
-    folder = str(module.parents[min(name.partition(":")[0].count("."), len(module.parents) - 1)])
-    sys.path.append(folder)
+    directory = str(module.parents[min(name.partition(":")[0].count("."), len(module.parents) - 1)])
+    sys.path.append(directory)
     location = find_code(name)
     if location is None or not (trust or location == (file, recorded.sha256)):
-        sys.path.remove(folder)
+        sys.path.remove(directory)
     return location
 
 
@@ -188,7 +188,7 @@ def compare_runs(first: Path, second: Path) -> Comparison:
     """
     comparison = Comparison()
     specs = read_spec(first), read_spec(second)
-    formats = {read_spec_of_any_format(folder)[1] for folder in (first, second)}
+    formats = {read_spec_of_any_format(directory)[1] for directory in (first, second)}
     if len(formats) == 1 and all(spec.cluster_kind.is_deterministic for spec in specs):
         return Comparison(list(compare_simulated(first, second)))
     histories = _read_events(first), _read_events(second)
@@ -197,8 +197,8 @@ def compare_runs(first: Path, second: Path) -> Comparison:
     return comparison
 
 
-def _read_events(folder: Path) -> list[Event]:
-    path = folder / "history.jsonl"
+def _read_events(directory: Path) -> list[Event]:
+    path = directory / "history.jsonl"
     try:
         return list(read_history(path))
     except OSError as error:

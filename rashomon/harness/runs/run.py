@@ -105,7 +105,7 @@ class _Run:
     def __init__(
         self,
         spec: RunSpec,
-        folder: Path,
+        directory: Path,
         progress: ProgressDisplay,
         interrupt: threading.Event,
         create: CreateCluster,
@@ -113,16 +113,16 @@ class _Run:
         observe: Observe | None,
     ) -> None:
         self.spec = spec
-        self.folder = folder
+        self.folder = directory
         self.progress = progress
         self.interrupt = interrupt
         self.cancel_checks = threading.Event()
         self.failure: RashomonError | None = None
-        self.results = RunResult(folder)
+        self.results = RunResult(directory)
         self._create = create
         self._simulate = simulate
         self._observe = observe
-        self._record = RunRecord(spec, folder, datetime.now(UTC))
+        self._record = RunRecord(spec, directory, datetime.now(UTC))
         self._history: HistoryWriter | None = None
 
     def execute(self) -> None:

@@ -107,8 +107,8 @@ class _TriggeredStream:
         return self._history.now() / 1e9
 
     def _watch(self, replica: str) -> LogWatch | FolderWatch:
-        log, folder = self._cluster.host.paths(replica)
-        return LogWatch(log) if self._trigger.log else FolderWatch(folder)
+        log, directory = self._cluster.host.paths(replica)
+        return LogWatch(log) if self._trigger.log else FolderWatch(directory)
 
     def _wait_for_event(self, watches: dict[str, LogWatch | FolderWatch]) -> Task[tuple[str, str, int] | None]:
         """Wait for a trigger event. Return None if the run ends first.
