@@ -92,31 +92,31 @@ def _compare(out: Console, directories: tuple[Path, Path], page: Path, title: st
     out.print(f"\nIn a browser: {write_atomically(page, comparison_page(title, runs, page.parent))}", soft_wrap=True)
 
 
-def print_comparison(out: Console, lanes: tuple[ComparedRun, ComparedRun]) -> None:
+def print_comparison(out: Console, runs: tuple[ComparedRun, ComparedRun]) -> None:
     """Print the traces of both runs, side by side if the terminal is wide enough."""
-    rows = align(lanes[0].moments, lanes[1].moments)
+    rows = align(runs[0].moments, runs[1].moments)
     divergence = find_parting(rows)
     if out.width < _MIN_SIDE_BY_SIDE_WIDTH:
-        for lane in lanes:
-            out.print(f"\n[bold]{escape(lane.name)}[/]")
-            for line in lane.moments:
+        for compared in runs:
+            out.print(f"\n[bold]{escape(compared.name)}[/]")
+            for line in compared.moments:
                 out.print(f"{line.time_ns / 1e9:7.3f}  {escape(line.text)}")
-            out.print(_headline(lane), Text(lane.reason), sep="\n")
+            out.print(_headline(compared), Text(compared.reason), sep="\n")
         return
     table = plain_table(expand=True)
-    for lane in lanes:
+    for compared in runs:
         table.add_column("", justify="right", width=6, style="dim")
-        table.add_column(escape(lane.name), ratio=1, overflow="fold")
+        table.add_column(escape(compared.name), ratio=1, overflow="fold")
     for index, row in enumerate(rows):
         cells: list[Text] = []
         for event in row:
             cells += [Text(f"{event.time_ns / 1e9:.3f}"), Text(event.text)] if event else [Text(), Text()]
         table.add_row(*cells, style="bold" if index == divergence else None)
     table.add_row()
-    table.add_row(*(cell for lane in lanes for cell in ("", _headline(lane))))
-    table.add_row(*(cell for lane in lanes for cell in ("", Text(lane.reason))))
+    table.add_row(*(cell for compared in runs for cell in ("", _headline(compared))))
+    table.add_row(*(cell for compared in runs for cell in ("", Text(compared.reason))))
     out.print(table)
 
 
-def _headline(lane: ComparedRun) -> Text:
-    return Text(lane.headline, VERDICT_STYLE[lane.verdict])
+def _headline(compared: ComparedRun) -> Text:
+    return Text(compared.headline, VERDICT_STYLE[compared.verdict])

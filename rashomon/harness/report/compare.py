@@ -69,7 +69,7 @@ class ComparedStep(NamedTuple):
     def has_other_answer(self) -> bool:
         """Whether both events are replies to a client, and the replies differ."""
         first, second = self
-        return first is not None and second is not None and first.kind == "answer" and first.text != second.text
+        return first is not None and second is not None and first.kind == "reply" and first.text != second.text
 
 
 def read_lane(folder: Path) -> ComparedRun:
@@ -127,7 +127,7 @@ def align(first: Sequence[Line], second: Sequence[Line]) -> list[ComparedStep]:
 
 def _matching_key(line: Line) -> tuple[str, str]:
     """Return the key by which events of two runs are matched. It ignores a reply's content and a new leader's name."""
-    if line.kind == "answer":
+    if line.kind == "reply":
         return line.kind, line.replica
     return line.kind, "" if line.kind == "role" else line.text
 
@@ -139,7 +139,7 @@ def find_parting(rows: Sequence[ComparedStep]) -> int | None:
     """
     differing = next((index for index, row in enumerate(rows) if row.has_other_answer), None)
     if differing is None:
-        kinds = ("request", "answer", "fault", "role")
+        kinds = ("request", "reply", "fault", "role")
         return next((index for index, row in enumerate(rows) if None in row and row.moments[0].kind in kinds), None)
     replier = rows[differing].moments[0].replica
     takeovers = [
@@ -150,14 +150,14 @@ def find_parting(rows: Sequence[ComparedStep]) -> int | None:
     return takeovers[-1] if takeovers else differing
 
 
-def comparison_page(title: str, lanes: tuple[ComparedRun, ComparedRun], folder: Path) -> str:
+def comparison_page(title: str, runs: tuple[ComparedRun, ComparedRun], folder: Path) -> str:
     """Return the HTML page that shows two runs side by side. Its links to their reports are relative to `directory`."""
-    rows = align(lanes[0].moments, lanes[1].moments)
+    rows = align(runs[0].moments, runs[1].moments)
     return render(
         "compare.html",
         title=title,
-        lanes=lanes,
-        links=[_link(folder, lane.folder / "report.html") for lane in lanes],
+        runs=runs,
+        links=[_link(folder, compared.folder / "report.html") for compared in runs],
         rows=rows,
         divergence=find_parting(rows),
         replies_differ=any(row.has_other_answer for row in rows),

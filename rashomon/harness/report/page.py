@@ -122,7 +122,7 @@ def report_page(run: RunFolder, most_operations: int = MOST_OPERATIONS) -> tuple
         versions=run.results.versions,
         errors=_errors(run.results),
         by_function={f: counts.by_outcome() for f, counts in run.results.operations.by_function.items()},
-        drawn=bool(operations or faults or intervals),
+        has_timeline=bool(operations or faults or intervals),
         messages=_sequence_diagram(run, faults),
         narrative=_narrative(run),
     )

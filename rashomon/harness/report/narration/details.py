@@ -23,7 +23,7 @@ from rashomon.node.protocol import Protocol
 
 MAX_LINES = 80  # a longer description loses its beginning
 
-_MILESTONES = ("request", "answer", "fault", "violation")
+_MILESTONES = ("request", "reply", "fault", "violation")
 """The kinds of lines that start a new section of the description. Repeated lines are merged only within a section."""
 
 

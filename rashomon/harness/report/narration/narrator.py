@@ -52,7 +52,7 @@ class Line(NamedTuple):
 
     time_ns: int
     """The time of the event on the history's clock. It is negative for events before the clients start."""
-    kind: Literal["request", "answer", "message", "store", "fault", "role", "log", "violation", "note"]
+    kind: Literal["request", "reply", "message", "store", "fault", "role", "log", "violation", "note"]
     text: str
     replica: str = ""
     """The replica that acted or was affected, if there is exactly one."""
@@ -119,9 +119,9 @@ class Narrator:
         else:  # show a null result only for an operation without a value, such as a read
             content = None if result is None and operation.get("value") is not None else show(result)
         if not self._detailed:
-            return Line(time_ns, "answer", f"{replica} replies: {content or status}", replica)
+            return Line(time_ns, "reply", f"{replica} replies: {content or status}", replica)
         text = f"{replica} replies to {client}'s {describe_operation(operation)}: {status}"
-        return Line(time_ns, "answer", f"{text}, {content}" if content else text, replica)
+        return Line(time_ns, "reply", f"{text}, {content}" if content else text, replica)
 
     # ---- replicas
 
