@@ -161,7 +161,7 @@ def test_a_protocol_in_forty_lines_is_broken_and_mended(tmp_path: Path) -> None:
     folder.mkdir()
     (folder / "copies.py").write_text(code, "utf-8")
     (folder / "copies.yaml").write_text(campaign, "utf-8")
-    assert snapshot("violation, NOT as expected") in wording(rashomon("run mine/copies.yaml", tmp_path))
+    assert snapshot("violation (expected: valid)") in wording(rashomon("run mine/copies.yaml", tmp_path))
     assert matches(snapshot("n[23] answers p1's read .*: ok, null"), rashomon("shrink results/latest", tmp_path))
 
     first, second = 'if request.operation["f"] in self.machine.queries:', 'elif self.io.id != "n1":'

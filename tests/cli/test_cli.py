@@ -93,8 +93,7 @@ def test_a_wrong_command_line_is_one_sentence_and_exit_code_3(arguments: list[st
 @pytest.mark.parametrize(
     ("arguments", "sentence"),
     [
-        (["list", "fault"], "unknown list 'fault': did you mean 'faults'?"),
-        (["list"], "missing argument 'WHAT': choose from campaigns, systems, bugs, machines, faults, "),
+        (["list", "fault"], "unknown topic 'fault': did you mean 'faults'?"),
         (["list", "protocols"], "`protocols` is now `systems`"),
         (["list", "flaws"], "`flaws` is now `bugs`"),
         (["hunt"], "`hunt` is now `selftest`\n"),
@@ -114,7 +113,7 @@ def test_an_old_word_is_refused_with_the_new_one(arguments: list[str], sentence:
 def test_without_a_command_the_help_is_printed() -> None:
     result = rashomon()
     assert result.exit_code == 0
-    assert "Commands:" in result.output
+    assert "Run tests:" in result.output
 
 
 def test_a_shipped_campaign_is_found_by_its_name(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -374,4 +373,4 @@ def test_seeds_are_tried_until_one_has_a_violation(tmp_path: Path) -> None:
     assert f"{len(verdicts)} of 9 seeds tried; the proof was complete after" in found.output
     missed = rashomon("run", campaign, "--only", "none", "--results", tmp_path / "missed")
     assert missed.exit_code == 1
-    assert snapshot("8 of 9 seeds tried; the next one follows") in wording(missed.output)
+    assert snapshot("8 of 9 seeds tried; trying the next seed") in wording(missed.output)

@@ -48,7 +48,7 @@ def test_a_machine_that_has_everything() -> None:
 
 def test_what_is_missing_counts_only_if_it_is_needed(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(doctor, "_docker", fail("the Docker engine does not answer; start it"))
-    assert snapshot("not here  docker") in wording(run().output) and run().exit_code == 0
+    assert snapshot("unavailable  docker") in wording(run().output) and run().exit_code == 0
     done = run("--cluster", "docker")
     assert done.exit_code == 4
     assert "missing  docker" in done.output and "start it" in done.output
@@ -58,7 +58,7 @@ def test_what_is_missing_counts_only_if_it_is_needed(monkeypatch: pytest.MonkeyP
 @pytest.mark.parametrize(
     ("name", "value", "remedy"),
     [
-        ("_free_memory", lambda: 1000, snapshot("end other programs")),
+        ("_free_memory", lambda: 1000, snapshot("close other programs")),
         ("shutil.disk_usage", lambda path: type("Usage", (), {"free": 1000}), "--results"),
         ("_ports", fail("end other clusters"), snapshot("end other clusters")),
     ],

@@ -116,7 +116,7 @@ def test_no_file_is_overwritten(folder: Path) -> None:
     Path("break-store.yaml").write_text("mine")
     result = init("--run", "./server")
     assert result.exit_code == EXIT_BAD_INPUT
-    assert snapshot("break-store.yaml exists already") in wording(result.output)
+    assert snapshot("break-store.yaml already exists") in wording(result.output)
     assert sorted(path.name for path in folder.iterdir()) == ["break-store.yaml", "docker-compose.yml", "server.py"]
     assert Path("break-store.yaml").read_text() == "mine"
 
@@ -125,9 +125,9 @@ def test_no_file_is_overwritten(folder: Path) -> None:
     ("arguments", "sentence"),
     [
         ([], snapshot("name a compose file")),
-        (["--run", "x", "--addresses", "a:1"], "keep one"),
+        (["--run", "x", "--addresses", "a:1"], "use only one of them"),
         (["no.yml"], snapshot("no such file")),
-        (["server.py"], snapshot("a compose file has `services`")),
+        (["server.py"], snapshot("this compose file has no `services`")),
         (["docker-compose.yml", "--replicas", "db"], snapshot("no service 'db': it has web, etcd1")),
     ],
 )

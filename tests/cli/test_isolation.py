@@ -22,7 +22,7 @@ HTTP = 'http: {port: 80, operations: {read: {request: "GET /{key}", result: ""}}
 @pytest.mark.parametrize(
     ("system", "sentence"),
     [
-        ("raft", snapshot("raft is no database: name a YAML file such as my.yaml")),
+        ("raft", snapshot("raft is not a database: name a system description such as my.yaml")),
         ("etcd", snapshot("Etcd has no method `transaction(self, steps)`")),
         ("http.yaml", snapshot("`http` of http.yaml has no method `transaction(self, steps)`")),
         ("missing.yaml", snapshot("cannot read the system")),
@@ -47,4 +47,4 @@ def test_four_levels_fit_into_a_terminal_of_80_columns() -> None:
     assert "…" not in output
     assert "serializable" in output
     assert output.count("reads only") == 4 * len(ANOMALIES) + 1
-    assert snapshot("The database refuses the level snapshot: syntax error") in wording(output)
+    assert snapshot("The database rejects the level snapshot: syntax error") in wording(output)

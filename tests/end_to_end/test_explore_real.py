@@ -54,7 +54,7 @@ def test_moments_are_learned_and_the_next_call_waits_for_one(tmp_path):
 
     code, output = trial.run(*command, "--runs", "1")
     assert code == 0, output
-    assert snapshot("goes on after 1 run") in wording(output)
+    assert snapshot("resuming after 1 run") in wording(output)
     assert snapshot("killed when data/store.dump is replaced") in wording(output)
     assert trial.has_happened('"fault":"kill"', "n1 replaced data/store.dump")
 
@@ -68,7 +68,7 @@ def test_ctrl_c_keeps_a_finding_and_its_campaign_shows_it(tmp_path):
         process.send_signal(signal.SIGINT)
         output = process.stdout.read()
         assert process.wait() == 1, output
-    assert snapshot("the next call goes on with it") in wording(output)
+    assert snapshot("the next invocation will continue to reduce it") in wording(output)
     assert "lost write" in state_of(trial)["findings"][0]["anomalies"]
     wait_for(lambda: not trial.running())
 

@@ -20,7 +20,7 @@ import pytest
 from rashomon.harness.clusters.hosts.docker.compose import PROJECT
 from rashomon.harness.clusters.process_ids import is_stopped
 from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_UNKNOWN, EXIT_VIOLATION
-from tests.support.trial import LIMIT_SECONDS, Trial, ended, read_until
+from tests.support.trial import LIMIT_SECONDS, Trial, ended
 from tests.support.waiting import wait_for
 
 pytestmark = [
@@ -78,7 +78,7 @@ def kill_a_run(trial: Trial, campaign: str, phase: str | None, moment: float) ->
     """Start the campaign, and kill the harness `moment` seconds after the phase has begun, or after its start."""
     with ended(trial.start(campaign)) as process:
         if phase:
-            read_until(process, phase)
+            trial.wait_for_phase(process, phase)
         time.sleep(moment)  # not a wait for anything: the moment is what is drawn
         process.kill()
         process.wait(LIMIT_SECONDS)
@@ -123,7 +123,7 @@ def test_no_process_outlives_a_killed_harness(tmp_path: Path, number: int) -> No
 def test_no_process_outlives_a_killed_harness_whose_files_are_gone(tmp_path: Path) -> None:
     trial = Trial(tmp_path)
     with ended(trial.start(CAMPAIGNS["all paused"])) as process:
-        read_until(process, "working")
+        trial.wait_for_phase(process, "working")
         shutil.rmtree(next(trial.state.glob("rashomon-*")))
         process.kill()
         process.wait(LIMIT_SECONDS)

@@ -67,11 +67,11 @@ def test_triggers_that_never_come_name_what_did(tmp_path: Path) -> None:
     assert results["verdict"] == "unknown"
     for sentence in (
         snapshot(
-            'kill waited in vain for the line "snapshot saved"; the nearest that came: "WARNING snapshot written with '
+            'kill was never triggered while waiting for the log line "snapshot saved"; the most similar events were: "WARNING snapshot written with '
         ),
-        snapshot('store.dump to be removed; the nearest that came: "data/store.dump is replaced"'),
-        snapshot('"starting": it came only while it was not awaited'),
-        snapshot("or not at the leader"),
+        snapshot('store.dump to be removed; the most similar events were: "data/store.dump is replaced"'),
+        snapshot('"starting": the line was logged only while the trigger was inactive'),
+        snapshot("or not on the leader"),
     ):
         assert sentence in wording(results["reason"])
     assert "correct horse" not in results["reason"]

@@ -107,7 +107,7 @@ def test_the_run_of_a_finding_is_saved_and_can_be_repeated(tmp_path: Path) -> No
     }
     assert f"repeat: rashomon replay {folder}" in told.output
     assert f"shrink: rashomon shrink {folder}" in told.output
-    assert f"All figures: {saved}" in told.output
+    assert f"Full statistics: {saved}" in told.output
     again = rashomon("replay", folder, "--results", tmp_path / "again")
     assert again.exit_code == 0, again.output
     (repeated,) = (tmp_path / "again").glob("flawed/*/history.jsonl")
@@ -141,7 +141,7 @@ def test_a_dry_run_prints_the_drawn_run(tmp_path: Path) -> None:
         (["--runs", "0"], "--runs"),
         (["--minutes", "nan"], "nan"),
         (["--jobs", "0"], "--jobs"),
-        (["--only", "raft"], snapshot("--only 'raft' fits no case")),
+        (["--only", "raft"], snapshot("--only 'raft' matches no case")),
     ],
 )
 def test_impossible_arguments_are_one_sentence_and_code_3(tmp_path: Path, arguments: list[str], part: str) -> None:

@@ -63,8 +63,8 @@ def test_the_summary_has_the_verdict_and_why() -> None:
         out = shown(width)
         print_summary(out, exploration, Path("results/c/explore.json"))
         assert "violation" in text(out)
-        assert "no: valid" in " ".join(text(out).split())
-        assert "All figures: results/c/explore.json" in text(out)
+        assert "violation (expected: valid)" in " ".join(text(out).split())
+        assert "Full statistics: results/c/explore.json" in text(out)
 
 
 def test_coverage_adds_up() -> None:

@@ -300,21 +300,23 @@ def test_a_narrative_says_which_replica_did_what() -> None:
     )
     assert lines == [
         snapshot("n1 -> n2 n3: accept: slot 7 is p3's write k 17 (ballot 3.1); lost on the way to n3"),
-        snapshot("n1 -> n3 n2: prepare ballot 3.1; 732 ms late at n3; again at n2 20 ms later"),
+        snapshot(
+            "n1 -> n3 n2: prepare ballot 3.1; delayed by 732 ms on the way to n3; a duplicate reaches n2 20 ms later"
+        ),
         "n1 is paused",
     ]
 
 
 def test_only_the_first_answer_to_a_request_is_shown() -> None:
     answer = {"what": "reply", "client": "p0", "sequence": 0, "outcome": {"type": "ok", "result": None}}
-    assert narrative(ASK, answer, answer) == ["p0 asks n1: read k", snapshot("n1 answers p0's read k: ok, null")]
+    assert narrative(ASK, answer, answer) == ["p0 sends to n1: read k", snapshot("n1 replies to p0's read k: ok, null")]
 
 
 def test_replicas_that_persist_the_same_record_share_a_line() -> None:
     writes = [
         {"what": "append", "replica": name, "record": {"type": "promise", "ballot": [3, 1]}} for name in ("n2", "n3")
     ]
-    assert narrative(*writes, ASK) == [snapshot("n2 n3 persist: promise ballot 3.1"), "p0 asks n1: read k"]
+    assert narrative(*writes, ASK) == [snapshot("n2 n3 persist: promise ballot 3.1"), "p0 sends to n1: read k"]
     assert narrative(writes[0], ASK, writes[1])[::2] == [
         snapshot("n2 persists: promise ballot 3.1"),
         snapshot("n3 persists: promise ballot 3.1"),
@@ -325,7 +327,7 @@ def test_repeated_lines_are_counted_until_the_next_milestone() -> None:
     again = [{"what": "send", "time": time, "peer": "n2", "key": str(time), "message": PREPARE} for time in range(5)]
     line = "n1 -> n2: prepare ballot 3.1"
     lines = narrative(*again[:3], {**ASK, "time": 3}, *again[3:])
-    assert lines == [f"{line} [3 times]", "p0 asks n1: read k", f"{line} [2 times]"]
+    assert lines == [f"{line} [3 times]", "p0 sends to n1: read k", f"{line} [2 times]"]
 
 
 @pytest.mark.slow
@@ -449,7 +451,7 @@ def test_only_the_beginning_of_a_long_run_is_simulated(tmp_path: Path, monkeypat
     command = ["shrink", str(tmp_path / "run"), "--results", str(tmp_path), "--time-limit", "2", "--kind", kind.anomaly]
     outcome = CliRunner().invoke(main, command)
     assert outcome.exit_code == 0, outcome.output
-    assert snapshot("of its 56,692 operations, those after the first such finding are left out") in wording(
+    assert snapshot("the run has 56,692 operations; those after the first such finding are dropped") in wording(
         outcome.output
     )
     assert ends[0] is not None and ends[0] < drawn.duration_seconds * 1e9
@@ -504,7 +506,7 @@ def test_the_command_prints_the_narrative_and_saves_a_run_that_can_be_replayed(t
     (shrunk,) = tmp_path.glob("test/*-shrunk")
     assert kind.anomaly in (shrunk / "results.json").read_text("utf-8")
     assert (shrunk / "report.html").is_file()
-    assert "asks" in (shrunk / "story.txt").read_text("utf-8")
+    assert "sends to" in (shrunk / "story.txt").read_text("utf-8")
     again = CliRunner().invoke(main, ["replay", str(shrunk), "--results", str(tmp_path)])
     assert "byte-identical" in again.output, again.output
     assert list(read_history(shrunk / "history.jsonl"))

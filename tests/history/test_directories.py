@@ -64,7 +64,7 @@ def test_a_copied_store_needs_no_links(store: Path) -> None:
         link.unlink()
     (store / "latest").symlink_to("/home/somebody/store/lin-kv/run")
     assert check(store).verdict == check(store / "lin-kv").verdict == "violation"
-    assert snapshot("this link leads to /home/somebody") in wording(rashomon("check", store / "latest").stderr)
+    assert snapshot("this link points to /home/somebody") in wording(rashomon("check", store / "latest").stderr)
 
 
 def test_a_latest_run_without_a_history_is_not_replaced_by_an_older_one(store: Path) -> None:

@@ -35,14 +35,14 @@ def test_both_are_in_the_results_the_summary_and_the_report(tmp_path: Path, caps
     print_verdict(console(), read_results(tmp_path, []))
     summary = capsys.readouterr().out
     assert snapshot("n3 served no operation after healing") in wording(summary)
-    assert snapshot("allowed anomalies (no violations at this level): write skew") in wording(summary)
+    assert snapshot("anomalies that this isolation level allows: write skew") in wording(summary)
 
     page = make_report(tmp_path)[0].read_text()
     section = page.partition('<section id="allowed"')[2].partition("</section>")[0]
     assert "write skew" in section and "left" in section and snapshot("They are not violations") in wording(section)
     assert snapshot("n3 served no operation after healing") in wording(page.partition("</header>")[0])
     assert '<section id="findings"' not in page
-    assert snapshot("<h1>Only anomalies that the demanded level allows</h1>") in wording(page)
+    assert snapshot("<h1>Only anomalies that the isolation level allows</h1>") in wording(page)
 
 
 def test_results_of_earlier_versions_have_neither(tmp_path: Path) -> None:

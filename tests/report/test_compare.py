@@ -13,12 +13,12 @@ from rashomon.harness.report.compare import ComparedStep, align, find_parting
 from rashomon.harness.report.narration.narrator import Line
 from tests.support.snapshots import wording
 
-ASKED = Line(1, "request", "client asks n1: read x", "n1")
+ASKED = Line(1, "request", "client sends to n1: read x", "n1")
 KILLED = Line(0, "fault", "n1 is killed", "n1")
 
 
 def answered(result, time=9):
-    return Line(time, "answer", f"n2 answers: {result}", "n2")
+    return Line(time, "reply", f"n2 replies: {result}", "n2")
 
 
 def leads(replica, time=5):
@@ -58,7 +58,7 @@ def test_runs_with_the_same_answers_part_at_the_first_event_that_one_lacks():
 def test_the_command_plays_a_scenario_on_two_systems(tmp_path):
     done = CliRunner().invoke(main, ["compare", "lost-write", "--results", str(tmp_path)])
     assert done.exit_code == 0, done.output
-    assert "n2 answers: null" in done.output and "n2 answers: 1" in done.output
+    assert "n2 replies: null" in done.output and "n2 replies: 1" in done.output
     page = (tmp_path / "lost-write" / "compare.html").read_text("utf-8")
     marked = page.partition('class="marked"')[2].partition("</tr>")[0]
     assert "n2 becomes primary" in marked and "n2 becomes leader" in marked
@@ -74,17 +74,17 @@ def test_the_command_plays_a_scenario_on_two_systems(tmp_path):
 
 def test_other_systems_can_be_named(tmp_path):
     done = CliRunner().invoke(main, ["compare", "lost-write", "--systems", "raft,quorum", "--results", str(tmp_path)])
-    assert done.exit_code == 0 and done.output.count("The write was kept") == 2
+    assert done.exit_code == 0 and done.output.count("The write survived") == 2
 
 
 def test_what_can_not_be_compared_is_refused(tmp_path):
     for arguments, sentence in (
         (["quickstart", "--systems", "raft,multi-paxos"], snapshot("has no `scenario`")),
-        (["lost-write", "--systems", "raft"], snapshot("two systems that play it")),
+        (["lost-write", "--systems", "raft"], snapshot("exactly two systems")),
         (["lost-write", "--systems", "raft,etcd"], snapshot("cannot run on a simulated cluster")),
-        ([str(tmp_path)], snapshot("name the folders of two runs")),
-        ([str(tmp_path), str(tmp_path)], snapshot("is not the folder of a run")),
-        (["a", "b", "c"], snapshot("name the folders of two runs")),
+        ([str(tmp_path)], snapshot("name either two run directories")),
+        ([str(tmp_path), str(tmp_path)], snapshot("is not a run directory")),
+        (["a", "b", "c"], snapshot("name either two run directories")),
     ):
         done = CliRunner().invoke(main, ["compare", *arguments])
         assert done.exit_code == 3 and sentence in wording(done.output), done.output

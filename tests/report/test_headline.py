@@ -72,13 +72,13 @@ def test_without_a_takeover_after_the_write_the_headline_says_only_what_was_seen
 def test_a_stale_read_of_a_replica_that_was_cut_off():
     cut = cut_off("n2", 3, 9)
     stale = read(finding("stale read"))
-    assert title("violation", stale, faults=[cut]) == snapshot("An old value was read: n2 was cut off")
+    assert title("violation", stale, faults=[cut]) == snapshot("Stale read: n2 was cut off")
     assert title("violation", stale) == "Stale read"
     slow = RecordedInjection(2, "clock", begun_at=2, applied_at=2, healed_at=9, targets=["n2"])
     assert title("violation", stale, faults=[slow]) == "Stale read"
-    assert title("violation", stale, faults=[slow, cut]) == snapshot("Old value read: n2 was cut off, its clock wrong")
+    assert title("violation", stale, faults=[slow, cut]) == snapshot("Stale read: n2 was cut off, with a faulty clock")
     missed = read(finding())
-    assert title("violation", missed, faults=[cut]) == snapshot("An old value was read: n2 was cut off")
+    assert title("violation", missed, faults=[cut]) == snapshot("Stale read: n2 was cut off")
     assert title("violation", missed, faults=[cut], gone_keys={"x"}) == snapshot("A write was lost"), "by everybody"
 
 
@@ -100,7 +100,7 @@ def test_of_two_primaries_the_one_that_was_cut_off_may_stay():
     )
     assert title("violation", lost, roles=roles) == snapshot("A write was lost"), "n2 wasn't cut off"
     still_cut = [cut_off("n2", 1, 10)]
-    assert title("violation", lost, roles=roles, faults=still_cut) == snapshot("An old value was read: n2 was cut off")
+    assert title("violation", lost, roles=roles, faults=still_cut) == snapshot("Stale read: n2 was cut off")
     assert title("violation", lost, roles=roles[:1], faults=cut, gone_keys=gone) == snapshot("A write was lost")
 
 
@@ -145,10 +145,13 @@ def test_a_stale_read_that_missed_a_write_which_is_gone_is_called_a_lost_write(t
     run = RunFolder(tmp_path, events=events, results=parse_results(tmp_path, {"checks": [check]}))
     late, lost = read_causes(run).findings
     assert (late.anomaly, late.sentence) == ("stale read", "...")
-    assert (lost.anomaly, lost.sentence) == ("lost write", snapshot("...; the final reads miss it too"))
+    assert (lost.anomaly, lost.sentence) == (
+        "lost write",
+        snapshot("...\nThe write is also missing from the final reads."),
+    )
 
 
 def test_other_verdicts():
-    assert title("valid", [], kept={"replicas": ["n2", "n3"]}) == snapshot("The write was kept: n2 and n3 had it")
-    assert title("valid", []) == snapshot("All answers fit together")
+    assert title("valid", [], kept={"replicas": ["n2", "n3"]}) == snapshot("The write survived: n2 and n3 had it")
+    assert title("valid", []) == snapshot("No violation found")
     assert title("unknown", []) == "No verdict"

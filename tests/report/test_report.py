@@ -84,7 +84,7 @@ def test_errors_of_the_client_are_counted_and_its_mistakes_come_first(violation:
     results["client_errors"] = [{**mistake, "is_mistake": True}, {"f": "write", "text": "TimeoutError", "count": 3}, 5]
     (folder / "results.json").write_text(json.dumps(results), "utf-8")
     page = read_page(folder)
-    assert snapshot("A mistake of the client: 1,771 read operations ended with </script>") in wording(page.text)
+    assert snapshot("A bug in the client: 1,771 read operations ended with </script>") in wording(page.text)
     assert "TimeoutError" in page.text
     del results["client_errors"]  # as of an earlier version
     (folder / "results.json").write_text(json.dumps(results), "utf-8")
@@ -95,7 +95,7 @@ def test_the_verdict_the_findings_and_the_command_are_shown(violation: Path) -> 
     page = read_page(violation)
     finding = json.loads((violation / "results.json").read_text("utf-8"))["checks"][0]["findings"][0]
     assert finding["sentence"] in page.text
-    assert "violation" in page.text and snapshot("not as expected: the expected verdict is valid") in wording(page.text)
+    assert "violation" in page.text and snapshot("expected: valid") in wording(page.text)
     assert "rashomon replay results/sample/20260131T093000-multi-paxos" in page.text
     assert "4 of 6" in page.text
     for operation in finding["operations"]:
@@ -253,7 +253,7 @@ def test_a_run_that_failed_shows_its_error_and_its_log(tmp_path: Path) -> None:
 def test_a_run_without_results_has_no_verdict(tmp_path: Path) -> None:
     page = read_page(KINDS["empty"](tmp_path))
     assert snapshot("The run ended before its history was checked, so there is no verdict.") in wording(page.text)
-    assert snapshot("not as expected") in wording(page.text)
+    assert snapshot("expected: valid") in wording(page.text)
 
 
 def test_interruption_taint_and_a_broken_history_are_shown_at_the_top(violation: Path, tmp_path: Path) -> None:

@@ -150,7 +150,7 @@ def test_a_log_can_do_no_harm(tmp_path: Path) -> None:
     ]
     append_samples(tmp_path / "log-times.jsonl", samples)
     page = write_report(tmp_path).read_text("utf-8")
-    assert snapshot("What the replicas wrote") in wording(page)
+    assert snapshot("Replica logs") in wording(page)
     assert "<img src=x" not in page
     assert "<script>alert" not in page
     assert "\x1b" not in page

@@ -105,7 +105,7 @@ def test_crashes_are_marked_and_long_pauses_are_shown(tmp_path: Path) -> None:
     assert [(mark.kind, mark.text) for mark in diagram.marks] == [
         ("kill", "killed"),
         ("start", "restarted"),
-        ("broken", snapshot("an invariant: <b>bad</b>")),
+        ("broken", snapshot('<b>bad</b>\nViolated invariant: "an invariant"')),
     ]
     assert {line.state for line in diagram.lines} == {"up", "down"}
     assert [text for _, text in diagram.gaps] == ["3.00 s later"]

@@ -51,9 +51,9 @@ def with_field(field: str, value: Any) -> Callable[[Lines], Lines]:
             "statuses.jsonl",
             without("member"),
             0,
-            snapshot("same: statuses.jsonl is the same in all that both runs record"),
+            snapshot("same: statuses.jsonl is the same in all fields that both runs record"),
         ),
-        ("statuses.jsonl", with_field("term", 99), 0, snapshot("note: statuses.jsonl differs from line 1 on")),
+        ("statuses.jsonl", with_field("term", 99), 0, snapshot("note: statuses.jsonl first differs at line 1:")),
         (
             "history.jsonl",
             lambda lines: [{**line, "old": 1} for line in lines],
@@ -66,9 +66,9 @@ def with_field(field: str, value: Any) -> Callable[[Lines], Lines]:
             0,
             snapshot("same: history.jsonl has the same"),
         ),
-        ("history.jsonl", without("result"), 4, snapshot("differs: history.jsonl differs from line")),
+        ("history.jsonl", without("result"), 4, snapshot("differs: history.jsonl first differs at line")),
         ("history.jsonl", with_field("result", 7), 4, snapshot("same: statuses.jsonl is byte-identical")),
-        ("history.jsonl", with_field("targets", ["n9"]), 4, snapshot("differs: history.jsonl differs from line")),
+        ("history.jsonl", with_field("targets", ["n9"]), 4, snapshot("differs: history.jsonl first differs at line")),
     ],
 )
 def test_only_what_clients_saw_and_the_faults_decide(

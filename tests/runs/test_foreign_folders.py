@@ -203,7 +203,7 @@ def test_a_run_differs_from_one_with_other_injections(folder: Path, tmp_path: Pa
         change(path, nemesis=NemesisSpec().model_dump(), duration_seconds=5.0)
     comparison = compare_runs(folder, other)
     assert not comparison.same
-    assert snapshot("partition 1 was injected in one of the runs only") in wording(comparison.sentences)
+    assert snapshot("partition #1 was injected in only one of the runs") in wording(comparison.sentences)
 
 
 @pytest.mark.slow
@@ -237,7 +237,7 @@ def test_code_is_run_if_it_is_the_same_as_before(tmp_path: Path, monkeypatch: py
     spec = read_spec(folder)
     find_code_again(spec, folder, spec.code_of_others())
     module.write_text(CODE + "# changed\n")
-    with pytest.raises(BadInput, check=message_contains(snapshot("is not the file that it used, or has changed"))):
+    with pytest.raises(BadInput, check=message_contains(snapshot("is a different file or has changed"))):
         find_code_again(spec, folder, spec.code_of_others())
     assert "of_my_own" not in sys.modules
 
@@ -286,7 +286,7 @@ def test_what_is_no_workload_is_not_called(folder: Path, trust: list[str]) -> No
     workload = spec.workload.model_copy(update={"name": name, "options": {}})
     spec.model_copy(update={"workload": workload}).save(folder / "run.yaml")
     result = rashomon("check", folder, *trust)
-    assert result.exit_code == 3 and f"{name} is no workload: name a model with --model" in result.output
+    assert result.exit_code == 3 and f"{name} is not a workload: name a model with --model" in result.output
 
 
 @pytest.mark.slow
@@ -354,4 +354,4 @@ def test_a_run_whose_system_is_not_described_any_more_says_where_copies_are(fold
     change(folder, system={"name": str(system), "options": {}, "stated": [], "bugs": []})
     result = rashomon("replay", folder, "--trust")
     assert result.exit_code == 3
-    assert f"copies of its files in {folder / 'system'}: look at them, copy them to {system.parent}" in result.output
+    assert f"copies of its files in {folder / 'system'}: review them, copy them to {system.parent}" in result.output

@@ -56,7 +56,7 @@ def test_the_sentence_says_who_had_the_write_before_the_answer():
     spec = scenario("raft")
     result = simulate(spec, trace=True)
     kept = find_kept_write(spec, result.events, result.trace)
-    expected = snapshot("n2 and n3 had the write on disk before n1 answered; one of them would have been enough")
+    expected = snapshot("n2 and n3 had the write on disk before n1 replied; one of them would have been enough")
     assert kept.sentence == expected
 
 

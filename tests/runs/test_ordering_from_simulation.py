@@ -145,8 +145,8 @@ def test_the_command_says_what_real_replicas_can_not_repeat(
     (folder / "results.json").write_text(json.dumps(inside), "utf-8")
     command.replay_several_times(folder, "local", 1, tmp_path, threading.Event())
     said = " ".join(capsys.readouterr().out.split())
-    assert snapshot("1 lost, late or duplicated message can't be repeated on real replicas") in wording(said)
-    assert snapshot("made by looking inside the simulated replicas") in wording(said)
+    assert snapshot("1 lost, delayed or duplicated message cannot be reproduced on real replicas") in wording(said)
+    assert snapshot("came from the internal state of simulated replicas") in wording(said)
 
 
 @pytest.mark.slow

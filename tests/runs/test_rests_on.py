@@ -36,15 +36,15 @@ def test_operations_and_faults_are_counted() -> None:
     successes = [SECOND, 2 * SECOND, 4 * SECOND, 6 * SECOND]
     events = [*fault(1, "kill", {"n1": "leader"}), *fault(2, "kill", {"n2": "follower"})]
     assert rests_on(successes, events, "leader") == (
-        snapshot("4 ok operations (2 during faults); 2 faults took effect (2 kill); never tried: network faults")
+        snapshot("4 ok operations (2 during faults); 2 faults took effect (2 kill); not tested: network faults")
     )
-    assert rests_on(successes, [], "leader") == snapshot("4 ok operations; no fault was tried")
+    assert rests_on(successes, [], "leader") == snapshot("4 ok operations; no fault was injected")
 
 
 def test_a_leader_that_no_fault_hit_is_named() -> None:
     follower = fault(1, "pause", {"n2": "follower"})
     assert wording(rests_on([], follower, "leader")).endswith(
-        snapshot("never tried: network faults, crashes, faults of the leader")
+        snapshot("not tested: network faults, crashes, leader faults")
     )
     assert "leader" not in rests_on([], follower, None), "this system has none"
     assert "leader" not in rests_on([], [*follower, *fault(2, "pause", {"n1": "leader"})], "leader")
@@ -56,19 +56,15 @@ def test_nothing_is_said_that_is_not_certain() -> None:
     silent = fault(1, "pause", {"n2": "follower"}, targets=["n2", "n3"])
     assert "leader" not in rests_on([], silent, "leader"), "n3 didn't say what it was"
     unmeasured = fault(1, "kill", {"n1": "leader"}, effective=None)
-    assert snapshot("never tried: network faults") in wording(rests_on([], unmeasured, "leader")), (
-        "perhaps it did crash"
-    )
-    assert snapshot("no fault was measured to take effect") in wording(rests_on([], unmeasured, "leader"))
+    assert snapshot("not tested: network faults") in wording(rests_on([], unmeasured, "leader")), "perhaps it did crash"
+    assert snapshot("no fault had a measurable effect") in wording(rests_on([], unmeasured, "leader"))
     assert "crashes" not in rests_on([], fault(1, "my.faults:Meteor", {"n1": "leader"}), "leader")
 
 
 def test_what_a_run_tries_without_an_injection_counts() -> None:
     events = fault(1, "pause", {"n2": "follower"})
-    assert wording(rests_on([], events, "leader", {NETWORK})).endswith(
-        snapshot("never tried: crashes, faults of the leader")
-    )
-    assert "never tried" not in rests_on([], events, "leader", {NETWORK, CRASH, LEADER})
+    assert wording(rests_on([], events, "leader", {NETWORK})).endswith(snapshot("not tested: crashes, leader faults"))
+    assert "not tested" not in rests_on([], events, "leader", {NETWORK, CRASH, LEADER})
 
 
 def operations(*times: float) -> list[Event]:
@@ -85,11 +81,11 @@ def test_faults_during_which_nothing_succeeded_are_named_with_a_long_outage() ->
     faults = [*fault(1, "kill", {"n1": "leader"}), *fault(2, "pause", {"n2": "follower"}, effective=False)]
     steady = range(1, 30)
     assert caveats([*operations(*steady), *faults]) == []
-    silent = snapshot("no operation succeeded during 1 of 1 fault until the healing began: kill 1 (2.0 to 5.0 s)")
+    silent = snapshot("no operation succeeded during 1 of 1 fault, until healing began: kill #1 (2.0 to 5.0 s)")
     assert caveats([*operations(1.5, *range(6, 30)), *faults]) == [silent]
     assert caveats([*operations(1, 16.2, *range(18, 30)), *faults]) == [
         silent,
-        snapshot("no operation succeeded for 15.2 s in a row (1.0 to 16.2 s)"),
+        snapshot("no operation succeeded for 15.2 s (1.0 to 16.2 s)"),
     ]
     assert caveats(operations(*steady)[:2] + faults) == [], "nobody asked for anything"
 
@@ -98,9 +94,9 @@ def test_of_many_silent_faults_the_first_are_named() -> None:
     faults = [event for number in range(1, 6) for event in fault(number, "kill", {"n1": "leader"})]
     (found,) = caveats([*operations(1.5, *range(6, 30)), *faults])
     assert wording(found).startswith(
-        snapshot("no operation succeeded during 5 of 5 faults until the healing began: kill 1 (2.0 to 5.0 s), ")
+        snapshot("no operation succeeded during 5 of 5 faults, until healing began: kill #1 (2.0 to 5.0 s), ")
     )
-    assert wording(found).endswith(snapshot("kill 3 (2.0 to 5.0 s) and 2 more"))
+    assert wording(found).endswith(snapshot("kill #3 (2.0 to 5.0 s) and 2 more"))
 
 
 def test_a_healing_that_failed_is_named() -> None:

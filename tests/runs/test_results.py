@@ -80,17 +80,17 @@ VIOLATION = CheckResult("c", "violation", "something is wrong", [Finding("c", "l
         ({"checks": [VALID, VALID]}, "valid", snapshot("all is well")),
         ({"checks": [VALID, UNKNOWN]}, "unknown", "too large"),
         ({"checks": [UNKNOWN, VIOLATION, VALID]}, "violation", "x was lost"),
-        ({"checks": []}, "unknown", snapshot("no checker judged this run")),
+        ({"checks": []}, "unknown", snapshot("no checker was run")),
         (
             {"checks": [VALID], "events": []},
             "unknown",
-            snapshot("only 0 operations succeeded: fewer than 10 prove nothing"),
+            snapshot("only 0 operations succeeded, but a verdict needs at least 10"),
         ),
         ({"checks": [VIOLATION], "events": []}, "violation", "x was lost"),
         ({"checks": [VIOLATION], "tainted": "a restart"}, "unknown", snapshot("can't be trusted: a restart")),
-        ({"checks": [VIOLATION], "audit": ["a gap"]}, "unknown", snapshot("breaks the rules of histories: a gap")),
+        ({"checks": [VIOLATION], "audit": ["a gap"]}, "unknown", snapshot("the history is malformed: a gap")),
         ({"checks": [VIOLATION], "error": "no disk"}, "unknown", snapshot("the run failed: no disk")),
-        ({"checks": [VALID], "events": [], "interrupted": True}, "unknown", snapshot("the run was ended early")),
+        ({"checks": [VALID], "events": [], "interrupted": True}, "unknown", snapshot("the run ended early")),
     ],
 )
 def test_a_doubtful_history_is_unknown_whatever_the_checkers_say(

@@ -545,9 +545,9 @@ def test_something_else_called_latest_is_left_alone(tmp_path: Path) -> None:
 
 def test_results_that_cannot_be_made_are_one_sentence(tmp_path: Path) -> None:
     (tmp_path / "results").write_text("", "utf-8")
-    with pytest.raises(RunFailed, check=message_contains(snapshot("cannot make a folder in"))):
+    with pytest.raises(RunFailed, check=message_contains(snapshot("cannot create a directory in"))):
         make_run_folder(tmp_path / "results", spec_of())
-    with pytest.raises(RunFailed, check=message_contains(snapshot("cannot make a folder in"))):
+    with pytest.raises(RunFailed, check=message_contains(snapshot("cannot create a directory in"))):
         check_results_writable(tmp_path / "results")
     check_results_writable(tmp_path / "other" / "results")
     assert list((tmp_path / "other" / "results").iterdir()) == []
@@ -584,7 +584,7 @@ def test_a_run_with_other_operations_or_targets_differs(tmp_path: Path) -> None:
     path.write_text("\n".join([*lines[:place], json.dumps(event), *lines[place + 1 :]]))
     comparison = compare_runs(tmp_path / "one", tmp_path / "two")
     assert not comparison.same
-    assert snapshot("in the one run and") in wording("\n".join(comparison.sentences))
+    assert snapshot("in the first run and") in wording("\n".join(comparison.sentences))
 
 
 def test_an_interrupted_replay_compares_nothing(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -593,7 +593,7 @@ def test_an_interrupted_replay_compares_nothing(tmp_path: Path, capsys: pytest.C
     interrupt.set()
     assert replay_run(tmp_path / "one", None, tmp_path / "results", interrupt) == 130
     output = capsys.readouterr().out
-    assert snapshot("Interrupted: the repetition was ended early") in wording(output)
+    assert snapshot("Interrupted: the replay ended early") in wording(output)
     assert "byte-identical" not in output
 
 

@@ -146,7 +146,9 @@ def test_a_client_with_other_keys_at_each_replica_is_noted(monkeypatch: pytest.M
     question = ask_about_client(
         parse_results(Path(), {"verdict": "violation", "system": {"name": "mine.yaml"}, "checks": checks})
     )
-    assert question == snapshot("First look at the client: does its key depend on the replica, or on the connection?")
+    assert question == snapshot(
+        "First heck the client first: does its key depend on the replica, or on the connection?"
+    )
 
 
 def test_followers_that_refuse_writes_are_only_read() -> None:

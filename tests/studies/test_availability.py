@@ -248,10 +248,10 @@ def test_a_picture_without_outages() -> None:
     ("arguments", "sentence"),
     [
         ("--mttf 60s --mttr 30d", snapshot("--mttf 60 s is shorter than --mttr 30 d")),
-        ("--mttf 30", snapshot("'30' is no number with a unit")),
+        ("--mttf 30", snapshot("'30' is not a number with a unit")),
         ("--mttf 3weeks", snapshot("such as 30d or 60s")),
-        ("--mttr -5s", snapshot("no number with a unit")),
-        ("--mttr nans", snapshot("no number with a unit")),
+        ("--mttr -5s", snapshot("not a number with a unit")),
+        ("--mttr nans", snapshot("not a number with a unit")),
         ("--mttr 0s", snapshot("0s is not between 1 s and 1 y")),
         (f"--mttf {'9' * 400}d", snapshot("is not between 1 s and 1000 y")),
         ("--verify 1y", snapshot("is not between 1 s and 7 d")),
@@ -262,7 +262,7 @@ def test_a_picture_without_outages() -> None:
         ("--system json:loads", snapshot("only protocols can be simulated")),
         ("--system @OnlyLocks", snapshot("takes no writes")),
         ("--picture a.png", snapshot("end its name with .svg")),
-        ("--picture file/a.svg", snapshot("its folder can't be made")),
+        ("--picture file/a.svg", snapshot("its directory cannot be created")),
     ],
     ids=lambda text: text[:24],
 )

@@ -39,11 +39,28 @@ class Trial:
         """What is put before each command."""
         self.place: Path | None = None
         """Where commands are called; None: where the tests are."""
+        self._earlier_logs: set[Path] = set()
 
     def start(self, campaign: str, *options: str, **streams: Any) -> subprocess.Popen[str]:
         file = self.folder / "trial.yaml"
         file.write_text(textwrap.dedent(campaign))
+        self._earlier_logs = self._harness_logs()
         return self.begin("run", str(file), "--results", str(self.results), *options, **streams)
+
+    def wait_for_phase(self, process: subprocess.Popen[str], phase: str) -> None:
+        """Wait until the campaign from `start` logs the beginning of a phase. Only a terminal would show the phases."""
+
+        def has_begun() -> bool:
+            has_ended = process.poll() is not None
+            if any(f": {phase}\n" in log.read_text() for log in self._harness_logs() - self._earlier_logs):
+                return True
+            assert not has_ended, f"it ended before {phase!r}"
+            return False
+
+        wait_for(has_begun, 5 * LIMIT_SECONDS)
+
+    def _harness_logs(self) -> set[Path]:
+        return set(self.results.glob("*/*/harness.log"))
 
     def run(self, *arguments: str) -> tuple[int, str]:
         with self.begin(*arguments) as process:

@@ -208,7 +208,7 @@ def _print_estimates(
     out: Console, variants: Sequence[AvailabilityVariant], estimates: Sequence[Estimate], replay_seconds: float
 ) -> None:
     table = plain_table()
-    table.add_column("protocol", overflow="fold")
+    table.add_column("protocol")
     for heading in ("nines", "half\nMTTR", "twice\nMTTF", "lost s\na year", "±", *CAUSES):
         table.add_column(heading, justify="right")
     for result in estimates:
@@ -249,7 +249,7 @@ def _print_estimates(
 def _print_comparisons(out: Console, comparisons: Sequence[PeriodComparison]) -> bool:
     """Print each estimate next to its full simulation. Return whether all of them agree within the tolerance."""
     table = plain_table()
-    table.add_column("seconds of outage", overflow="fold")
+    table.add_column("seconds of outage")
     for heading in ("estimate", "full simulation", "difference"):
         table.add_column(heading, justify="right")
     for comparison in comparisons:

@@ -30,9 +30,6 @@ from rashomon.harness.sources import short_name
 from rashomon.harness.spec import RunSpec
 from rashomon.harness.systems.by_name import make_system
 
-_MIN_UNWRAPPED_WIDTH = 90
-"""The terminal width from which the summary table no longer wraps the cells that contain counts."""
-
 
 def run_campaign(
     cases: Sequence[RunSpec], results: Path, interrupt: threading.Event, executor: RemoteExecutor | None = None
@@ -112,9 +109,8 @@ def _proof_seconds(result: RunResult) -> float:
 def _print_table(out: Console, results: Sequence[RunResult]) -> None:
     """Print the summary table, which has one row for each case."""
     table = plain_table()
-    table.add_column("case", overflow="fold", ratio=1, min_width=14)
-    for column in ("verdict", "operations", "faults verified"):
-        table.add_column(column, no_wrap=out.width >= _MIN_UNWRAPPED_WIDTH)
+    for column in ("case", "verdict", "operations", "faults verified"):
+        table.add_column(column, no_wrap=column == "verdict")
     for result in results:
         counts = result.operations
         table.add_row(

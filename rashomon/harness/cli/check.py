@@ -20,6 +20,7 @@ from rich.text import Text
 
 from rashomon.harness.checkers.check import AUTO, check
 from rashomon.harness.checkers.checker import CheckProgress, Limits
+from rashomon.harness.checkers.finding_lines import split_finding
 from rashomon.harness.checkers.finding_text import describe_operation, draw_bars, first_line, time_span
 from rashomon.harness.checkers.models.revisions import Revisions
 from rashomon.harness.checkers.result import CheckResult, Finding
@@ -30,7 +31,6 @@ from rashomon.harness.history.formats import open_history, write_history
 from rashomon.harness.history.formats.directories import RUN_HISTORY, find_history, is_history_of_run
 from rashomon.harness.history.formats.reader import STANDARD_INPUT
 from rashomon.harness.history.values import parse_json, visible
-from rashomon.harness.report.finding_lines import split_finding
 
 _MAX_PRINTED_OPERATIONS = 50
 """The maximum number of operations of a linearization that are printed. `--json` prints all of them."""

@@ -17,6 +17,7 @@ from rich.markup import escape
 from rashomon.harness.campaign.load import Overrides, load_campaign, locate_system
 from rashomon.harness.checkers.client_advice import points_at_system, question_of_client
 from rashomon.harness.checkers.client_errors import ClientErrors
+from rashomon.harness.checkers.finding_lines import split_finding
 from rashomon.harness.checkers.liveness import CRASHED, NO_PROGRESS, Liveness
 from rashomon.harness.cli.case import run_case
 from rashomon.harness.cli.options import interruptible, results_option
@@ -34,7 +35,6 @@ from rashomon.harness.errors import (
 )
 from rashomon.harness.history.operation_errors import NO_ROLLBACK
 from rashomon.harness.history.operations import TRANSACTION
-from rashomon.harness.report.finding_lines import split_finding
 from rashomon.harness.report.page import is_http
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.checked_clients import known_failure, mark_failed, mark_of, mark_passed

@@ -106,7 +106,7 @@ def print_comparison(out: Console, runs: tuple[ComparedRun, ComparedRun]) -> Non
     table = plain_table(expand=True)
     for compared in runs:
         table.add_column("", justify="right", width=6, style="dim")
-        table.add_column(escape(compared.name), ratio=1, overflow="fold")
+        table.add_column(escape(compared.name), ratio=1)
     for index, row in enumerate(rows):
         cells: list[Text] = []
         for event in row:

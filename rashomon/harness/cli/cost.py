@@ -100,7 +100,7 @@ def measure(variant: Variant, function: str, replicas: int, ocean_ms: float) -> 
 
 def _table(rows: Rows) -> Table:
     table = plain_table()
-    table.add_column("protocol", overflow="fold")
+    table.add_column("protocol")
     for function in FUNCTIONS:
         for title in (f"{function}:\nround\ntrips", "messages", "near\nms", "ocean\nms"):
             table.add_column(title, justify="right", no_wrap=True)

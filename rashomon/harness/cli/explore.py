@@ -14,13 +14,14 @@ from pathlib import Path
 from typing import Any
 
 import click
-from rich.console import Console, Group, RenderableType
+from rich.console import Console, Group, JustifyMethod, RenderableType
 from rich.markup import escape
 from rich.padding import Padding
 from rich.table import Table
 from rich.text import Text
 
 from rashomon.harness.campaign.load import Overrides, load_campaign, names_described_system
+from rashomon.harness.checkers.finding_lines import describe_kind, split_finding
 from rashomon.harness.checkers.finding_text import first_line
 from rashomon.harness.cli.options import (
     MINUTES_UP_TO_A_WEEK,
@@ -43,7 +44,6 @@ from rashomon.harness.explore.option_values import describe_undrawn
 from rashomon.harness.explore.save import SAVE_SECONDS, at_most_every, replay_command, save_run, shrink_command
 from rashomon.harness.explore.selftest.cases import promised_keys
 from rashomon.harness.explore.summary import as_json, exit_code, write
-from rashomon.harness.report.finding_lines import describe_kind, split_finding
 from rashomon.harness.runs.directories import make_results_folder
 from rashomon.harness.spec import RunSpec
 
@@ -352,5 +352,6 @@ def _table(first: str, *others: str) -> Table:
     table = plain_table()
     table.add_column(first)
     for column in others:
-        table.add_column(column, justify="left" if column in ("verdict", "reason") else "right")
+        justify: JustifyMethod = "left" if column in ("verdict", "reason") else "right"
+        table.add_column(column, justify=justify, no_wrap=column == "verdict")
     return table

@@ -15,12 +15,12 @@ from rich.console import Console
 from rich.markup import escape
 
 from rashomon.faults.cluster_kinds import CLUSTER_KINDS
+from rashomon.harness.checkers.finding_lines import describe_kind, is_invariant
 from rashomon.harness.checkers.invariants import ReportedViolations
 from rashomon.harness.cli.case import exit_code, print_network, run_case
 from rashomon.harness.cli.options import cluster_option, interruptible, results_option, run_argument, trust_option
 from rashomon.harness.cli.terminal import console
 from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_INTERRUPTED, EXIT_RUN_FAILED, EXIT_UNKNOWN, RashomonError
-from rashomon.harness.report.finding_lines import describe_kind, is_invariant
 from rashomon.harness.report.run_folder import read_results
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.directories import make_run_folder

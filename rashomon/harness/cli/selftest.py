@@ -20,6 +20,7 @@ from rich.console import Console
 from rich.markup import escape
 from rich.text import Text
 
+from rashomon.harness.checkers.finding_lines import describe_kind, split_finding
 from rashomon.harness.checkers.finding_text import first_line
 from rashomon.harness.checkers.invariants import SIMULATION_CHECKERS
 from rashomon.harness.cli.options import (
@@ -52,7 +53,6 @@ from rashomon.harness.explore.selftest.table import (
     tables,
     write,
 )
-from rashomon.harness.report.finding_lines import describe_kind, split_finding
 from rashomon.harness.runs.directories import make_results_folder
 
 CAMPAIGN = "selftest"

@@ -15,6 +15,7 @@ from rich.markup import escape
 from rich.text import Text
 
 from rashomon.harness.campaign.expectation import anomaly_name
+from rashomon.harness.checkers.finding_lines import describe_kind, is_invariant, split_finding
 from rashomon.harness.checkers.invariants import SIMULATION_CHECKERS
 from rashomon.harness.cli.options import (
     SECONDS_UP_TO_A_DAY,
@@ -31,7 +32,6 @@ from rashomon.harness.explore.executor import RemoteExecutor
 from rashomon.harness.explore.shrink.passes import EXTRA_SECONDS, RunSize, ShrinkBudget
 from rashomon.harness.explore.shrink.shrink import ShrinkResult, shrink, shrink_in_parallel, time_is_up
 from rashomon.harness.explore.simulate_and_check import FindingKind, RunFinding, check_run
-from rashomon.harness.report.finding_lines import describe_kind, is_invariant, split_finding
 from rashomon.harness.report.narration.details import narrate_details
 from rashomon.harness.report.narration.narrator import Line
 from rashomon.harness.report.run_folder import read_results

@@ -28,14 +28,12 @@ class WholeWordTable(Table):
             return
         table = copy(self)
         table.expand = False
-        table.columns = [
-            replace(column, width=width, no_wrap=False) for column, width in zip(self.columns, widths, strict=True)
-        ]
+        table.columns = [replace(column, width=width) for column, width in zip(self.columns, widths, strict=True)]
         # Some versions of Rich count a gap after the last column, although they do not print it.
         yield from Table.__rich_console__(table, console, options.update_width(options.max_width + _COLUMN_GAP))
 
     def _fit_columns(self, console: Console, options: ConsoleOptions) -> list[int] | None:
-        """Return the width of each column, or None if the longest words do not fit side by side."""
+        """Return the width of each column, or None if the columns do not fit side by side."""
         available = options.max_width - _COLUMN_GAP * (len(self.columns) - 1)
         ranges = [self._measure(console, options.update_width(_UNLIMITED_WIDTH), column) for column in self.columns]
         if sum(measured.minimum for measured in ranges) > available:
@@ -44,20 +42,21 @@ class WholeWordTable(Table):
         indexes = range(len(widths))
         while sum(widths) > available:
             shrinkable = [index for index in indexes if widths[index] > ranges[index].minimum]
-            widths[max(shrinkable, key=lambda index: (not self.columns[index].no_wrap, widths[index]))] -= 1
+            widths[max(shrinkable, key=widths.__getitem__)] -= 1
         flexible = [index for index in indexes if self.columns[index].ratio] or indexes
         while self.expand and flexible and sum(widths) < available:
             widths[min(flexible, key=widths.__getitem__)] += 1
         return widths
 
     def _measure(self, console: Console, options: ConsoleOptions, column: Column) -> Measurement:
-        """Return the width of a column's longest word, and the width that the column takes if there is enough space."""
+        """Return the minimum and the preferred width of a column. A `no_wrap` column needs the width of its longest line."""
         cells = [column.header, *column.cells] if self.show_header else column.cells
         measurements = [Measurement.get(console, options, cell) for cell in cells]
         longest_word = max([1, *(measured.minimum for measured in measurements)])
         longest_line = max([1, *(measured.maximum for measured in measurements)])
         preferred = column.width or min(longest_line, column.max_width or longest_line)
-        return Measurement(longest_word, max(longest_word, preferred))
+        minimum = longest_line if column.no_wrap else longest_word
+        return Measurement(minimum, max(minimum, preferred))
 
     def _render_blocks(self, console: Console) -> RenderResult:
         """Render each row as one line per cell, with an empty line between rows."""

@@ -21,7 +21,7 @@ from rashomon.harness.cli.tables import WholeWordTable
 from rashomon.harness.history.values import visible
 
 if TYPE_CHECKING:
-    from rashomon.harness.report.finding_lines import FindingLines
+    from rashomon.harness.checkers.finding_lines import FindingLines
 
 VERDICT_STYLE = {"valid": "bold green", "violation": "bold red", "unknown": "bold yellow"}
 _LINE_EVERY_SECONDS = 5.0
@@ -92,13 +92,15 @@ class LiveDisplay:
         view: Callable[[], RenderableType],
         line: Callable[[], str] | None = None,
         delay_seconds: float = 0.0,
-        line_seconds: float = _LINE_EVERY_SECONDS,
+        line_seconds: float | None = None,
     ) -> None:
         """Create a display that shows `view` in a terminal, after an initial `delay_seconds`.
 
-        If the output is not a terminal, `line` is printed every `line_seconds`. Without `line`, nothing is printed there.
+        If the output is not a terminal, `line` is printed every `line_seconds` (default: 5). Without `line`, nothing
+        is printed there.
         """
-        self._out, self._line, self._delay_seconds, self._line_seconds = out, line, delay_seconds, line_seconds
+        self._out, self._line, self._delay_seconds = out, line, delay_seconds
+        self._line_seconds = line_seconds or _LINE_EVERY_SECONDS
         self._live = (
             Live(get_renderable=view, console=out, refresh_per_second=4, transient=True) if out.is_terminal else None
         )

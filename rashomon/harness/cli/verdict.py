@@ -10,8 +10,8 @@ from rich.markup import escape
 
 from rashomon.faults.cluster_kinds import CLUSTER_KINDS
 from rashomon.harness.checkers.fault_evidence import FaultsChecker
+from rashomon.harness.checkers.finding_lines import split_finding
 from rashomon.harness.cli.terminal import VERDICT_STYLE, counted, print_finding, print_indented
-from rashomon.harness.report.finding_lines import split_finding
 from rashomon.harness.report.log_summary import warning_sentences
 from rashomon.harness.report.page import notes_on_client
 from rashomon.harness.report.summary import silent_sentence

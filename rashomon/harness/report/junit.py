@@ -12,9 +12,9 @@ from collections.abc import Iterable
 from pathlib import Path
 from xml.etree import ElementTree
 
+from rashomon.harness.checkers.finding_lines import split_finding
 from rashomon.harness.checkers.finding_text import first_line
 from rashomon.harness.files import write_atomically
-from rashomon.harness.report.finding_lines import split_finding
 from rashomon.harness.report.summary import Summary
 from rashomon.harness.report.text import plain_text
 

@@ -8,8 +8,8 @@ from pathlib import Path
 from typing import Any
 
 from rashomon.harness.campaign.expectation import Expectation
+from rashomon.harness.checkers.finding_lines import is_same_sentence
 from rashomon.harness.checkers.result import Finding, Verdict
-from rashomon.harness.report.finding_lines import is_same_sentence
 from rashomon.harness.report.operations import OUTCOMES, DisplayedOperation
 from rashomon.harness.report.run_folder import read_results, read_spec
 from rashomon.harness.report.text import as_number, as_sentences, name_with_options, plain_text

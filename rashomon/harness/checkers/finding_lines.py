@@ -11,8 +11,9 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from rashomon.harness.campaign.expectation import anomaly_name
 from rashomon.harness.checkers.invariants import ReportedViolations
+
+_INVARIANT_LABEL = "broken invariant"  # the name that campaigns use for these findings in `expect`
 
 
 class FindingLines(NamedTuple):
@@ -32,8 +33,8 @@ class FindingLines(NamedTuple):
         return self.label if is_invariant(self.checker) else f"{self.checker}: {self.label}"
 
     def has_headline(self, sentence: str) -> bool:
-        """Return whether the finding's headline is this sentence."""
-        return is_same_sentence(self.headline, sentence)
+        """Return whether the finding's headline is this sentence, or its part after an introduction and a colon."""
+        return any(is_same_sentence(self.headline, part) for part in (sentence, sentence.partition(": ")[2]))
 
 
 def split_finding(checker: str, anomaly: str, sentence: str) -> FindingLines:
@@ -41,7 +42,8 @@ def split_finding(checker: str, anomaly: str, sentence: str) -> FindingLines:
     headline, *details = sentence.split("\n")
     if is_invariant(checker) and anomaly not in "\n".join(details):
         details.append(f'This violates the invariant "{anomaly}".')
-    return FindingLines(checker, anomaly_name(checker, anomaly), headline, tuple(filter(None, details)))
+    label = _INVARIANT_LABEL if is_invariant(checker) else anomaly
+    return FindingLines(checker, label, headline, tuple(filter(None, details)))
 
 
 def describe_kind(checker: str, anomaly: str) -> str:
