@@ -1,8 +1,9 @@
-"""The agreement of Paxos on one value, as everybody together sees it: who has accepted what, under which ballot.
+"""A global view of one Paxos instance: which acceptors have accepted which value, and under which ballot.
 
-The proof rests on one invariant, called P2c in Lamport's "Paxos Made Simple" (2001): a value is proposed under a ballot only if
-some majority has accepted nothing under a lower one, or has last accepted this value. Then no other value can have been chosen,
-or ever will be, under a lower ballot. It fails long before two values are chosen.
+The safety proof of Paxos depends on one invariant, called P2c in Lamport's "Paxos Made Simple" (2001). A value may be
+proposed under a ballot only if some majority has accepted nothing under a lower ballot, or has most recently accepted
+this same value. No other value can then be chosen under a lower ballot, now or later. A faulty protocol violates P2c
+long before it chooses two values.
 """
 
 from __future__ import annotations
@@ -30,9 +31,11 @@ Votes = dict[Ballot, Vote]
 def ballot_of_rival(
     votes: Votes, ballot: Ballot, value: Any, promised: Mapping[str, Ballot], majority: int
 ) -> Ballot | None:
-    """Return a lower ballot under which another value may be chosen although `value` is proposed; None if there is none.
+    """Return a lower ballot under which a value other than `value` could still be chosen, or None if the proposal is
+    safe.
 
-    `promised` has the ballot that each replica has promised. At least a majority of them is not below `ballot`.
+    `promised` maps each replica to the ballot that it has promised. A majority of them must have promised `ballot` or a
+    higher ballot.
     """
     lower = sorted((under for under in votes if under < ballot), reverse=True)
     if not lower:

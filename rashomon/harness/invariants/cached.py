@@ -1,14 +1,18 @@
-"""The invariants of caches with callbacks (Franklin, Carey and Livny, "Transactional client-server cache consistency", 1997).
+"""The invariants of client caches with callbacks.
 
-one writer      the server lets a cache write an item only if no other holds it, and read it only if no other may write it
-all asked       a server gives nothing away before each cache has told what it holds, or has lost it
-versions        a commit at the server raises the version of each item that it writes
-stored          a commit is acknowledged when it is in the servers' log, or in a majority of the copies of its cache's log
-leases          a cache loses its items only when its leases are over by its own clock (in simulated runs)
-no deadlock     with `lock_order`, transactions never wait for each other in a circle
+See Franklin, Carey and Livny, "Transactional client-server cache consistency" (1997).
 
-What a server tells the cache of its own replica is no message, so this cache is judged only by what it stores. The servers are
-judged by the invariants of Multi-Paxos besides.
+- Single writer: the server lets a cache write an item only if no other cache holds it, and lets a cache read an item
+  only if no other cache may write it.
+- Recovery: a new server grants nothing until every cache has reported which items it holds or has been evicted.
+- Versions: a commit at the server increases the version of each item that it writes.
+- Durability: a commit is acknowledged only when it is in the servers' log or on a majority of the copies of its cache's
+  log.
+- Leases: a cache is evicted only after its leases have expired by its own clock. Only simulated runs check this.
+- No deadlock: with `lock_order`, transactions never wait for each other in a cycle.
+
+The server talks to the cache on its own replica without sending messages, so only the stored data of that cache is
+checked. The servers must also satisfy the invariants of Multi-Paxos.
 """
 
 from __future__ import annotations
@@ -37,12 +41,14 @@ SERVERS, LOGS = "servers", "logs"
 
 @dataclass
 class Term:
-    """What the server of one term and the caches have told each other."""
+    """The sessions and grants that the server of one term has established with the caches."""
 
     sessions: dict[str, list[int]] = field(default_factory=dict)
-    """By cache: the latest session in which it has told what it holds, or one after its last if it has lost all."""
+    """The latest session in which each cache reported its items. For an evicted cache, this is the session that comes
+    next.
+    """
     holds: dict[str, dict[str, str]] = field(default_factory=dict)
-    """By cache and key: `read` or `write`."""
+    """The access mode, `read` or `write`, in which each cache holds each key."""
 
 
 class CachedInvariants(Invariants):
@@ -57,17 +63,25 @@ class CachedInvariants(Invariants):
         self.evictions: Counter[str] = Counter()
         self.versions: dict[str, int] = {}
         self.sent: Counter[tuple[Any, ...]] = Counter()
-        """By sender, receiver and session: the number of the last message. Earlier ones are sent again."""
+        """The number of the latest message for each sender, receiver and session. A message with no higher number is a
+        retransmission.
+        """
         self.committed: set[tuple[str, bytes]] = set()
-        """Key and last value of what was committed at the server."""
+        """The key and the `_last_element` of the value of each write that was committed at the server."""
         self.logged: defaultdict[tuple[str, str, bytes], list[tuple[int, int]]] = defaultdict(list)
-        """By cache, key and last value: life and position of the entries in the cache's own log."""
+        """Where a write appears in its cache's own log, as pairs of incarnation and position, by cache, key and last
+        element.
+        """
         self.positions: Counter[tuple[str, str, int]] = Counter()
-        """By replica, owner and life of a log: how much of it is on the replica's disk."""
+        """The last position of a cache's log that a replica has on disk, by replica, owner of the log and incarnation
+        of the log.
+        """
         self.clock_offsets: dict[tuple[str, int], float] = {}
-        """By cache and start: how far `clock` is ahead of the time that the cache tells."""
+        """The offset of `clocks.read` from the timestamps in a cache's messages, for each cache and each start of that
+        cache.
+        """
         self.lease_ends: dict[str, float] = {}
-        """By cache: when its last lease ends, on `clock`."""
+        """The time at which each cache's latest lease expires, measured by `clocks.read` of that cache."""
 
     # ---- journals
 
@@ -182,7 +196,9 @@ class CachedInvariants(Invariants):
 
 
 def _last(value: Any) -> bytes:
-    """Return what is the same in a value, and in a list to which it was appended."""
+    """Encode the last element of a list, or any other value as it is, so that an appended value matches the resulting
+    list.
+    """
     while isinstance(value, list) and value:
         value = value[-1]
     return encode(value)

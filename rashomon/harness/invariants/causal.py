@@ -1,8 +1,10 @@
 """The invariants of causal broadcast (Ahamad and others, "Causal memory", 1995; Birman, Schiper and Stephenson, 1991).
 
-all causes      a new update depends on all that its replica has: its client may have seen it
-causes first    an update is installed as the next one of its writer, and after all that it depends on
-convergence     a replica shows, for each key, the highest version of all updates that it has; a new write has a higher one
+- Complete dependencies: a new update depends on every update that its replica has, because the client may have seen any
+  of them.
+- Causal delivery: a replica installs each writer's updates in order, and only after all of their dependencies.
+- Convergence: a read returns the highest version of the key that the replica has, and a new write gets a higher
+  version.
 """
 
 from __future__ import annotations
@@ -25,11 +27,11 @@ class CausalInvariants(Invariants):
         self.vectors: dict[str, dict[str, int]] = {
             replica: dict.fromkeys(self.replicas, 0) for replica in self.replicas
         }
-        """By replica: how many updates of each other one are on its disk."""
+        """The version vector on each replica's disk: the number of updates that it has from each writer."""
         self.held: dict[str, dict[str, tuple[Ballot, Any]]] = {replica: {} for replica in self.replicas}
-        """By replica and key: the highest version on its disk, and its effect."""
+        """The highest version of each key on each replica's disk, with the effect of that version."""
         self.updates: dict[tuple[str, int], tuple[Any, str]] = {}
-        """By writer and number: the update, and a replica that has it."""
+        """Each update and the first replica that stored it, by writer and update number."""
 
     def on_start(self, replica: str, records: Sequence[Record]) -> None:
         self.vectors[replica], self.held[replica] = dict.fromkeys(self.replicas, 0), {}

@@ -15,16 +15,18 @@ _METHODS = [name for name, member in vars(Invariants).items() if inspect.isfunct
 
 
 class InvariantsBug(RashomonError):
-    """A user's invariants are declared wrongly or have raised an exception.
+    """A user's invariants are declared incorrectly or have raised an exception.
 
-    This is neither `BadInput` nor `RunFailed`, which `shrink` takes for a variant of a run that merely has no finding.
+    This exception is deliberately neither a `BadInput` nor a `RunFailed`. `rashomon shrink` treats those two as a
+    smaller run that did not reproduce the finding, so it would hide the bug.
     """
 
 
 def invariants_of(protocol: type[Protocol]) -> type[Invariants]:
-    """Return the class that the protocol declares or inherits, or the base class, which checks nothing.
+    """Return the invariants class that the protocol declares or inherits. The default is `Invariants`, which checks
+    nothing.
 
-    Raises `InvariantsBug` if the declaration is wrong.
+    Raises `InvariantsBug` if the declaration is invalid.
     """
     declared: object = protocol.invariants_class
     prefix = f"a bug in the invariants of {protocol.__name__}"
@@ -49,7 +51,7 @@ def invariants_of(protocol: type[Protocol]) -> type[Invariants]:
 
 
 def _find_problem(invariants: type[Invariants]) -> str | None:
-    """Describe a mistake in the class that would silently disable some of its checks."""
+    """Describe an error in an invariants class that would silently disable some of its checks, or return None."""
     name = invariants.__name__
     for attribute in ("broadcasts", *_MESSAGE_TYPES_BY_METHOD.values()):
         types = getattr(invariants, attribute)

@@ -1,7 +1,8 @@
-"""A request is executed once, whatever the protocol. This is seen at the copies of the state machine.
+"""Checks that no request is executed twice, for any protocol, by watching each replica's state machine.
 
-A copy shows only operations and their effects, without their requests. So an operation may be executed as often as there are
-requests with it. A copy that is restored from a snapshot begins anew, since nobody knows what the snapshot contains.
+A state machine sees operations and their effects, but not the requests that they came from. The check therefore allows
+an operation to be executed as many times as there are requests that contain it. When a state machine is restored from a
+snapshot, its counts start again from zero, because the operations in the snapshot are unknown.
 """
 
 from __future__ import annotations
@@ -17,19 +18,19 @@ from rashomon.node.protocol import Request
 
 ONCE = "a request is executed once"
 
-_MOST_OPEN = 100  # effects that were computed and not applied; a protocol may drop them
+_MOST_OPEN = 100  # effects that were computed but not applied; a protocol may discard them
 
 
 class Executions:
-    """Counts the requests with each operation, and makes state machines that report what they execute."""
+    """Counts the requests that contain each operation, and creates state machines that report every execution."""
 
     def __init__(self, machine: type[Machine], violated: Callable[..., None]) -> None:
         self._machine = _watched(machine)
         self._violated = violated
         self._requests: dict[bytes, set[tuple[str, int]]] = {}
-        """By operation."""
+        """The requests, as `(client, sequence)`, that contain each encoded operation."""
         self._operations: dict[bytes, bytes | None] = {}
-        """By effect: the operation that has it; None if there are several."""
+        """The encoded operation that produced each encoded effect, or None if several operations produced that effect."""
 
     def make_machine(self, replica: str) -> Machine:
         machine = self._machine()
@@ -37,7 +38,7 @@ class Executions:
         return machine
 
     def on_request(self, request: Request) -> None:
-        """A request has reached a replica."""
+        """Record that a request has reached a replica."""
         self._requests.setdefault(encode_to_keep(request.operation), set()).add((request.client, request.sequence))
 
     def add_effect(self, effect: Any, operation: bytes) -> None:
@@ -46,7 +47,7 @@ class Executions:
             self._operations[text] = None
 
     def find_operation(self, effect: Any) -> tuple[bool, bytes | None]:
-        """Return whether the effect is one of an operation, and of which one, if that is certain."""
+        """Return whether any known operation produced this effect, and that operation if it is the only candidate."""
         text = encode(effect)
         return text in self._operations, self._operations.get(text)
 
@@ -58,15 +59,18 @@ class Executions:
 
 
 class _Copy:
-    """What one copy of the state machine contains, as far as it is known."""
+    """Counts the operations that one replica's state machine is known to have applied."""
 
     def __init__(self, executions: Executions, replica: str) -> None:
         self._executions = executions
         self._replica = replica
         self._open: dict[int, tuple[Any, Operation, bytes]] = {}
-        """Effects that this copy has computed and not applied, by identity: an equal one may come from another replica."""
+        """The effects that this state machine has computed but not yet applied.
+
+        They are keyed by `id()`, because an equal effect may also arrive from another replica.
+        """
         self._times: Counter[bytes] = Counter()
-        """How often each operation was executed."""
+        """The number of times that each encoded operation was executed."""
 
     def on_execute(self, operation: Operation, effect: Any) -> None:
         text = encode_to_keep(operation)
@@ -83,7 +87,7 @@ class _Copy:
             self._executions.check(self._replica, operation, text, self._times[text])
             return
         is_known, text_of_other = self._executions.find_operation(effect)
-        if not is_known:  # perhaps it takes something back
+        if not is_known:  # the effect may be a rollback, so the counts are no longer reliable
             self.forget()
         elif text_of_other is not None:
             self._times[text_of_other] = max(1, self._times[text_of_other])
@@ -98,7 +102,9 @@ def _new(machine: type[Machine]) -> Machine:
 
 
 def _watched(machine: type[Machine]) -> type[Machine]:
-    """Return a class like `machine` whose objects tell their watcher what they do. A copy of such an object has none."""
+    """Return a subclass of `machine` whose instances report their executions to a watcher. Copied instances have no
+    watcher.
+    """
 
     class Watched(machine):  # type: ignore[misc, valid-type]
         _watcher: _Copy | None = None

@@ -1,4 +1,4 @@
-"""For the invariants of protocols that have groups inside (`rashomon.node.protocols.group`)."""
+"""Helpers for the invariants of protocols that contain replicated groups (see `rashomon.node.protocols.group`)."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ from rashomon.node.machine import Machine
 from rashomon.node.protocol import Record
 
 Entry = Callable[[str, dict[str, Any], Any, bool], None]
-"""Called with command, its value, its result, and whether it changed the state."""
+"""A callback that receives a command's name, its arguments, its result, and whether it changed the state."""
 
 
 def following(invariants: type[LogInvariants], on_entry: Entry) -> type[LogInvariants]:
-    """Return invariants of a log that report each decided command, when it is executed for the first time."""
+    """Return a subclass of `invariants` that calls `on_entry` when a committed command is executed for the first time."""
 
     class Following(invariants):  # type: ignore[misc, valid-type]
         def execute(self, place: int, client: str, sequence: int, operation: Any) -> None:
@@ -31,7 +31,9 @@ def following(invariants: type[LogInvariants], on_entry: Entry) -> type[LogInvar
 def group_context(
     outer: InvariantsContext, members: Sequence[str], machine: type[Machine], options: Any
 ) -> InvariantsContext:
-    """Return the context for the invariants of a group, to which the workload's model and the clocks don't apply."""
+    """Return the context for the invariants of one group. It omits the workload's model and the clocks, which do not
+    apply.
+    """
     replicas = tuple(members)
     return InvariantsContext(
         outer.protocol, machine, options, replicas, replicas, outer.on_violation, outer.on_expected_state

@@ -1,4 +1,4 @@
-"""Keeps a bug in a user's invariants from being taken for a bug in the protocol or in the harness."""
+"""Prevents a bug in a user's invariants from being reported as a bug in the protocol or in Rashomon."""
 
 from __future__ import annotations
 
@@ -16,10 +16,10 @@ from rashomon.node.protocol import Message, Outcome, Record, Request
 
 
 class GuardedInvariants(Invariants):
-    """Forwards every call to a user's invariants. After their first exception it keeps that in `bug` and forwards nothing.
+    """Forwards every call to a user's invariants. Stores their first exception in `bug`, and then stops forwarding.
 
-    The exception is not raised on the spot, because the simulator would attribute it to the handler or the fault that is
-    running. Objects that the replicas also use are copied, so that the invariants can't change the run.
+    The exception is not raised immediately, because the simulator would blame the handler or the fault that is running.
+    Objects that the replicas also use are copied, so that the invariants cannot change the run.
     """
 
     def __init__(self, declared: type[Invariants], context: InvariantsContext) -> None:
@@ -84,7 +84,7 @@ class GuardedInvariants(Invariants):
             )
 
     def _location(self, error: BaseException) -> str:
-        """Return the innermost line of the user's class in the traceback, as ` (copies.py, line 12)`, if there is one."""
+        """Return the location of the innermost traceback frame in the user's code, such as ` (copies.py, line 12)`, or ""."""
         modules = {base.__module__ for base in self._declared.__mro__ if not is_built_in(base)}
         for frame, line in reversed(list(traceback.walk_tb(error.__traceback__))):
             if frame.f_globals.get("__name__") in modules:
@@ -93,5 +93,7 @@ class GuardedInvariants(Invariants):
 
 
 def is_built_in(invariants: type) -> bool:
-    """Return whether the class is defined in this package. A user's subclass of a built-in class is not."""
+    """Return whether an invariants class is defined in this package. Returns False for a user's subclass of a built-in
+    class.
+    """
     return invariants.__module__.startswith(f"{__package__}.")

@@ -17,50 +17,56 @@ CATCHES_UP = "a replica that is reachable catches up"
 
 
 class Invariants:
-    """Checks the invariants of a protocol against what its replicas write, send and reply.
+    """Checks the invariants of a protocol against what its replicas write to disk, send to peers and reply to clients.
 
-    A correctness proof rests on invariants such as "a replica votes once in a term". Checking them finds a bug when it
-    happens, long before a client sees a wrong result. A protocol names its subclass in `invariants_class`::
+    A correctness proof depends on invariants such as "a replica votes once in a term". Checking them finds a bug when
+    it happens, long before a client sees a wrong result. A protocol names its subclass in `invariants_class`:
 
-        class ElectionInvariants(Invariants):
-            messages = {"vote"}
+    ```python
+      class ElectionInvariants(Invariants):
+          messages = {"vote"}
 
-            def setup(self):
-                self.votes = {}
+          def setup(self):
+              self.votes = {}
 
-            def on_message(self, replica, peer, kind, message):
-                first = self.votes.setdefault((replica, message["term"]), peer)
-                if first != peer:
-                    self.violated("a replica votes once in a term", f"{replica} votes for {first} and {peer}", replica)
+          def on_message(self, replica, peer, kind, message):
+              first = self.votes.setdefault((replica, message["term"]), peer)
+              if first != peer:
+                  self.violated("a replica votes once in a term", f"{replica} voted for {first} and {peer}.", replica)
 
-        class Election(Protocol):
-            invariants_class = ElectionInvariants
+      class Election(Protocol):
+          invariants_class = ElectionInvariants
+    ```
 
-    A single object watches all replicas for the whole run, across their restarts. Override the `on_...` methods that you
-    need. They are called in the order in which the replicas acted: during a simulated run, and after a run on local processes
-    if the campaign lists the checker `invariants`. They have no access to the protocol's objects, whose fields would share the
-    protocol's bugs. They must be deterministic, so that a run can be replayed.
+    A single instance watches all replicas for the whole run, across their restarts. Override the `on_...` methods that
+    you need. They are called in the order in which the replicas acted. In a simulation this happens during the run. On
+    local processes it happens after the run, and only if the campaign lists the checker `invariants`.
 
-    Report a violation with `self.violated`. An exception, including a failed `assert`, is a bug in the invariants: the run
-    fails with an error that names the line, and the protocol is not blamed.
+    The methods have no access to the protocol's objects, whose fields would share the protocol's bugs. They must be
+    deterministic, so that a run can be replayed.
+
+    Report a violation with `self.violated`. An exception, including a failed `assert`, counts as a bug in the
+    invariants. The run then fails with an error that names the line, and the protocol is not blamed.
 
     Class attributes, all optional:
 
-    messages             the types of messages that are passed to `on_message`. Local replicas don't record the protocol's
-                         `background_messages`, so no invariant may depend on seeing those
-    broadcasts           those of `messages` that are passed only once if equal copies go to several peers in a row
-    received_messages    the types of messages that are passed to `on_receive`
-    catches_up           True: all replicas must reach the same `Protocol.position` soon after the faults of a simulated run
+    - `messages`: the message types that are passed to `on_message`. Local replicas do not record the protocol's
+      `background_messages`, so an invariant must not depend on seeing them.
+    - `broadcasts`: the types in `messages` that are passed only once when a replica sends equal copies to several peers
+      in a row.
+    - `received_messages`: the message types that are passed to `on_receive`.
+    - `catches_up`: if true, all replicas must reach the same `Protocol.position` soon after the faults of a simulated
+      run have been healed.
 
     Instance attributes, available from `setup` on:
 
-    replicas             the names of all replicas
-    first_members        the replicas that are members when the cluster starts
-    majority             the size of a majority of `replicas`
-    machine              the class of the replicated state machine
-    options              the protocol's options
-    clocks               the replicas' clocks, for invariants about leases: see `ReplicaClocks` in this module
-    context              the `InvariantsContext` from which the attributes above are taken
+    - `replicas`: the names of all replicas.
+    - `first_members`: the replicas that are members when the cluster starts.
+    - `majority`: the size of a majority of `replicas`.
+    - `machine`: the class of the replicated state machine.
+    - `options`: the protocol's options.
+    - `clocks`: the replicas' clocks, for invariants about leases. See `ReplicaClocks`.
+    - `context`: the `InvariantsContext` from which the attributes above are taken.
     """
 
     messages: ClassVar[Set[str]] = frozenset()
@@ -69,7 +75,7 @@ class Invariants:
     catches_up: ClassVar[bool] = False
 
     def __init__(self, context: InvariantsContext) -> None:
-        """Called by the harness. Override `setup` instead."""
+        """Store the context and call `setup`. Subclasses should override `setup` instead of this method."""
         self.context = context
         self.replicas = context.replicas
         self.first_members = context.first_members
@@ -82,8 +88,9 @@ class Invariants:
     def violated(self, invariant: str, sentence: str, *replicas: str) -> None:
         """Report a violation. Only the first violation of each invariant is kept.
 
-        `invariant` states the rule in a few fixed words, by which findings are grouped. `sentence` says what happened, and
-        `replicas` are the replicas involved.
+        `invariant` states the rule in a few fixed words, such as "a replica votes once in a term". Findings are grouped
+        by this name. `sentence` says what went wrong, such as "n1 voted twice in term 3.". Its first line becomes the
+        headline of the finding, and any further lines are shown as details. `replicas` are the replicas involved.
         """
         self.context.on_violation(invariant, sentence, *replicas)
 
@@ -91,58 +98,65 @@ class Invariants:
         """Initialize the state of this object. Called once, before all other methods."""
 
     def on_start(self, replica: str, records: Sequence[Record]) -> None:
-        """The replica starts or restarts with these records in its journal.
+        """Called when a replica starts or restarts. `records` is the content of its journal.
 
-        After a kill, `records` may include some that were not passed to `on_record`, because the kill interrupted the sync.
+        After a kill, `records` may include records that were never passed to `on_record`, because the kill interrupted
+        the sync.
         """
 
     def on_record(self, replica: str, record: Record) -> None:
-        """A record that the replica appended to its journal has been synced."""
+        """Called when a record that the replica appended to its journal has been synced to disk."""
 
     def on_compact(self, replica: str, records: Sequence[Record]) -> None:
-        """The replica has replaced its whole journal by these records."""
+        """Called when the replica has compacted its journal. `records` replaces the whole previous journal."""
 
     def on_message(self, replica: str, peer: str, kind: str, message: Message) -> None:
-        """The replica sends a message whose type, `kind`, is in `messages`. The network may still lose it."""
+        """Called when the replica sends a message whose type, `kind`, is listed in `messages`. The message may still be
+        lost.
+        """
 
     def on_receive(self, replica: str, sender: str, message: Message, sent_at: float) -> None:
-        """The replica handles a message whose type is in `received_messages`. Called in simulated runs only.
+        """Called when the replica handles a message whose type is listed in `received_messages`. Only simulated runs
+        call this.
 
-        `sent_at` is what the receiving replica's clock showed when the message was sent.
+        `sent_at` is the time on the receiving replica's clock when the message was sent.
         """
 
     def on_request(self, replica: str, request: Request) -> None:
-        """A client's request reaches the replica."""
+        """Called when a client's request reaches the replica."""
 
     def on_reply(self, replica: str, request: Request, outcome: Outcome, position: int | None) -> None:
-        """The replica replies to a client. `position` is its `Protocol.position` at that time."""
+        """Called when the replica replies to a client. `position` is the replica's `Protocol.position` at that time."""
 
     def on_wipe(self, replica: str) -> None:
-        """The replica, which is down, has lost its disk and will return as a new replica under its old name.
+        """Called when a stopped replica has lost its disk. It will return as a new replica under its old name.
 
-        Called only for protocols with `changes_members`. For all others, checking ends when a disk is lost.
+        This is called only for protocols that set `changes_members`. For other protocols, invariant checking ends when
+        a disk is lost.
         """
 
     def executed(self) -> Collection[tuple[str, int]]:
-        """Return `(client, sequence)` of the requests that were certainly executed.
+        """Return the requests that have definitely been executed, as `(client, sequence)` pairs.
 
-        At the end of a simulated run, a request in this collection that got only `fail` replies is a violation.
+        At the end of a simulated run, it is a violation if one of these requests received only `fail` replies.
         """
         return ()
 
 
 @dataclass
 class ReplicaClocks:
-    """The replicas' own clocks, in seconds that keep counting across restarts. Only a simulation can read them."""
+    """The replicas' local clocks, in seconds. They keep counting across restarts, and can be read only in a simulation."""
 
     read: Callable[[str], float] | None = None
-    """Returns the current time of a replica's clock. None on real replicas, where invariants about time can't be checked."""
+    """Returns the current time on a replica's clock. It is None for real replicas, where timing invariants are not
+    checked.
+    """
     acted_at: float = 0.0
-    """What the acting replica's clock showed when it performed the action that is being checked."""
+    """The time on the acting replica's clock when it performed the action that is being checked."""
     are_faulty: bool = False
-    """Whether a clock has jumped, or drifted by more than the protocol's option `max_drift`, if it has that option."""
+    """Whether any clock has jumped, or drifted by more than `max_drift`. Always false if the protocol has no such option."""
     answers_alone: Callable[[str, Operation, float], bool] = field(default=lambda replica, query, at: False)
-    """Returns whether a replica would answer a query at the given time if no message reached it until then."""
+    """Returns whether a replica would still serve a read at the given time if it received no more messages until then."""
 
 
 @dataclass(frozen=True)
@@ -156,9 +170,9 @@ class InvariantsContext:
     replicas: tuple[str, ...]
     first_members: tuple[str, ...]
     on_violation: Callable[..., None]
-    """Takes the arguments of `Invariants.violated`."""
+    """The callback that records a violation. It takes the same arguments as `Invariants.violated`."""
     on_expected_state: Callable[[str, Agreed], None]
-    """Takes a source and a state that follows from it, to be compared with what replicas report in `Protocol.observe`."""
+    """The callback that records an expected state and its source, for comparison with the replicas' `Protocol.observe`."""
     model: ModelJudge | None = None
-    """Checks results against the workload's model; None if the workload has no model."""
+    """Checks results against the workload's model. It is None if the workload has no model."""
     clocks: ReplicaClocks = field(default_factory=ReplicaClocks)

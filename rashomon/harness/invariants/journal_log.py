@@ -1,4 +1,4 @@
-"""The log that the journal of a Raft replica describes. The judge reads it without the code with which replicas keep theirs."""
+"""Reconstructs a Raft replica's log from its journal, without sharing any code with the replica's own log."""
 
 from __future__ import annotations
 
@@ -6,29 +6,31 @@ from collections.abc import Sequence
 from typing import Any
 
 Entry = list[Any]
-"""`[term, request]`: the term of the leader that wrote it, and a client's request, `{"members": ...}`, or null for a no-op."""
+"""A Raft log entry, `[term, payload]`. The payload is a client's request, `{"members": ...}`, or null for a no-op."""
 
 Disks = dict[str, int]
-"""By member: the number of its disk."""
+"""A Raft configuration. Maps each member to the number of its disk, which changes when the replica is wiped."""
 
 
 class JournalLog:
-    """Entries by index, from 1 on. Those up to `last_removed` are gone: a snapshot replaces them."""
+    """A Raft log whose indexes start at 1. Entries up to `last_removed` have been replaced by a snapshot."""
 
     def __init__(self) -> None:
         self.last_removed = self.last_index = 0
         self._removed_term = 0
-        """The term of the last removed entry; 0 if there is none."""
+        """The term of the last entry that a snapshot has replaced, or 0 if there is no snapshot."""
         self._entries: dict[int, Entry] = {}
         self.members: dict[int, Disks] = {}
-        """By index: the members that an entry names, or a snapshot. In order; the last one counts."""
+        """The configurations in the log and its snapshot, by index in increasing order. The last configuration is in
+        effect.
+        """
 
     @property
     def last_term(self) -> int:
         return self._entries[self.last_index][0] if self._entries else self._removed_term
 
     def term(self, index: int) -> int | None:
-        """Return the term of an entry; None if it isn't there."""
+        """Return the term of the entry at `index`, or None if the log does not contain that entry."""
         if index == self.last_removed:
             return self._removed_term
         entry = self._entries.get(index)
@@ -38,7 +40,7 @@ class JournalLog:
         return self._entries[index]
 
     def replace_from(self, first: int, entries: Sequence[Entry]) -> None:
-        """Replace everything from `first` on, which is at most one beyond the end."""
+        """Replace all entries from index `first` on. `first` must not exceed `last_index + 1`."""
         for index in range(first, self.last_index + 1):
             del self._entries[index]
         self._entries.update(enumerate(entries, first))
@@ -56,9 +58,10 @@ class JournalLog:
                 self.members[index] = entry[1]["members"]
 
     def begin_after(self, index: int, term: int, members: Disks | None = None) -> None:
-        """Remove all entries up to `index`, which is of this term. If the log has another entry there, remove all.
+        """Install a snapshot that ends with the entry at `index` in `term`, and remove the entries that it covers.
 
-        `members` are those of the snapshot; None if the first ones have not changed up to there.
+        If the log does not contain that entry, the later entries are removed too. `members` is the snapshot's
+        configuration, or None if the initial configuration is still in effect.
         """
         keeps_rest = self.term(index) == term
         self._entries = {place: entry for place, entry in self._entries.items() if keeps_rest and place > index}

@@ -1,11 +1,13 @@
-"""The invariants of leased primary: those of Raft, and that a lease is held by one, whatever two clocks say.
+"""The invariants of `leased-primary`: all of Raft's invariants, and two that keep leases from overlapping.
 
-    lease      a primary answers a read by itself only within `lease_seconds` of its own clock after a majority has answered it
-    binding    a replica that has answered a primary helps to elect no other for longer than that, by its own clock: by the most
-               that the two clocks may differ
+- Lease expiry: a primary serves a read locally only within `lease_seconds`, on its own clock, of a response from a
+  majority.
+- Lease grant: a replica that has responded to a primary does not help to elect another primary until the lease has
+  ended. It measures this on its own clock, and adds the largest possible drift between the two clocks.
 
-Each holds by one clock alone, so also if clocks jump. Together they say that no other primary can be elected while reads are
-answered, as long as clocks keep within `max_drift`. Neither waits until two primaries meet.
+Each invariant refers to a single clock, so it must hold even when clocks jump. If all clocks stay within `max_drift`,
+the two invariants together imply that no new primary is elected while the old primary still serves reads. Both can
+detect a bug before two primaries actually overlap.
 """
 
 from __future__ import annotations
@@ -28,9 +30,11 @@ class LeasedPrimaryInvariants(RaftInvariants):
         self.lease_seconds = self.options.lease_seconds
         self.bound_seconds = self.options.lease_seconds * (1 + self.options.max_drift) / (1 - self.options.max_drift)
         self.granted: dict[str, tuple[str, float]] = {}
-        """By replica: the primary that it answered last, and when, by its own clock."""
+        """The primary to which each replica last granted a lease, and the time of the grant on the replica's own clock."""
         self._lease_reads: Counter[int] = Counter()
-        """By term: how many reads were answered by a lease. The 1st, 2nd, 4th, 8th, ... is looked at more closely."""
+        """The number of reads served under a lease in each term. The 1st, 2nd, 4th, 8th, ... read gets a more expensive
+        check.
+        """
 
     def on_message(self, replica: str, peer: str, kind: str, message: Message) -> None:
         if kind in ("prevote", "vote"):
@@ -42,7 +46,7 @@ class LeasedPrimaryInvariants(RaftInvariants):
         super().on_message(replica, peer, kind, message)
 
     def check_confirmed(self, replica: str, request: Request, came_at: float) -> None:
-        """Check also that the primary would answer no read after its lease if it were cut off now."""
+        """Extend Raft's read check: if the primary were cut off now, it must stop serving reads when its lease expires."""
         super().check_confirmed(replica, request, came_at)
         answered_at = self.majority_answered_at(replica)
         if not -math.inf < answered_at < came_at:

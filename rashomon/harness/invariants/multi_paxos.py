@@ -1,12 +1,13 @@
 """The invariants of Multi-Paxos (Lamport, "Paxos Made Simple", 2001), for each slot of the log.
 
-    P1    an acceptor takes part in no ballot lower than its promise, not even after a restart
-    P2    a decree is proposed under a ballot only if no other can have been chosen, or ever will be, under a lower one:
-          some majority has promised the ballot, and has accepted nothing below it, or last accepted this decree
-    P3    what is taken for chosen was accepted by a majority under one ballot
-    D     what an acceptor tells is on its disk, and is all that is there
+- P1: an acceptor never takes part in a ballot below the one that it has promised, even after a restart.
+- P2: a decree is proposed under a ballot only if no other decree can be chosen under a lower ballot, now or later. That
+  is, some majority has promised the ballot, and has either accepted nothing below it or most recently accepted this
+  decree.
+- P3: a replica treats a decree as chosen only if a majority has accepted it under a single ballot.
+- Durability: an acceptor's responses report exactly the promises and decrees that are on its disk.
 
-P2 is the invariant on which the proof rests. It fails long before two replicas execute different decrees.
+The safety proof depends on P2. A faulty protocol violates P2 long before two replicas execute different decrees.
 """
 
 from __future__ import annotations
@@ -37,12 +38,12 @@ Decree = list[Any]
 
 @dataclass
 class Acceptor:
-    """What the journal of a replica says."""
+    """The state of a Multi-Paxos acceptor, as reconstructed from its journal."""
 
     promised: Ballot = NO_BALLOT
     accepted: dict[int, tuple[Ballot, Decree]] = field(default_factory=dict)
     applied: int = 0
-    """All slots up to this one are in its snapshot."""
+    """The last slot that the acceptor's snapshot covers."""
 
 
 class MultiPaxosInvariants(LogInvariants):
@@ -56,19 +57,23 @@ class MultiPaxosInvariants(LogInvariants):
         super().setup()
         self.acceptors = {replica: Acceptor() for replica in self.replicas}
         self.lost_promises = dict.fromkeys(self.replicas, NO_BALLOT)
-        """What each had promised when it lost its disk. That promise is kept: a new disk has no vote in the old one's slots."""
+        """The ballot that each replica had promised when it lost its disk.
+
+        That promise still counts, because a replica with a new disk cannot vote in the slots in which its old disk was
+        a member.
+        """
         self.votes: dict[int, Votes] = {}
-        """By slot and ballot."""
+        """The acceptors that have accepted a decree, by slot and ballot."""
         self.chosen: dict[int, Decree] = {}
         self.decided = 0
-        """All slots up to this one are chosen."""
+        """The highest slot such that this slot and all earlier slots are chosen."""
         self.owners: dict[Ballot, tuple[str, int]] = {}
-        """By ballot: the replica that leads or wants to lead with it, and its incarnation."""
+        """The replica that uses each ballot as leader or candidate, with the replica's incarnation number."""
         self.incarnations = dict.fromkeys(self.replicas, 0)
         self.proposed: dict[Ballot, set[int]] = {}
-        """By ballot: the slots whose proposal was judged."""
+        """The slots whose proposal has already been checked, for each ballot."""
         self.later_members: list[tuple[int, frozenset[str]]] = []
-        """The decided slots that name members, with these: who decides what comes after."""
+        """The chosen membership changes, as pairs of a slot and the members that decide the slots after it."""
 
     @functools.cached_property
     def _first_members(self) -> frozenset[str]:
@@ -167,7 +172,7 @@ class MultiPaxosInvariants(LogInvariants):
                 self.finish_place(self.decided)
 
     def _members_at(self, slot: int) -> frozenset[str]:
-        """Return whose majority decides the slot."""
+        """Return the members of the configuration that decides this slot."""
         for after, members in reversed(self.later_members):
             if after < slot:
                 return members
@@ -290,7 +295,7 @@ class MultiPaxosInvariants(LogInvariants):
                     replica,
                 )
 
-    # ---- what is chosen
+    # ---- chosen decrees
 
     def states_at(self, place: int) -> Iterable[Agreed]:
         yield Agreed(SAME_STATE, f"after slot {place}", self.state.digest(), "state-digest")

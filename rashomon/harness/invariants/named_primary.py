@@ -1,7 +1,9 @@
-"""The invariants of a group whose primary is named by others (Lamport, Malkhi and Zhou, "Vertical Paxos", 2009).
+"""The invariants of a primary-backup group whose views are chosen by an external configuration service.
 
-all members      an entry is decided when all members of a view have it on disk
-nothing lost     a replica that begins a view has every decided entry
+See Lamport, Malkhi and Zhou, "Vertical Paxos" (2009).
+
+- An entry is committed when all members of a view have it on disk.
+- The primary of a new view has every committed entry.
 """
 
 from __future__ import annotations
@@ -16,14 +18,14 @@ NOTHING_LOST = "a new primary has everything that was decided before"
 
 
 class JournaledLog:
-    """What the journal of a replica says."""
+    """The view and the log of a group member, as reconstructed from its journal."""
 
     def __init__(self) -> None:
         self.view = 0
         self.last = 0
-        """The last entry on disk."""
+        """The index of the last entry on the replica's disk."""
         self.commands: dict[int, Any] = {}
-        """By index, also those that a snapshot has replaced."""
+        """The command at each log index, including commands that a snapshot has replaced."""
 
 
 class NamedPrimaryInvariants(LogInvariants):
@@ -33,11 +35,11 @@ class NamedPrimaryInvariants(LogInvariants):
         super().setup()
         self.logs = {replica: JournaledLog() for replica in self.replicas}
         self.views: dict[int, Mapping[str, Any]] = {}
-        """By number: primary and members, as the map has named them."""
+        """The primary and members of each view, by view number, as chosen by the configuration service (the `map` group)."""
         self.add_view({"number": 1, "primary": self.replicas[0], "members": list(self.replicas)})
 
     def add_view(self, view: Mapping[str, Any]) -> None:
-        """The map has decided that this view begins."""
+        """Record a new view that the configuration service has committed."""
         self.views[view["number"]] = view
 
     def on_start(self, replica: str, records: Sequence[Record]) -> None:
@@ -66,13 +68,13 @@ class NamedPrimaryInvariants(LogInvariants):
         log.view = view
 
     def _begin_view(self, replica: str, log: JournaledLog, view: int) -> None:
-        """The replica takes over what the primary of the view has; the primary keeps what it had."""
+        """Start a view on a replica: a backup copies the log of the view's primary, and the primary keeps its own log."""
         primary = self.views[view]["primary"]
         if replica != primary:
             log.commands = dict(self.logs[primary].commands)
 
     def _decide(self, view: int) -> None:
-        """Execute what all members of the view have."""
+        """Execute the entries that all members of the view have on disk."""
         primary, members = self.views[view]["primary"], self.views[view]["members"]
         if any(self.logs[name].view != view for name in members):
             return

@@ -1,15 +1,15 @@
-"""Finds violated invariants of a protocol: compares what replicas report about themselves.
+"""Finds invariant violations by comparing the observations that replicas report about their own state.
 
-Clients notice a broken protocol late, if at all. A simulated replica reports after every turn what has become true of it
-(`rashomon.node.observations`); two reports that can't both be true are a violation::
+Clients notice a broken protocol late, if at all. A simulated replica therefore reports its state changes after every
+turn (see `rashomon.node.observations`). Two observations that contradict each other are a violation::
 
     checker = InvariantChecker(machine.is_query, machine.weakly_durable)
-    checker.observe(time_ns, "n1", protocol.observe())          # when the turn is durable
-    checker.acknowledged("n1", request)                         # then, for every ok that leaves the replica
-    checker.violations    # [InvariantViolation("a slot holds one decree", "slot 7: n1 has ... and n3 has ...", ...)]
+    checker.observe(time_ns, "n1", protocol.observe())    # when the turn is durable
+    checker.acknowledged("n1", request)                   # then, for every ok reply that the replica sends
+    checker.violations                                    # a list of InvariantViolation
 
-Only the first violation of each invariant is kept: later ones mostly follow from it. All reports are remembered, so memory
-grows with the run, which may last seconds or minutes.
+Only the first violation of each invariant is kept, because later violations usually follow from it. All observations
+are stored, so memory use grows with the length of the run, which is typically seconds or minutes.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ from rashomon.node.observations import (
 )
 from rashomon.node.protocol import Request
 
-MAX_VALUE_LENGTH = 160  # in a sentence; the middle of a longer value is left out
+MAX_VALUE_LENGTH = 160  # characters in a message; the middle of a longer value is omitted
 
 Silence = Callable[[str, str], float]
 """Returns for how many seconds the first replica hasn't heard the second, by the clock of the first."""
@@ -41,17 +41,18 @@ Silence = Callable[[str, str], float]
 
 @dataclass(frozen=True)
 class InvariantViolation:
-    """An invariant that was violated, at the virtual time of the last report that shows it."""
+    """A violation of an invariant. `time_ns` is the virtual time of the observation that revealed it."""
 
     invariant: str
     sentence: str
+    """A description of what went wrong. The first line is the headline, and any further lines are details."""
     time_ns: int
     replicas: tuple[str, ...]
-    """The replicas whose reports contradict each other, the earlier one first."""
+    """The replicas whose observations contradict each other, in the order in which they reported."""
 
 
 class InvariantChecker:
-    """Compares each report of a replica with all earlier reports, and collects `violations`."""
+    """Compares each observation of a replica with all earlier observations, and collects the `violations`."""
 
     def __init__(
         self,
@@ -59,14 +60,17 @@ class InvariantChecker:
         weakly_durable: Collection[str] = (),
         silence: Silence = lambda replica, peer: math.inf,
     ) -> None:
-        """`weakly_durable` are the functions whose effects may be lost although they were acknowledged."""
+        """`weakly_durable` names the operations whose effects are allowed to be lost after they were acknowledged."""
         self.violations: list[InvariantViolation] = []
         self.void_reason: str | None = None
-        """Why nothing is checked any more: a replica has lost its disk, and no protocol keeps its invariants then."""
+        """The reason why invariant checking has stopped, such as a lost disk, or None while checking continues."""
         self.detector_wrong: str | None = None
-        """Why invariants that rely on the failure detector aren't checked any more: it took a live replica for dead."""
+        """Describes the first time that the failure detector suspected a live replica, or is None if it never has.
+
+        From that time on, invariants that assume a correct failure detector are not checked.
+        """
         self.remark = ""
-        """What a valid verdict doesn't say, in a few words."""
+        """A short caveat that is appended to the summary, such as a check that could not be made."""
         self._is_query, self._weakly_durable = is_query, frozenset(weakly_durable)
         self._silence = silence
         self._kills: dict[str, int] = defaultdict(int)
@@ -74,13 +78,13 @@ class InvariantChecker:
         self._latest: dict[tuple[str, str, Hashable], Any] = {}
         self._owners: dict[Hashable, tuple[str, int]] = {}
         self._acknowledged_before: dict[Hashable, dict[str, tuple[int, str]]] = {}
-        """For each token, the acknowledged requests when it was first used."""
+        """For each leadership token, such as a ballot, the requests that had been acknowledged when it was first used."""
         self._acknowledged: dict[str, tuple[int, str]] = {}
-        """For each client: the last request that was acknowledged, and the replica that did so."""
+        """For each client, the sequence number of its last acknowledged request and the replica that acknowledged it."""
         self._down: set[str] = set()
         self._members: set[str] = set()
         self._believed_dead: dict[str, set[str]] = {}
-        """For each replica, those that it excludes because they were silent, though they were up then and still are."""
+        """For each replica, the peers that it has excluded for being silent although they have been running all along."""
         self._handlers: dict[type[Any], Callable[[int, str, Any], None]] = {
             Agreed: self._on_agreed,
             NeverDecreases: self._on_never_decreases,
@@ -91,7 +95,7 @@ class InvariantChecker:
         }
 
     def summary(self, protocol: str) -> str:
-        """Return the sentence of the verdict: `no invariant of raft was broken`, or why nothing was checked."""
+        """Return the summary of the check, such as `no invariant of raft was broken`, or the reason why checking stopped."""
         if self.void_reason is not None:
             return self.void_reason
         violated = f"{len(self.violations)} times an invariant" if self.violations else "no invariant"
@@ -100,21 +104,21 @@ class InvariantChecker:
     # ---- called by the replicas
 
     def observe(self, time_ns: int, replica: str, observations: Iterable[Observation]) -> None:
-        """Check what has become true of the replica since its last turn. The turn must be durable."""
+        """Check the observations that a replica has reported since its last turn. The turn's records must be on disk."""
         self._down.discard(replica)
         if self.void_reason is None:
             for report in observations:
                 self._handlers[type(report)](time_ns, replica, report)
 
     def acknowledged(self, replica: str, request: Request) -> None:
-        """Remember an `ok` that leaves the replica, also if no client waits for it any more."""
+        """Record that a replica has sent an `ok` reply, even if the client is no longer waiting for it."""
         if request.operation["f"] in self._weakly_durable or self._is_query(request.operation):
             return
         if request.sequence > self._acknowledged.get(request.client, (-1, ""))[0]:
             self._acknowledged[request.client] = (request.sequence, replica)
 
     def killed(self, replica: str) -> None:
-        """The replica has lost everything that was only in its memory."""
+        """Record that a replica was killed and has lost its in-memory state."""
         self._kills[replica] += 1
         self._members.discard(replica)
         self._down.add(replica)
@@ -123,9 +127,9 @@ class InvariantChecker:
             believed_dead.discard(replica)
 
     def wiped(self, time_ns: int, replica: str, is_newcomer: bool = False) -> None:
-        """The replica has lost its disk. From now on nothing is checked: no protocol survives that.
+        """Record that a replica has lost its disk, and stop all checking, because the invariants assume durable disks.
 
-        Unless the replica counts as a new one, which has promised nothing yet.
+        If `is_newcomer` is true, the replica rejoins as a new member that has made no promises, and checking continues.
         """
         if is_newcomer:
             self._latest = {key: value for key, value in self._latest.items() if key[1] != replica}
@@ -212,10 +216,10 @@ class InvariantChecker:
     def _report_difference(
         self, invariant: str, place: Hashable, before: tuple[Any, str], now: tuple[Any, str], time_ns: int, format: str
     ) -> None:
-        """Report two values where only one is allowed. `before` and `now` are each a value and the replica that reported it."""
+        """Report two different values that must be equal. `before` and `now` each pair a value with its reporting replica."""
         (first_value, first), (second_value, second) = before, now
         texts = _shorten(describe_value(first_value, format)), _shorten(describe_value(second_value, format))
-        if texts[0] == texts[1]:  # the difference is in a part that the descriptions leave out
+        if texts[0] == texts[1]:  # the values differ only in a part that their descriptions omit
             texts = _shorten(repr(first_value)), _shorten(repr(second_value))
         if first == second:
             sentence = f"{place}: {first} had {texts[0]} and now has {texts[1]}"

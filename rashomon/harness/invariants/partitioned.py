@@ -1,13 +1,14 @@
-"""The invariants of two-phase commit over replicated groups (Gray and Lamport, "Consensus on transaction commit", 2006).
+"""The invariants of two-phase commit over replicated groups (Gray and Lamport, "Consensus on transaction commit",
+2006).
 
-one decision     a transaction has one decision, in the log of its home group, before anybody is told
-all yes          it is committed only if every group that takes part has said yes
-locks            a group that has said yes keeps the locks until the decision is in its own log as well
-one group        a key belongs to one group at a time, and moves only while no transaction in doubt has a lock on it
-once             a request takes effect once, and its client is told what the logs say
+- Single decision: a transaction has one decision, which is in its home group's log before any participant learns it.
+- Unanimity: a transaction commits only if every participating group has voted yes.
+- Locks: a group that has voted yes keeps its locks until the decision is in its own log too.
+- Ownership: a key belongs to one group at a time, and moves only while no in-doubt transaction has a lock on it.
+- Exactly once: a request takes effect once, and the reply to the client matches the logs.
 
-They are judged from the entries that each group's log has decided. Each group is judged by the invariants of its own protocol
-besides.
+These invariants are checked against the committed entries of each group's log. Each group must also satisfy the
+invariants of its own replication protocol.
 """
 
 from __future__ import annotations
@@ -36,9 +37,9 @@ ONE_GROUP = "a key belongs to one group"
 ONCE = "a request is executed once"
 
 MAP, COORDINATOR = "map", "coordinator"
-"""The groups that have no keys."""
+"""The names of the two groups that store no keys."""
 SHARES = 60
-"""A key belongs to one of so many shares, by its checksum; groups have shares."""
+"""The number of hash slots ("shares") of the key space. A key's checksum selects its share, and each share has one owner."""
 
 
 class PartitionedInvariants(Invariants):
@@ -47,20 +48,20 @@ class PartitionedInvariants(Invariants):
 
     def setup(self) -> None:
         self.groups: dict[str, LogInvariants] = {}
-        """By group: the invariants of its protocol."""
+        """The invariants of each group's replication protocol, by group name."""
         self.has_started: set[str] = set()
-        """The replicas that have told which groups there are, since they were started."""
+        """The replicas that have recorded the list of groups since they last started."""
         self.owners: list[str | None] = []
-        """By share of the keys: the group that has it now; None while it moves."""
+        """The group that currently owns each share (hash slot) of the keys, or None while the share is moving."""
         self.parts: dict[str, set[str]] = {}
-        """By transaction: the groups that take part in it."""
+        """The participating groups of each transaction."""
         self.decisions: dict[str, bool] = {}
         self.yes: dict[str, set[str]] = {}
-        """By transaction: the groups that have said yes."""
+        """The groups that have voted yes, for each transaction."""
         self.locks: dict[str, dict[str, tuple[set[str], set[str]]]] = {}
-        """By group and transaction: the keys that it has locked, and those of them that it writes."""
+        """The keys that a transaction has locked and the subset of them that it writes, by group and transaction."""
         self.results: dict[tuple[str, int], Any] = {}
-        """By request: the result of its execution."""
+        """The result of each executed request, by `(client, sequence)`."""
 
     # ---- the groups
 
@@ -95,7 +96,8 @@ class PartitionedInvariants(Invariants):
         declared = invariants_of(self.options.protocol_class_of(group))
         assert issubclass(declared, LogInvariants)
         invariants = following(declared, on_entry)
-        # What the replicas execute, also if it is wrong: it is judged by what it lets transactions do.
+        # Use the replicas' own state machine, even if it has a seeded bug. The checks below detect such a bug from what
+        # the state machine allows transactions to do.
         machine = self.context.protocol.state_class(group, self.machine, self.owners, groups)  # type: ignore[attr-defined]
         context = group_context(self.context, members, machine, self.options.for_group(group))
         return invariants(replace(context, on_violation=violated, on_expected_state=agreed))
@@ -177,7 +179,7 @@ class PartitionedInvariants(Invariants):
         self.yes.setdefault(transaction, set()).add(group)
 
     def _check_keys(self, group: str, name: str, steps: Sequence[Any]) -> None:
-        """Check that the group may let a transaction use these keys now."""
+        """Check that the group owns the keys of these steps, and that no other transaction holds a conflicting lock."""
         for f, key, _ in steps:
             if self.owners[share_of(key)] != group:
                 sentence = f"{group} lets {name} use {key}, which belongs to {self.owners[share_of(key)] or 'nobody'}"

@@ -1,4 +1,4 @@
-"""The invariants of single-decree Paxos, for each key. `rashomon.harness.invariants.ballots` has the one that matters most."""
+"""The invariants of single-decree Paxos, checked for each key. The central invariant, P2c, is explained in `ballots.py`."""
 
 from __future__ import annotations
 
@@ -21,9 +21,9 @@ class PaxosInvariants(Invariants):
 
     def setup(self) -> None:
         self.promised: dict[str, dict[str, Ballot]] = {}
-        """By key and replica: the highest number in its journal."""
+        """The highest proposal number in each replica's journal, by key and replica."""
         self.accepted: dict[str, dict[str, Ballot]] = {}
-        """By key and replica: the number of the value that it last accepted."""
+        """The proposal number of the value that each replica last accepted, by key and replica."""
         self.votes: dict[str, Votes] = {}
         self.chosen: dict[str, Any] = {}
 

@@ -1,6 +1,7 @@
-"""The invariants of primary-backup and log shipping that hold whatever the failure detector believes.
+"""The invariants of primary-backup and log shipping that must hold even if the failure detector is wrong.
 
-every member's disk    a primary acknowledges a request when it is on the disks of all members of its view
+With synchronous replication, a primary acknowledges a request only when it is on the disk of every member of the
+primary's view.
 """
 
 from __future__ import annotations
@@ -16,15 +17,19 @@ from rashomon.node.protocols.primary_backup import ON_ALL_DISKS
 class PrimaryBackupInvariants(Invariants):
     def setup(self) -> None:
         self.members: dict[str, tuple[str, ...]] = dict.fromkeys(self.replicas, ())
-        """By replica: the members of the view on its disk."""
+        """The members of the view that each replica has on disk."""
         self.places = dict.fromkeys(self.replicas, ("", 0, 0))
-        """By replica: the epoch on its disk, and its last update."""
+        """The position on each replica's disk: the epoch's primary, the epoch's first view, and the number of the last
+        update.
+        """
         self._last_updates: dict[str, dict[tuple[str, int], int]] = {replica: {} for replica in self.replicas}
-        """By replica: the last update on its disk in each epoch. A member that has gone on to another epoch had that one."""
+        """The last update that each replica had on disk in each epoch. It still counts after the replica moves to a new
+        epoch.
+        """
         self._shown: dict[int, tuple[str, int, int]] = {}
-        """By token of a read: what its replica had on disk when it came."""
+        """The position that the serving replica had on disk when a read arrived, by the token of the read request."""
         self.clients: dict[str, dict[str, int]] = {replica: {} for replica in self.replicas}
-        """By replica and client: the last request on its disk."""
+        """The sequence number of each client's last request on each replica's disk, by replica and client."""
 
     def on_start(self, replica: str, records: Sequence[Record]) -> None:
         self.clients[replica], self.places[replica] = {}, ("", 0, 0)
@@ -34,7 +39,7 @@ class PrimaryBackupInvariants(Invariants):
     def on_compact(self, replica: str, records: Sequence[Record]) -> None:
         before, known = self.places[replica], self.clients[replica]
         self.on_start(replica, records)
-        if self.places[replica] == before:  # else it was replaced by the state of another replica
+        if self.places[replica] == before:  # otherwise the replica has installed a state transfer from a peer
             lost = next((client for client in known if self.clients[replica].get(client, -1) < known[client]), None)
             if lost is not None:
                 sentence = f"{replica} had request {known[lost]} of {lost} on disk, and its new journal lacks that"
@@ -43,7 +48,7 @@ class PrimaryBackupInvariants(Invariants):
     def on_record(self, replica: str, record: Record) -> None:
         if record["type"] == "entry":
             client, sequence = record["entry"][:2]
-            if client is not None:  # else the members change
+            if client is not None:  # an entry without a client is a membership change
                 self.clients[replica][client] = sequence
             primary, since, applied = self.places[replica]
             self._set_place(replica, primary, since, applied + 1)
@@ -80,7 +85,7 @@ class PrimaryBackupInvariants(Invariants):
             self._shown[request.token] = self.places[replica]
 
     def _check_read(self, replica: str, request: Request, outcome: Outcome) -> None:
-        """Check that all members have what the primary had on disk when the read came: else it may still be lost."""
+        """Check that all members have the updates that the primary had when the read arrived, so none can still be lost."""
         shown = self._shown.pop(request.token, None)
         promised = self.options.replication == "sync" and self.options.reads == "primary"
         if outcome.type != "ok" or shown is None or not promised or self.machine.weakly_durable:

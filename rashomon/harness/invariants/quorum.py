@@ -1,10 +1,11 @@
-"""The invariants of quorum registers (Attiya, Bar-Noy and Dolev, "Sharing memory robustly in message-passing systems", 1995).
+"""The invariants of quorum registers (Attiya, Bar-Noy and Dolev, "Sharing memory robustly in message-passing systems",
+1995).
 
-    copies     a copy on disk never becomes older, and a version of a key has one value
-    storage    what an operation returns or has written is on the disks of W replicas when it is answered
-    order      an operation ends with a version that is at least as new as all that were finished before it came
+- Monotonic copies: the version of a key on a replica's disk never decreases, and each version has a single value.
+- Durability: the value that an operation returns or writes is on the disks of W replicas when the reply is sent.
+- Freshness: a read returns a version at least as new as that of every operation that completed before the read arrived.
 
-They hold only if R + W > N: with smaller quorums nothing is promised.
+Durability and freshness are checked only if R + W > N, because smaller quorums guarantee neither.
 """
 
 from __future__ import annotations
@@ -29,14 +30,14 @@ class QuorumInvariants(Invariants):
         read_quorum = min(self.options.read_quorum or self.majority, len(self.replicas))
         self.overlap = read_quorum + self.write_quorum > len(self.replicas)
         self.copies: dict[str, dict[str, Ballot]] = {}
-        """By key and replica: the version on its disk."""
+        """The version on each replica's disk, by key and replica."""
         self.values: dict[str, dict[Ballot, Any]] = {}
-        """By key and version: the effect."""
+        """The effect of each write, by key and version."""
         self.versions: dict[str, dict[str, list[Ballot]]] = {}
-        """By key and value, as JSON: all versions that hold it."""
+        """All versions that have a given value, by key and JSON-encoded value."""
         self.writes: dict[tuple[str, int], Ballot] = {}
         self.finished: dict[str, Ballot] = {}
-        """By key: the newest version of an answered operation."""
+        """The newest version that a completed operation has read or written, for each key."""
         self._floors: dict[int, Ballot] = {}
 
     def on_start(self, replica: str, records: Sequence[Record]) -> None:

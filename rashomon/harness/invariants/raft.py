@@ -1,20 +1,23 @@
 """The invariants of Raft (Ongaro and Ousterhout, "In search of an understandable consensus algorithm", 2014, figure 3).
 
-votes           a replica votes once in a term, also over a restart, and only for a log at least as up to date as its own
-election        a term has one leader, which has the votes of a majority on their disks
-log matching    two entries of the same index and term are equal, and follow equal entries
-commitment      an entry is committed when a majority had it while they were in the term of its leader, or if it precedes
-                such an entry; nothing else may be taken for committed
-completeness    a new leader has every entry that was committed before its term
-disk            what a replica tells of its log is on its disk
-reads           a leader answers a read when a majority was still in its term after the read had come
+- Votes: a replica votes once per term, even across restarts, and only for a log that is at least as up to date as its
+  own.
+- Election safety: a term has one leader, and a majority has its vote for that leader on disk.
+- Log matching: two entries with the same index and term are equal, and so are the entries before them.
+- Commitment: an entry is committed only if a majority stored it during the entry's own term, or if it precedes such an
+  entry.
+- Leader completeness: a new leader has every entry that was committed before its term.
+- Durability: everything that a replica reports about its log is on its disk.
+- Reads: a leader serves a read only after a majority has confirmed its term since the read arrived.
 
-A majority is one of the members that the leader's log, or the candidate's, names last. They change by these rules (Ongaro,
-"Consensus: bridging theory and practice", 2014, chapter 4, and his correction of 2015):
+Majorities are counted in the latest configuration in the log of the leader or candidate. Membership changes follow
+chapter 4 of Ongaro, "Consensus: bridging theory and practice" (2014), and his correction of 2015:
 
-one by one      new members differ from the last ones by one replica; those are committed, and an entry of the leader's term is
-newcomers       a replica is no member before it has the leader's first entry. One without its data is none under its old name
-who has left    starts no election, unless a majority of the members that it knows would vote for it
+- A new configuration differs from the previous configuration by one replica. The previous configuration and an entry of
+  the leader's own term must be committed first.
+- A replica joins only after it has an entry of the leader's term. A replica that has lost its disk counts as a new
+  replica.
+- A removed replica starts an election only if a majority of the members that it knows would vote for it.
 """
 
 from __future__ import annotations
@@ -39,21 +42,21 @@ CAUGHT_UP = "a replica becomes a member when it has caught up"
 GONE = "a replica that has left disturbs no leader"
 NEW_REPLICA = "a replica without its disk is a new one"
 
-ROUNDING_SECONDS = 1e-6  # by which two ways to compute a time may differ
+ROUNDING_SECONDS = 1e-6  # the tolerance for floating-point error when times are compared
 
-UNKNOWN_DISK = -1  # of a replica without its data, until it tells the number of its new disk
+UNKNOWN_DISK = -1  # the disk number of a wiped replica until it records its new number
 
 
 def name_with_disk(replica: str, disk: int) -> str:
-    """Return the replica's name, with the number of its disk if that isn't the first one.
+    """Return the replica's name, followed by its disk number if the replica has lost an earlier disk.
 
-    With another disk it is another replica: it has forgotten its votes and its log.
+    A replica with a new disk counts as a different replica, because it has forgotten its votes and its log.
     """
     return f"{replica} with disk {disk}" if disk else replica
 
 
 class JournalState:
-    """What the journal of a replica says."""
+    """The term, vote and log of a Raft replica, as reconstructed from its journal."""
 
     def __init__(self, replica: str, disk: int = 0) -> None:
         self.replica = replica
@@ -77,39 +80,41 @@ class RaftInvariants(LogInvariants):
         self.journals = {replica: JournalState(replica) for replica in self.replicas}
         self.incarnations = dict.fromkeys(self.replicas, 0)
         self.last_lives = dict.fromkeys(self.replicas, 0)
-        """By replica: its last incarnation with a disk that it has lost."""
+        """The last incarnation of each replica that ran on a disk which has since been lost."""
         self.lost_disks: set[str] = set()
         self.votes: dict[tuple[int, str], str] = {}
-        """By term and replica: whom it voted for."""
+        """The candidate that each replica voted for, by term and voter."""
         self.supporters: dict[tuple[int, str], set[str]] = {}
-        """By term and replica: who would vote for it."""
+        """The replicas that granted a pre-vote, by term and candidate."""
         self.candidates: dict[tuple[int, str], tuple[int, int]] = {}
-        """By term and candidate: term and index of its last entry."""
+        """The term and index of the last log entry that each candidate reported, by election term and candidate."""
         self.leaders: dict[int, tuple[str, int]] = {}
-        """By term: the leader, and its incarnation."""
+        """The leader of each term, with its incarnation number."""
         self.newest_term = 0
         """The highest term that had a leader."""
         self.leads_in = dict.fromkeys(self.replicas, 0)
-        """By replica: the last term in which it led."""
+        """The last term in which each replica was the leader."""
         self._terms: dict[int, int] = {}
-        """By token of a read: the highest term that had a leader when it came."""
+        """The highest term that had a leader when a read arrived, by the token of the read request."""
         self.lease_seconds = 0.0
-        """For how long, by its own clock, a leader may answer reads after a majority has answered it."""
+        """How long a leader may serve reads after a majority has responded, on its own clock. It is 0 for plain Raft."""
         self._came_at: dict[int, float] = {}
-        """By token of a read: when it came, by the clock of its replica."""
+        """The arrival time of each read on the serving replica's clock, by the token of the read request."""
         self._answered_at: dict[tuple[str, int], dict[str, float]] = {}
-        """By leader and term: when each follower sent its last answer that the leader has, by the leader's clock."""
+        """The time, on the leader's clock, at which each follower sent its latest response that arrived, by leader and
+        term.
+        """
         self.entries: dict[tuple[int, int], tuple[Entry, int | None, str]] = {}
-        """By index and term: the entry, the term of the entry before it, and a replica that has it."""
+        """Each log entry, with the term of the preceding entry and the first replica that stored it, by index and term."""
         self.held: dict[int, dict[str, int]] = {}
-        """By term: up to which entry of that term each replica had the leader's log, while it was in the term."""
+        """For each term, the index of the last entry of that term that each replica stored while it was in the term."""
         self.members: dict[int, tuple[int, list[str]]] = {}
-        """By term: the members that the leader's log names last, after the index of the entry that does so."""
+        """For each term, the index and the members of the latest configuration in the leader's log."""
         self.committed_members: dict[int, Disks] = {}
-        """By index: the members that a committed entry names. In order; before them there are the first ones."""
+        """The committed configurations, by log index in increasing order. The initial configuration is not included."""
         self.committed: list[Entry] = [[0, None]]
         self.committed_in: list[tuple[int, int]] = [(0, 0)]
-        """Terms, and the last entry that was committed in each."""
+        """Pairs of a term and the index of the last entry that was committed during that term."""
 
     # ---- the journal
 
@@ -206,18 +211,20 @@ class RaftInvariants(LogInvariants):
             self._commit(replica, journal, term, log.last_index)
 
     def _commit(self, replica: str, journal: JournalState, term: int, index: int) -> None:
-        """In this term the replica has the leader's log up to an entry of the term. Commit what a majority has now."""
+        """Record that the replica has the log of `term` up to `index`, and commit the entries that a majority now has."""
         held, owner = self.held.setdefault(term, {}), journal.owner
         if index <= held.get(owner, 0):
             return
         held[owner] = index
         if term not in self.members or journal.log.members:
-            # The leader's log names the members last: all other logs of the term are parts of it.
+            # Every log in this term is a prefix of the leader's log, so the configuration with the highest index is the
+            # leader's.
             named_at = max(journal.log.members, default=0)
             if named_at >= self.members.get(term, (0,))[0]:
                 self.members[term] = (named_at, self._members_of(journal))
         members = self.members[term][1]
-        if len(members) == 1 and term not in self.leaders:  # it sends nobody anything
+        # A sole member sends no message that would reveal its election.
+        if len(members) == 1 and term not in self.leaders:
             self._on_leader(replica, term)
         last = sorted([held.get(member, 0) for member in members], reverse=True)[len(members) // 2]
         if last < len(self.committed):
@@ -228,7 +235,7 @@ class RaftInvariants(LogInvariants):
             if other.log.last_removed < len(self.committed) and other.log.term(last) == term
         )
         log = next(holders, None)
-        if log is None:  # a broken replica has lost it again; answers that rely on it are judged later
+        if log is None:  # a faulty replica has lost the entry; replies that depend on it are checked later
             return
         for place in range(len(self.committed), last + 1):
             entry = log[place]
@@ -247,17 +254,17 @@ class RaftInvariants(LogInvariants):
     # ---- members
 
     def _members_of(self, journal: JournalState) -> list[str]:
-        """The members that the log of a replica names last."""
+        """Return the members of the latest configuration in a replica's log."""
         if journal.log.members:
             return [name_with_disk(*member) for member in journal.log.members[max(journal.log.members)].items()]
         return [] if journal.disk else list(self.first_members)
 
     def _members_named_by(self, index: int) -> Disks | None:
-        """The members that committed entries up to this one name last; None if none of them names any."""
+        """Return the latest committed configuration at or before `index`, or None if no membership change precedes it."""
         return self.committed_members.get(max((place for place in self.committed_members if place <= index), default=0))
 
     def _check_change(self, leader: str, journal: JournalState, index: int, entry: Entry) -> None:
-        """Check new members when their leader writes the entry that names them."""
+        """Check a membership change at the time when the leader appends it to its log."""
         term, earlier = entry[0], [place for place in journal.log.members if place < index]
         last = journal.log.members[max(earlier)] if earlier else dict.fromkeys(self.first_members, 0)
         members = entry[1]["members"]
@@ -275,7 +282,7 @@ class RaftInvariants(LogInvariants):
                 self.violated(CAUGHT_UP, sentence, leader, newcomer)
 
     def _check_candidate(self, replica: str, journal: JournalState, term: int) -> None:
-        """Check that a replica that has left enters a new term only if the members that it knows would vote for it."""
+        """Check that a removed replica starts an election only with pre-votes from a majority of the members it knows."""
         owner, known = journal.owner, self._members_of(journal)
         members = self._members_named_by(len(self.committed)) or dict.fromkeys(self.first_members, 0)
         if members.get(replica) == journal.disk:
@@ -347,7 +354,7 @@ class RaftInvariants(LogInvariants):
             )
 
     def _on_leader(self, replica: str, term: int) -> None:
-        """The replica leads in a term for the first time."""
+        """Check a replica that acts as the leader of a term for the first time."""
         leader = (replica, self.incarnations[replica])
         first = self.leaders.setdefault(term, leader)
         if first != leader:
@@ -375,7 +382,7 @@ class RaftInvariants(LogInvariants):
             )
 
     def _on_appended(self, replica: str, journal: JournalState, term: int, match: int) -> None:
-        """A follower says that its log equals the leader's up to `match`."""
+        """Check a follower's claim that its log matches the leader's log up to index `match`."""
         own = journal.log
         if match > own.last_index:
             self._report_log(replica, f"it has entry {match}", journal)
@@ -407,7 +414,7 @@ class RaftInvariants(LogInvariants):
                 self._came_at[request.token] = self.clocks.read(replica)
 
     def on_receive(self, replica: str, sender: str, message: Message, sent_at: float) -> None:
-        if message["round"]:  # else it tells an old leader of a later term
+        if message["round"]:  # a response without a round only informs an old leader of a later term
             answers = self._answered_at.setdefault((replica, message["term"]), {})
             if "disk" in message:
                 sender = name_with_disk(sender, message["disk"])
@@ -428,7 +435,7 @@ class RaftInvariants(LogInvariants):
             )
 
     def check_confirmed(self, replica: str, request: Request, came_at: float) -> None:
-        """Check that a majority has answered the leader since the read came, or lately enough for its lease."""
+        """Check that a majority has responded to the leader since the read arrived, or within the leader's lease."""
         answered_at = self.majority_answered_at(replica)
         if answered_at < min(came_at, self.clocks.acted_at - self.lease_seconds) - ROUNDING_SECONDS:
             ago = f"{self.clocks.acted_at - answered_at:.3f} s before" if answered_at > -math.inf else "never"
@@ -436,7 +443,7 @@ class RaftInvariants(LogInvariants):
             self.violated(CONFIRMED, f"{sentence}, by its own clock, and not since the read came", replica)
 
     def majority_answered_at(self, leader: str) -> float:
-        """When a majority last answered the leader in its term, as far as it knows, by its own clock."""
+        """Return the time, on the leader's clock, of the latest responses that it has from a majority in its term."""
         term = self.leads_in[leader]
         answers = self._answered_at.get((leader, term), {})
         members = self.members[term][1] if term in self.members else self._members_of(self.journals[leader])

@@ -1,8 +1,8 @@
-"""The invariants of read-only replicas: the origin executes all changes, and the copies install them in its order.
+"""The invariants of `read-only-replicas`, where one origin executes all writes and the others install them in order.
 
-one update      the updates that replicas install under one number are equal
-never back      a copy that replaces its journal keeps all updates
-executed once   a request is executed once, and acknowledged only then, with its result
+- All replicas install the same update under the same update number.
+- A replica keeps all of its updates when it compacts its journal.
+- A request is executed once. It is acknowledged only after its execution, and with the result of that execution.
 """
 
 from __future__ import annotations
@@ -20,9 +20,9 @@ from rashomon.node.protocols.read_only_replicas import NEVER_BACK, ONCE, ONE_UPD
 class ReadOnlyReplicasInvariants(Invariants):
     def setup(self) -> None:
         self.numbers = dict.fromkeys(self.replicas, 0)
-        """By replica: the last update on its disk."""
+        """The number of the last update on each replica's disk."""
         self.results: dict[tuple[str, int], tuple[int, Any]] = {}
-        """By request: the number of its update, and its result."""
+        """The update number and the result of each executed request, by `(client, sequence)`."""
 
     def on_start(self, replica: str, records: Sequence[Record]) -> None:
         self.numbers[replica] = 0

@@ -32,7 +32,7 @@ def check_recorded_actions(
     model = model_of(spec.workload.name)
     monitor = InvariantMonitor(protocol, machine, options, spec.replica_names, invariants, model, spec.first_members)
     starts = itertools.count(1)
-    offsets: dict[str, int] = {}  # every start of a replica counts its tokens from 1; the invariants need unique ones
+    offsets: dict[str, int] = {}  # request tokens restart at 1 with each incarnation, but must be unique here
     for time_ns, replica, line in heapq.merge(*(_lines(replica, path) for replica, path in files.items())):
         if time_ns > until_ns or "end" in line:
             break
@@ -52,7 +52,7 @@ def check_recorded_actions(
 
 
 class _ActionLine(dict[str, Any]):
-    """A line of a file. Lines are never compared, also if their times and replicas are equal."""
+    """A parsed line of an action log. No line sorts before another, so merging tolerates equal times and replicas."""
 
     def __lt__(self, other: object) -> bool:
         return False
@@ -63,13 +63,13 @@ def _lines(replica: str, path: Path) -> Iterator[tuple[int, str, _ActionLine]]:
         for text in file:
             try:
                 line = _ActionLine(json.loads(text))
-            except ValueError:  # torn by a kill: nothing of it has left the replica
+            except ValueError:  # a kill cut this line short, before any of its output left the replica
                 continue
             yield line["time"], replica, line
 
 
 def _act(offset: int, what: str, peer: str, content: Any, more: Any) -> tuple[str, str, Any, Any]:
-    """The act as `rashomon.harness.invariants.monitor` describes it, with values instead of texts."""
+    """Convert a recorded action to the tuple that `InvariantMonitor` expects, with decoded values instead of JSON strings."""
     if what == "reply":
         (type, result), position = more
         return what, peer, _request(offset, *content), (Outcome(type, result), position)

@@ -1,4 +1,4 @@
-"""What holds for every protocol that decides a log of requests and lets each replica execute it."""
+"""The invariants of every protocol that agrees on a log of requests, which each replica then executes in order."""
 
 from __future__ import annotations
 
@@ -21,39 +21,43 @@ SERVICE = "the state machine does what its model says"
 LOG = "the log, executed in order,"
 """Stands for a replica in sentences: `n1 has ... and the log, executed in order, has ...`."""
 
-_TRIED_OPERATIONS = 30  # of the last ones, to compare a machine that was restored from a snapshot with the original
+_TRIED_OPERATIONS = 30  # recent operations, used to compare a restored state machine with the original
 
 
 class LogInvariants(Invariants):
-    """Executes the decided requests itself, in order and each once, and compares answers and states with that.
+    """Executes the committed requests once each, in log order, and compares the replicas' replies and states with the
+    result.
 
-    Subclasses call `execute` for each decided request, and `finish_place` after the last one of a place in the log.
+    Subclasses call `execute` for each committed request, and `finish_index` after the last request at a log index.
     """
 
     reads_in_log = False
     """Whether reads go through the log like all other requests."""
     place = "entry"
+    """The word that messages use for a position in the log, such as "entry" or "slot"."""
 
     def setup(self) -> None:
         self.state = self.machine()
         self.clients = LastRequests()
         self.results: dict[tuple[str, int], tuple[int, Any]] = {}
-        """By request: its place in the log, and its result."""
+        """The log index and the result of each executed request, by `(client, sequence)`."""
         self.last_place = 0
-        """The last decided place: `state` is the state after it."""
+        """The last committed log index. `state` is the state after that index."""
         self._snapshot_state = self.machine()
         self._snapshot_clients = LastRequests()
         self._snapshots = 0
-        """How many snapshots were compared."""
+        """The number of snapshots that have been compared with the log and matched it."""
         self._last_operations: deque[Operation] = deque(maxlen=_TRIED_OPERATIONS)
         self._snapshot_place = 0
-        """The place of the last snapshot that was compared: both are as they must be there."""
+        """The log index of the last checked snapshot. `_snapshot_state` and `_snapshot_clients` are the expected values
+        there.
+        """
         self._since_snapshot: deque[tuple[int, str, int, Any, Any]] = deque()
-        """The requests that were executed after it: place, client, sequence, operation and result."""
+        """The requests executed since the last checked snapshot, as log index, client, sequence, operation and result."""
         self.acknowledged = 0
-        """The last place in the log of which a client was told."""
+        """The highest log index whose request has been acknowledged to a client."""
         self._floors: dict[int, tuple[int, str]] = {}
-        """By token of a read: the last acknowledged place when it came."""
+        """The highest acknowledged log index when a read arrived, and the replica that acknowledged it, by request token."""
         self._acknowledged_by = ""
 
     def execute(self, place: int, client: str, sequence: int, operation: Any) -> None:
@@ -81,7 +85,7 @@ class LogInvariants(Invariants):
                 self.context.on_expected_state(LOG, state)
 
     def check_snapshot(self, replica: str, place: int, machine: Any, clients: Any) -> None:
-        """Check a snapshot of everything up to a decided place, unless a later one was checked before."""
+        """Check a snapshot that ends at a committed log index. It is skipped if a later snapshot has already been checked."""
         if place < self._snapshot_place:
             return
         self._snapshot_place, later = place, self._since_snapshot
@@ -96,7 +100,8 @@ class LogInvariants(Invariants):
             lacks = "other last requests of clients than"
         else:
             self._snapshots += 1
-            if self._snapshots & (self._snapshots - 1) == 0:  # the 1st, 2nd, 4th, 8th, ...: reading one takes time
+            # Only the 1st, 2nd, 4th, 8th, ..., because restoring is slow.
+            if self._snapshots & (self._snapshots - 1) == 0:
                 self._read_snapshot(replica, place, machine)
         if lacks is not None:
             self.violated(
@@ -106,7 +111,7 @@ class LogInvariants(Invariants):
             )
 
     def _read_snapshot(self, replica: str, place: int, snapshot: Any) -> None:
-        """Check that a machine that starts with the snapshot goes on like the one that it was made of."""
+        """Check that a state machine restored from the snapshot behaves like the state machine that produced the snapshot."""
         restored = self.machine()
         restored.restore(snapshot)
         operation = first_difference(self._snapshot_state, restored, self._last_operations)
@@ -123,7 +128,7 @@ class LogInvariants(Invariants):
         return self.results
 
     def states_at(self, place: int) -> Iterable[Agreed]:
-        """What each replica must report when it has applied the log up to this place."""
+        """Return the observations that every replica must report after it has applied the log up to this index."""
         return ()
 
     def on_request(self, replica: str, request: Request) -> None:
@@ -169,7 +174,7 @@ class LogInvariants(Invariants):
             )
 
     def trusts_reads(self) -> bool:
-        """Whether the assumptions hold under which reads are up to date."""
+        """Return whether the assumptions for up-to-date reads, such as bounded clock drift, still hold in this run."""
         return True
 
 

@@ -1,8 +1,8 @@
-"""The replicated service as the judge executes it, without any code of the replicas' client table.
+"""The reference execution of the replicated service, which shares no code with the replicas' client table.
 
-The judge keeps a copy of the state machine that executes the decided requests in order, each once. This copy never restarts,
-and never reads a snapshot. A mistake of the machine itself would be in all copies, so its results are judged by the `Model` of
-the workload, which shares no code with it.
+The invariants keep their own state machine, which executes each committed request once, in log order. It never restarts
+and never reads a snapshot. A bug in the state machine class itself would affect this instance too. Its results are
+therefore checked against the workload's `Model`, which is a separate implementation.
 """
 
 from __future__ import annotations
@@ -20,17 +20,17 @@ from rashomon.harness.workloads import WORKLOADS
 from rashomon.node.codec import copy
 from rashomon.node.machine import Machine, Operation
 
-MAX_STATES = 50  # of one key, if its model leaves choices open; with more of them the key is judged no longer
+MAX_STATES = 50  # possible states of one key in a nondeterministic model; above this, the key is not checked
 
 
 def model_of(workload: str) -> Model | None:
-    """Return the model of a workload; None if it names none."""
+    """Return the model of a workload, or None if the workload has no model."""
     name = getattr(WORKLOADS[workload], "model", None)
     return guard_model(MODELS[name]()) if name else None
 
 
 class LastRequests(dict[str, list[Any]]):
-    """The last executed request of each client, as snapshots have it: `{client: [sequence, result]}`."""
+    """The last executed request of each client, in the format that snapshots use: `{client: [sequence, result]}`."""
 
     def has_executed(self, client: str, sequence: int) -> bool:
         """Whether this request of the client, or a later one, was executed."""
@@ -38,20 +38,25 @@ class LastRequests(dict[str, list[Any]]):
         return last is not None and last[0] >= sequence
 
     def digest(self) -> int:
-        """The checksum that replicas report of such a table."""
+        """Return the checksum of this table, computed the same way as the checksum that replicas report."""
         return zlib.crc32(json.dumps(self, sort_keys=True).encode())
 
 
 class ModelJudge:
-    """Follows a model through the operations that a state machine executes, and judges the results."""
+    """Steps a model through the operations that a state machine executes, and checks each result against the model."""
 
     def __init__(self, model: Model) -> None:
         self._model = model
         self._states: dict[str, list[State]] = {}
-        """By part of the model's state: the states that are possible now. None are left if the part isn't judged any more."""
+        """The states that each partition of the model may be in now. The list is empty for a partition that is no
+        longer checked.
+        """
 
     def problem(self, operation: Operation, result: Any, *, changes_state: bool = True) -> str | None:
-        """Say why the service can't return this result now; None if it can. Then the state is that after the operation."""
+        """Return the reason why the model does not allow this result now, or None if it does.
+
+        If `changes_state` is true, the model advances to the state after the operation.
+        """
         done = HistoryOperation(
             "", operation["f"], operation["key"], operation["value"], result, "ok", 0, 0, None, 0, 0, 0
         )
@@ -61,12 +66,13 @@ class ModelJudge:
             if before is None:
                 before = self._states[part] = [self._model.initial()]
             steps = [self._model.step(state, done) for state in before]
-            if len(steps) == 1 and not isinstance(steps[0], str) and len(steps[0]) == 1:  # mostly, so this is fast
+            # A fast path for the usual case.
+            if len(steps) == 1 and not isinstance(steps[0], str) and len(steps[0]) == 1:
                 after = list(steps[0])
             else:
                 after = list(dict.fromkeys(state for step in steps if not isinstance(step, str) for state in step))
             is_impossible = bool(before) and not after and self._model.problem(done) is None
-        except Exception:  # of somebody's own model: the checker `linearizable` reports it
+        except Exception:  # a bug in a user's model, which the checker `linearizable` reports
             return None
         if changes_state or not after:
             self._states[part] = after if len(after) <= MAX_STATES else []
@@ -74,5 +80,5 @@ class ModelJudge:
 
 
 def first_difference(one: Machine, other: Machine, operations: Iterable[Operation]) -> Operation | None:
-    """Return the first of these operations that two machines would execute differently now; None if there is none."""
+    """Return the first of the operations on which the two state machines behave differently, or None if they agree on all."""
     return next((each for each in operations if copy(one.execute(each)) != copy(other.execute(each))), None)

@@ -1,8 +1,9 @@
 """The invariants of two-phase commit (Gray, "Notes on data base operating systems", 1978).
 
-one operation    a transaction's number names one operation, everywhere
-all prepared     a transaction is committed only when every replica has it on disk
-one decision     all replicas decide a transaction alike, and the one that said yes never goes on without the decision
+- A transaction number identifies the same operation on every replica.
+- A transaction commits only after every replica has prepared it on disk.
+- All replicas reach the same decision on a transaction, and a replica that has voted yes does not proceed without the
+  decision.
 """
 
 from __future__ import annotations
@@ -28,9 +29,9 @@ class TwoPhaseCommitInvariants(LogInvariants):
         self.requests: dict[int, Any] = {}
         self.decisions: dict[int, tuple[bool, str]] = {}
         self.stored = dict.fromkeys(self.replicas, 0)
-        """By replica: the last transaction on its disk."""
+        """The number of the last transaction on each replica's disk."""
         self.open: dict[str, int | None] = dict.fromkeys(self.replicas)
-        """By replica: the transaction that it has prepared, and whose decision isn't on its disk."""
+        """The transaction that each replica has prepared without having its decision on disk, or None."""
 
     def on_start(self, replica: str, records: Sequence[Record]) -> None:
         self.stored[replica], self.open[replica] = 0, None
@@ -97,7 +98,7 @@ class TwoPhaseCommitInvariants(LogInvariants):
             if self.stored[replica] < number:
                 sentence = f"{replica} votes for transaction {number}, which isn't on its disk"
                 self.violated(ALL_PREPARED, sentence, replica)
-        elif self.open[peer] == number:  # only then the answer matters: a late question is answered with anything
+        elif self.open[peer] == number:  # the reply to an outdated query is arbitrary and is ignored
             if number in self.decisions:
                 self._on_decision(replica, number, message["commit"])
             else:
