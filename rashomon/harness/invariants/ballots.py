@@ -37,17 +37,17 @@ def ballot_of_rival(
     `promised` maps each replica to the ballot that it has promised. A majority of them must have promised `ballot` or a
     higher ballot.
     """
-    lower = sorted((under for under in votes if under < ballot), reverse=True)
+    lower = sorted((candidate for candidate in votes if candidate < ballot), reverse=True)
     if not lower:
         return None
-    last = [
-        next((under for under in lower if name in votes[under].voters), NO_BALLOT)
+    last_accepted = [
+        next((candidate for candidate in lower if name in votes[candidate].voters), NO_BALLOT)
         for name, promise in promised.items()
         if promise >= ballot
     ]
-    for under in (NO_BALLOT, *lower):
-        is_safe = under == NO_BALLOT or (votes[under].value == value and under in last)
-        if is_safe and sum(voted <= under for voted in last) >= majority:
+    for candidate in (NO_BALLOT, *lower):
+        is_safe = candidate == NO_BALLOT or (votes[candidate].value == value and candidate in last_accepted)
+        if is_safe and sum(voted <= candidate for voted in last_accepted) >= majority:
             return None
     return next((under for under in lower if votes[under].value != value), None)
 

@@ -111,7 +111,7 @@ class CachedInvariants(Invariants):
         elif record["type"] == "log":
             self.positions[replica, record["owner"], record["life"]] = record["position"]
             for key, (_, value) in record["changes"].items() if replica == record["owner"] else ():
-                self.logged[replica, key, _last(value)].append((record["life"], record["position"]))
+                self.logged[replica, key, _last_element(value)].append((record["life"], record["position"]))
 
     def on_compact(self, replica: str, records: Sequence[Record]) -> None:
         if self.paxos and replica in self.groups[SERVERS]:
@@ -130,13 +130,15 @@ class CachedInvariants(Invariants):
                         VERSIONS, f"version {version} of {key} is committed after version {self.versions[key]}"
                     )
                 self.versions[key] = version
-                self.committed.add((key, _last(written)))
+                self.committed.add((key, _last_element(written)))
 
     def _check_lease(self, cache: str) -> None:
-        left = self.lease_ends.get(cache, 0.0) - self.clocks.read(cache) if self.clocks.read else 0.0
-        if left > 1e-6 and not self.clocks.are_faulty:
+        seconds_left = self.lease_ends.get(cache, 0.0) - self.clocks.read(cache) if self.clocks.read else 0.0
+        if seconds_left > 1e-6 and not self.clocks.are_faulty:
             self.violated(
-                LEASES, f"the server takes all items from {cache}, whose lease lasts for another {left:.3f} s", cache
+                LEASES,
+                f"the server takes all items from {cache}, whose lease lasts for another {seconds_left:.3f} s",
+                cache,
             )
 
     # ---- messages
@@ -172,9 +174,9 @@ class CachedInvariants(Invariants):
             return
         for other, holds in term.holds.items():
             for key, mode in modes.items() if other != cache else ():
-                does = "write" if kind == "committed" else mode
-                if key in holds and "write" in (does, holds[key]):
-                    sentence = f"{server} lets {cache} {does} {key}, while {other} holds it to {holds[key]} it"
+                access = "write" if kind == "committed" else mode
+                if key in holds and "write" in (access, holds[key]):
+                    sentence = f"{server} lets {cache} {access} {key}, while {other} holds it to {holds[key]} it"
                     self.violated(ONE_WRITER, sentence, server, cache, other)
         term.holds[cache].update(modes)
 
@@ -183,7 +185,7 @@ class CachedInvariants(Invariants):
     def on_reply(self, replica: str, request: Request, outcome: Outcome, position: int | None) -> None:
         written = {key: value for f, key, value in request.operation["value"] if f != "r"}
         for key, value in written.items() if outcome.type == "ok" else ():
-            if (key, _last(value)) not in self.committed and not self._is_logged(replica, key, value):
+            if (key, _last_element(value)) not in self.committed and not self._is_logged(replica, key, value):
                 sentence = f"{replica} acknowledges that {request.client} has written {words(value)} to {key}"
                 self.violated(STORED, f"{sentence}, and too few replicas have that on disk", replica)
 
@@ -191,11 +193,11 @@ class CachedInvariants(Invariants):
         copies = self.groups[f"log of {cache}"]
         return any(
             sum(self.positions[replica, cache, life] >= position for replica in copies) > len(copies) // 2
-            for life, position in self.logged.get((cache, key, _last(value)), ())
+            for life, position in self.logged.get((cache, key, _last_element(value)), ())
         )
 
 
-def _last(value: Any) -> bytes:
+def _last_element(value: Any) -> bytes:
     """Encode the last element of a list, or any other value as it is, so that an appended value matches the resulting
     list.
     """

@@ -18,7 +18,7 @@ from rashomon.node.protocol import Request
 
 ONCE = "a request is executed once"
 
-_MOST_OPEN = 100  # effects that were computed but not applied; a protocol may discard them
+_MAX_PENDING_EFFECTS = 100  # effects that were computed but not applied; a protocol may discard them
 
 
 class Executions:
@@ -34,7 +34,7 @@ class Executions:
 
     def make_machine(self, replica: str) -> Machine:
         machine = self._machine()
-        machine._watcher = _Copy(self, replica)  # type: ignore[attr-defined]
+        machine._watcher = _MachineWatcher(self, replica)  # type: ignore[attr-defined]
         return machine
 
     def on_request(self, request: Request) -> None:
@@ -42,14 +42,14 @@ class Executions:
         self._requests.setdefault(encode_to_keep(request.operation), set()).add((request.client, request.sequence))
 
     def add_effect(self, effect: Any, operation: bytes) -> None:
-        text = encode_to_keep(effect)
-        if self._operations.setdefault(text, operation) != operation:
-            self._operations[text] = None
+        encoded_effect = encode_to_keep(effect)
+        if self._operations.setdefault(encoded_effect, operation) != operation:
+            self._operations[encoded_effect] = None
 
     def find_operation(self, effect: Any) -> tuple[bool, bytes | None]:
         """Return whether any known operation produced this effect, and that operation if it is the only candidate."""
-        text = encode(effect)
-        return text in self._operations, self._operations.get(text)
+        encoded_effect = encode(effect)
+        return encoded_effect in self._operations, self._operations.get(encoded_effect)
 
     def check(self, replica: str, operation: Operation, text: bytes, times: int) -> None:
         requests = len(self._requests.get(text, ()))
@@ -58,7 +58,7 @@ class Executions:
             self._violated(ONCE, f"{replica} executes {describe_value(operation)} again; only {asked} for it", replica)
 
 
-class _Copy:
+class _MachineWatcher:
     """Counts the operations that one replica's state machine is known to have applied."""
 
     def __init__(self, executions: Executions, replica: str) -> None:
@@ -73,24 +73,24 @@ class _Copy:
         """The number of times that each encoded operation was executed."""
 
     def on_execute(self, operation: Operation, effect: Any) -> None:
-        text = encode_to_keep(operation)
-        self._executions.add_effect(effect, text)
-        self._open[id(effect)] = (effect, operation, text)
-        if len(self._open) > _MOST_OPEN:
+        encoded = encode_to_keep(operation)
+        self._executions.add_effect(effect, encoded)
+        self._open[id(effect)] = (effect, operation, encoded)
+        if len(self._open) > _MAX_PENDING_EFFECTS:
             del self._open[next(iter(self._open))]
 
     def on_effect(self, effect: Any) -> None:
         own = self._open.pop(id(effect), None)
         if own is not None:
-            _, operation, text = own
-            self._times[text] += 1
-            self._executions.check(self._replica, operation, text, self._times[text])
+            _, operation, encoded = own
+            self._times[encoded] += 1
+            self._executions.check(self._replica, operation, encoded, self._times[encoded])
             return
-        is_known, text_of_other = self._executions.find_operation(effect)
+        is_known, remote_operation = self._executions.find_operation(effect)
         if not is_known:  # the effect may be a rollback, so the counts are no longer reliable
             self.forget()
-        elif text_of_other is not None:
-            self._times[text_of_other] = max(1, self._times[text_of_other])
+        elif remote_operation is not None:
+            self._times[remote_operation] = max(1, self._times[remote_operation])
 
     def forget(self) -> None:
         self._times.clear()
@@ -107,7 +107,7 @@ def _watched(machine: type[Machine]) -> type[Machine]:
     """
 
     class Watched(machine):  # type: ignore[misc, valid-type]
-        _watcher: _Copy | None = None
+        _watcher: _MachineWatcher | None = None
 
         def execute(self, operation: Operation) -> Executed:
             executed: Executed = super().execute(operation)

@@ -17,7 +17,7 @@ Entry = Callable[[str, dict[str, Any], Any, bool], None]
 def following(invariants: type[LogInvariants], on_entry: Entry) -> type[LogInvariants]:
     """Return a subclass of `invariants` that calls `on_entry` when a committed command is executed for the first time."""
 
-    class Following(invariants):  # type: ignore[misc, valid-type]
+    class WithEntryCallback(invariants):  # type: ignore[misc, valid-type]
         def execute(self, place: int, client: str, sequence: int, operation: Any) -> None:
             if self.clients.has_executed(client, sequence):
                 return
@@ -25,7 +25,7 @@ def following(invariants: type[LogInvariants], on_entry: Entry) -> type[LogInvar
             super().execute(place, client, sequence, operation)
             on_entry(operation["f"], operation["value"], self.results[client, sequence][1], is_new)
 
-    return Following
+    return WithEntryCallback
 
 
 def group_context(

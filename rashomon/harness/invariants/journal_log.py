@@ -64,8 +64,10 @@ class JournalLog:
         configuration, or None if the initial configuration is still in effect.
         """
         keeps_rest = self.term(index) == term
-        self._entries = {place: entry for place, entry in self._entries.items() if keeps_rest and place > index}
+        self._entries = {
+            position: entry for position, entry in self._entries.items() if keeps_rest and position > index
+        }
         self.last_removed, self._removed_term = index, term
         self.last_index = max(self._entries, default=self.last_removed)
-        later = {place: disks for place, disks in self.members.items() if keeps_rest and place > index}
+        later = {position: disks for position, disks in self.members.items() if keeps_rest and position > index}
         self.members = later if members is None else {index: members, **later}

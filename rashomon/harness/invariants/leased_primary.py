@@ -69,10 +69,10 @@ class LeasedPrimaryInvariants(RaftInvariants):
         primary, granted_at = self.granted.get(replica, (candidate, 0.0))
         seconds = self.clocks.acted_at - granted_at
         if candidate != primary and seconds < self.bound_seconds - ROUNDING_SECONDS:
-            helps = "wants to be elected" if candidate == replica else f"would elect {candidate}"
+            action = "wants to be elected" if candidate == replica else f"would elect {candidate}"
             self.violated(
                 BOUND,
-                f"{replica} {helps} {seconds:.3f} s after it granted {primary} a lease, by its own clock; it is bound for "
+                f"{replica} {action} {seconds:.3f} s after it granted {primary} a lease, by its own clock; it is bound for "
                 f"{self.bound_seconds:.3f} s",
                 primary,
                 replica,

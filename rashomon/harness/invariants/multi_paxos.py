@@ -215,9 +215,9 @@ class MultiPaxosInvariants(LogInvariants):
             )
         if message["applied"] > self.decided:
             self._report_undecided(replica, message["applied"])
-        told = {slot: (as_ballot(under), decree) for slot, under, decree in message["accepted"]}
+        reported = {slot: (as_ballot(accepted_ballot), decree) for slot, accepted_ballot, decree in message["accepted"]}
         for slot, accepted in acceptor.accepted.items():
-            if slot > message["applied"] and told.get(slot) != accepted:
+            if slot > message["applied"] and reported.get(slot) != accepted:
                 self.violated(
                     ON_DISK,
                     f"{replica} promises {ballot_name(ballot)} and doesn't tell that it has accepted slot {slot} under "
@@ -241,14 +241,14 @@ class MultiPaxosInvariants(LogInvariants):
         if message["commit"] > self.decided:
             self._report_undecided(replica, message["commit"])
         ballot = as_ballot(message["ballot"])
-        judged = self.proposed.get(ballot)
-        if judged is None:
-            judged = self.proposed[ballot] = set()
+        checked_slots = self.proposed.get(ballot)
+        if checked_slots is None:
+            checked_slots = self.proposed[ballot] = set()
             self._check_owner(replica, ballot)
         for slot, decree in message["entries"]:
-            if slot not in judged:
-                judged.add(slot)
-                self._check_proposal(replica, ballot, slot, decree, len(judged) == 1)
+            if slot not in checked_slots:
+                checked_slots.add(slot)
+                self._check_proposal(replica, ballot, slot, decree, len(checked_slots) == 1)
 
     def _check_proposal(self, replica: str, ballot: Ballot, slot: int, decree: Decree, is_first: bool) -> None:
         """Check that no other decree can be chosen in the slot under a lower ballot (P2)."""
@@ -256,8 +256,8 @@ class MultiPaxosInvariants(LogInvariants):
         own = ballots.get(ballot)
         if own is not None and own.value != decree:
             self._report_two(f"slot {slot}, {ballot_name(ballot)}", min(own.voters), own.value, replica, decree)
-        is_unrivalled = len(ballots) <= (own is not None) or self.chosen.get(slot) == decree
-        if is_unrivalled and not is_first:
+        has_no_conflict = len(ballots) <= (own is not None) or self.chosen.get(slot) == decree
+        if has_no_conflict and not is_first:
             return
         members = self._members_at(slot)
         promised = {name: max(self.acceptors[name].promised, self.lost_promises[name]) for name in members}
@@ -272,7 +272,7 @@ class MultiPaxosInvariants(LogInvariants):
                     replica,
                 )
                 return
-        if is_unrivalled:
+        if has_no_conflict:
             return
         rival = ballot_of_rival(ballots, ballot, decree, promised, majority)
         if rival is not None:

@@ -85,6 +85,6 @@ class NamedPrimaryInvariants(LogInvariants):
                 f"{primary} begins view {view} with entry {last}, and entry {self.last_place} was decided before",
                 primary,
             )
-        for place in range(self.last_place + 1, last + 1):
-            self.execute(place, "log", place, self.logs[primary].commands[place])
-            self.finish_place(place)
+        for index in range(self.last_place + 1, last + 1):
+            self.execute(index, "log", index, self.logs[primary].commands[index])
+            self.finish_place(index)

@@ -171,7 +171,7 @@ class InvariantChecker:
         if report.assumes_detector and self.detector_wrong is not None:
             return
         due = self._acknowledged_before.get(report.token, self._acknowledged)
-        for client, (sequence, by) in due.items():
+        for client, (sequence, acknowledged_by) in due.items():
             known = report.known.get(client, -1)
             if known < sequence:
                 last = (
@@ -179,9 +179,9 @@ class InvariantChecker:
                 )
                 sentence = (
                     f"{replica} leads with {report.token} and has lost request {sequence} of {client}, which "
-                    f"{by} had acknowledged: {last}"
+                    f"{acknowledged_by} had acknowledged: {last}"
                 )
-                self.add_violation(report.invariant, sentence, time_ns, by, replica)
+                self.add_violation(report.invariant, sentence, time_ns, acknowledged_by, replica)
                 return
 
     # ---- the failure detector, on which some invariants rely
@@ -205,10 +205,10 @@ class InvariantChecker:
     def _check_detector(self, time_ns: int) -> None:
         for replica, believed_dead in self._believed_dead.items():
             if self.detector_wrong is None and replica in self._members:
-                wrongly = next((other for other in sorted(believed_dead) if other in self._members), None)
-                if wrongly is not None:
+                suspected = next((other for other in sorted(believed_dead) if other in self._members), None)
+                if suspected is not None:
                     self.detector_wrong = (
-                        f"{replica} believes at {time_ns / 1e9:.3f} s that {wrongly} is dead; it isn't"
+                        f"{replica} believes at {time_ns / 1e9:.3f} s that {suspected} is dead; it isn't"
                     )
 
     # ---- violations

@@ -142,20 +142,20 @@ class PartitionedInvariants(Invariants):
     # ---- entries of the groups' logs
 
     def on_entry(self, group: str, f: str, value: dict[str, Any], result: Any, is_new: bool) -> None:
-        word = result[0]
+        status = result[0]
         match f:
-            case "read" | "run" if word == "ok" and (is_new or f == "read"):
+            case "read" | "run" if status == "ok" and (is_new or f == "read"):
                 self._check_keys(group, "a transaction", value["steps"])
                 if f == "run":
                     self._executed(value["client"], value["sequence"], result[1])
-            case "begin" if word == "begun" and is_new:
+            case "begin" if status == "begun" and is_new:
                 transaction = f"{value['client']}/{value['sequence']} of {group}"
                 self.parts[transaction] = set(value["parts"])
                 if group in value["parts"]:
-                    self._lock(group, transaction, [value["steps"][place] for place in value["parts"][group]])
-            case "lock" if word == "yes" and is_new:
+                    self._lock(group, transaction, [value["steps"][index] for index in value["parts"][group]])
+            case "lock" if status == "yes" and is_new:
                 self._lock(group, value["transaction"], value["steps"])
-            case "decide" if word == "decided" and is_new:
+            case "decide" if status == "decided" and is_new:
                 self._decide(group, value["transaction"], *result[1:])
             case "finish":
                 transaction, commit = value["transaction"], value["commit"]
@@ -163,7 +163,7 @@ class PartitionedInvariants(Invariants):
                     sentence = f"{group} takes {transaction} for {_decision(commit)}, and its home group has "
                     self.violated(ONE_DECISION, sentence + self._decided(transaction))
                 self.locks[group].pop(transaction, None)
-            case "give" if word == "given" and is_new:
+            case "give" if status == "given" and is_new:
                 self._give(group, value["shares"])
             case "take" if is_new:
                 for share in value["shares"]:

@@ -89,9 +89,9 @@ class PaxosInvariants(Invariants):
         elif self.promised.get(key, {}).get(replica, NO_BALLOT) < number:
             self.violated(ON_DISK, f"{replica} promises {name(number)} for {key}, which isn't on its disk", replica)
         elif as_ballot(message["n_a"]) != self.accepted.get(key, {}).get(replica, NO_BALLOT):
-            told, accepted = as_ballot(message["n_a"]), self.accepted.get(key, {}).get(replica, NO_BALLOT)
+            reported, accepted = as_ballot(message["n_a"]), self.accepted.get(key, {}).get(replica, NO_BALLOT)
             sentence = (
-                f"{replica} tells that it last accepted {name(told)} for {key}; on its disk it is {name(accepted)}"
+                f"{replica} tells that it last accepted {name(reported)} for {key}; on its disk it is {name(accepted)}"
             )
             self.violated(ON_DISK, sentence, replica)
 

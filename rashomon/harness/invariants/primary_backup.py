@@ -86,16 +86,16 @@ class PrimaryBackupInvariants(Invariants):
 
     def _check_read(self, replica: str, request: Request, outcome: Outcome) -> None:
         """Check that all members have the updates that the primary had when the read arrived, so none can still be lost."""
-        shown = self._shown.pop(request.token, None)
+        position = self._shown.pop(request.token, None)
         promised = self.options.replication == "sync" and self.options.reads == "primary"
-        if outcome.type != "ok" or shown is None or not promised or self.machine.weakly_durable:
+        if outcome.type != "ok" or position is None or not promised or self.machine.weakly_durable:
             return
-        if shown[:2] != self.places[replica][:2]:
+        if position[:2] != self.places[replica][:2]:
             return
         for member in self.members[replica]:
-            if self._last_updates[member].get(shown[:2], -1) < shown[2]:
+            if self._last_updates[member].get(position[:2], -1) < position[2]:
                 sentence = (
-                    f"{replica} answers a read of {request.client} from its state after update {shown[2]}, which "
+                    f"{replica} answers a read of {request.client} from its state after update {position[2]}, which "
                 )
                 self.violated(ON_ALL_DISKS, f"{sentence}{member} lacks on its disk", replica, member)
                 return

@@ -97,9 +97,9 @@ class QuorumInvariants(Invariants):
         what = f"{replica} answers {request.client}'s {request.operation['f']} of {key}"
         if not stored or (not is_read and stored == [NO_BALLOT]):
             version = max(candidates, default=NO_BALLOT)
-            having = sum(copy >= version for copy in copies) if version != NO_BALLOT else 0
+            copy_count = sum(copy >= version for copy in copies) if version != NO_BALLOT else 0
             sentence = (
-                f"{what} with {name(version)}, which {having} replicas have on disk; that needs {self.write_quorum}"
+                f"{what} with {name(version)}, which {copy_count} replicas have on disk; that needs {self.write_quorum}"
             )
             self.violated(STORED, sentence, replica)
             return

@@ -219,9 +219,9 @@ class RaftInvariants(LogInvariants):
         if term not in self.members or journal.log.members:
             # Every log in this term is a prefix of the leader's log, so the configuration with the highest index is the
             # leader's.
-            named_at = max(journal.log.members, default=0)
-            if named_at >= self.members.get(term, (0,))[0]:
-                self.members[term] = (named_at, self._members_of(journal))
+            configured_at = max(journal.log.members, default=0)
+            if configured_at >= self.members.get(term, (0,))[0]:
+                self.members[term] = (configured_at, self._members_of(journal))
         members = self.members[term][1]
         # A sole member sends no message that would reveal its election.
         if len(members) == 1 and term not in self.leaders:
@@ -237,15 +237,15 @@ class RaftInvariants(LogInvariants):
         log = next(holders, None)
         if log is None:  # a faulty replica has lost the entry; replies that depend on it are checked later
             return
-        for place in range(len(self.committed), last + 1):
-            entry = log[place]
+        for position in range(len(self.committed), last + 1):
+            entry = log[position]
             self.committed.append(entry)
             if isinstance(entry[1], dict):
-                self.committed_members[place] = entry[1]["members"]
+                self.committed_members[position] = entry[1]["members"]
             elif entry[1] is not None:
                 client, sequence, operation = entry[1]
-                self.execute(place, client, sequence, operation)
-            self.finish_place(place)
+                self.execute(position, client, sequence, operation)
+            self.finish_place(position)
         if self.committed_in[-1][0] == term:
             self.committed_in[-1] = (term, last)
         else:
@@ -261,11 +261,13 @@ class RaftInvariants(LogInvariants):
 
     def _members_named_by(self, index: int) -> Disks | None:
         """Return the latest committed configuration at or before `index`, or None if no membership change precedes it."""
-        return self.committed_members.get(max((place for place in self.committed_members if place <= index), default=0))
+        return self.committed_members.get(
+            max((position for position in self.committed_members if position <= index), default=0)
+        )
 
     def _check_change(self, leader: str, journal: JournalState, index: int, entry: Entry) -> None:
         """Check a membership change at the time when the leader appends it to its log."""
-        term, earlier = entry[0], [place for place in journal.log.members if place < index]
+        term, earlier = entry[0], [position for position in journal.log.members if position < index]
         last = journal.log.members[max(earlier)] if earlier else dict.fromkeys(self.first_members, 0)
         members = entry[1]["members"]
         who = f"{leader} names other members in entry {index}"
@@ -313,10 +315,10 @@ class RaftInvariants(LogInvariants):
                     self._on_vote(replica, peer, journal, term)
             case "vote":
                 log = journal.log
-                told = (message["last_term"], message["last_index"])
-                self.candidates[term, replica] = told
-                if told != (log.last_term, log.last_index):
-                    self._report_log(replica, f"its log ends with entry {told[1]} of term {told[0]}", journal)
+                reported = (message["last_term"], message["last_index"])
+                self.candidates[term, replica] = reported
+                if reported != (log.last_term, log.last_index):
+                    self._report_log(replica, f"its log ends with entry {reported[1]} of term {reported[0]}", journal)
                 self._check_candidate(replica, journal, term)
             case "snapshot":
                 self._check_snapshot(replica, journal, message)
@@ -342,12 +344,12 @@ class RaftInvariants(LogInvariants):
         if self.votes.get((term, journal.owner)) != candidate:
             sentence = f"{replica} votes for {candidate} in term {term}, and has no such vote on disk"
             self.violated(ONE_VOTE, sentence, replica)
-        told = self.candidates.get((term, candidate))
+        reported = self.candidates.get((term, candidate))
         own = (journal.log.last_term, journal.log.last_index)
-        if told is not None and journal.term == term and told < own:
+        if reported is not None and journal.term == term and reported < own:
             self.violated(
                 UP_TO_DATE,
-                f"{replica} votes for {candidate} in term {term}, whose log ends with entry {told[1]} of term {told[0]}; "
+                f"{replica} votes for {candidate} in term {term}, whose log ends with entry {reported[1]} of term {reported[0]}; "
                 f"its own ends with entry {own[1]} of term {own[0]}",
                 replica,
                 candidate,

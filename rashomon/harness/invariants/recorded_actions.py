@@ -37,7 +37,7 @@ def check_recorded_actions(
         if time_ns > until_ns or "end" in line:
             break
         if "acts" in line:
-            monitor.judge(time_ns, replica, [_act(offsets.get(replica, 0), *act) for act in line["acts"]])
+            monitor.judge(time_ns, replica, [_parse_action(offsets.get(replica, 0), *act) for act in line["acts"]])
         elif "request" in line:
             monitor.request(replica, _request(offsets.get(replica, 0), *line["request"]))
         elif "start" in line:
@@ -68,12 +68,12 @@ def _lines(replica: str, path: Path) -> Iterator[tuple[int, str, _ActionLine]]:
             yield line["time"], replica, line
 
 
-def _act(offset: int, what: str, peer: str, content: Any, more: Any) -> tuple[str, str, Any, Any]:
+def _parse_action(offset: int, kind: str, peer: str, content: Any, details: Any) -> tuple[str, str, Any, Any]:
     """Convert a recorded action to the tuple that `InvariantMonitor` expects, with decoded values instead of JSON strings."""
-    if what == "reply":
-        (type, result), position = more
-        return what, peer, _request(offset, *content), (Outcome(type, result), position)
-    return what, peer, content, more
+    if kind == "reply":
+        (type, result), position = details
+        return kind, peer, _request(offset, *content), (Outcome(type, result), position)
+    return kind, peer, content, details
 
 
 def _request(offset: int, client: str, sequence: int, operation: Operation, token: int) -> Request:

@@ -21,7 +21,7 @@ SERVICE = "the state machine does what its model says"
 LOG = "the log, executed in order,"
 """Stands for a replica in sentences: `n1 has ... and the log, executed in order, has ...`."""
 
-_TRIED_OPERATIONS = 30  # recent operations, used to compare a restored state machine with the original
+_MAX_PROBE_OPERATIONS = 30  # recent operations, used to compare a restored state machine with the original
 
 
 class LogInvariants(Invariants):
@@ -47,7 +47,7 @@ class LogInvariants(Invariants):
         self._snapshot_clients = LastRequests()
         self._snapshots = 0
         """The number of snapshots that have been compared with the log and matched it."""
-        self._last_operations: deque[Operation] = deque(maxlen=_TRIED_OPERATIONS)
+        self._last_operations: deque[Operation] = deque(maxlen=_MAX_PROBE_OPERATIONS)
         self._snapshot_place = 0
         """The log index of the last checked snapshot. `_snapshot_state` and `_snapshot_clients` are the expected values
         there.
@@ -70,12 +70,12 @@ class LogInvariants(Invariants):
         self._since_snapshot.append((place, client, sequence, operation, result))
         self._last_operations.append(operation)
 
-    def _compare_with_model(self, place: int, operation: Operation, result: Any, changes_state: bool = True) -> None:
-        why = self.context.model and self.context.model.problem(operation, result, changes_state=changes_state)
-        if why:
+    def _compare_with_model(self, index: int, operation: Operation, result: Any, changes_state: bool = True) -> None:
+        problem = self.context.model and self.context.model.problem(operation, result, changes_state=changes_state)
+        if problem:
             self.violated(
                 SERVICE,
-                f"{self.place} {place}: the state machine answers {words(operation)} with {words(result)}; {why}",
+                f"{self.place} {index}: the state machine answers {words(operation)} with {words(result)}; {problem}",
             )
 
     def finish_place(self, place: int) -> None:
@@ -93,24 +93,24 @@ class LogInvariants(Invariants):
             _, client, sequence, operation, result = later.popleft()
             self._snapshot_state.apply(operation)
             self._snapshot_clients[client] = [sequence, result]
-        lacks = None
+        wrong_part = None
         if copy(self._snapshot_state.snapshot()) != machine:
-            lacks = "another state than"
+            wrong_part = "another state than"
         elif copy(self._snapshot_clients) != clients:
-            lacks = "other last requests of clients than"
+            wrong_part = "other last requests of clients than"
         else:
             self._snapshots += 1
             # Only the 1st, 2nd, 4th, 8th, ..., because restoring is slow.
             if self._snapshots & (self._snapshots - 1) == 0:
                 self._read_snapshot(replica, place, machine)
-        if lacks is not None:
+        if wrong_part is not None:
             self.violated(
                 SNAPSHOT,
-                f"the snapshot of {replica} after {self.place} {place} has {lacks} the log up to there",
+                f"the snapshot of {replica} after {self.place} {place} has {wrong_part} the log up to there",
                 replica,
             )
 
-    def _read_snapshot(self, replica: str, place: int, snapshot: Any) -> None:
+    def _read_snapshot(self, replica: str, index: int, snapshot: Any) -> None:
         """Check that a state machine restored from the snapshot behaves like the state machine that produced the snapshot."""
         restored = self.machine()
         restored.restore(snapshot)
@@ -119,7 +119,7 @@ class LogInvariants(Invariants):
             one, other = (words(machine.execute(operation).result) for machine in (self._snapshot_state, restored))
             self.violated(
                 SNAPSHOT,
-                f"a replica that starts with the snapshot of {replica} after {self.place} {place} answers "
+                f"a replica that starts with the snapshot of {replica} after {self.place} {index} answers "
                 f"{words(operation)} with {other}; the log up to there gives {one}",
                 replica,
             )
@@ -140,13 +140,13 @@ class LogInvariants(Invariants):
             return
         client, sequence = request.client, request.sequence
         if not self.reads_in_log and self.machine.is_query(request.operation):
-            floor, by = self._floors.pop(request.token, (0, ""))
+            floor, acknowledged_by = self._floors.pop(request.token, (0, ""))
             if position is not None and position < floor and self.trusts_reads():
                 self.violated(
                     FRESH,
-                    f"{replica} answers a read of {client} from its state after {self.place} {position}, and {by} had "
+                    f"{replica} answers a read of {client} from its state after {self.place} {position}, and {acknowledged_by} had "
                     f"acknowledged {self.place} {floor} before the read came",
-                    by,
+                    acknowledged_by,
                     replica,
                 )
             elif position == self.last_place:
@@ -162,9 +162,9 @@ class LogInvariants(Invariants):
                 ANSWERS, f"{replica} acknowledges request {sequence} of {client}, which is not decided", replica
             )
             return
-        place, result = known
-        if place > self.acknowledged:
-            self.acknowledged, self._acknowledged_by = place, replica
+        index, result = known
+        if index > self.acknowledged:
+            self.acknowledged, self._acknowledged_by = index, replica
         if result != outcome.result and copy(result) != outcome.result:
             self.violated(
                 ANSWERS,

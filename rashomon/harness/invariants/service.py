@@ -79,6 +79,9 @@ class ModelJudge:
         return next(step for step in steps if isinstance(step, str)) if is_impossible else None
 
 
-def first_difference(one: Machine, other: Machine, operations: Iterable[Operation]) -> Operation | None:
+def first_difference(first: Machine, second: Machine, operations: Iterable[Operation]) -> Operation | None:
     """Return the first of the operations on which the two state machines behave differently, or None if they agree on all."""
-    return next((each for each in operations if copy(one.execute(each)) != copy(other.execute(each))), None)
+    return next(
+        (operation for operation in operations if copy(first.execute(operation)) != copy(second.execute(operation))),
+        None,
+    )
