@@ -1,4 +1,4 @@
-"""The protocols, one file each; the file's docstring teaches it."""
+"""The built-in replication protocols. Each has its own module or package, whose docstring explains the algorithm."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ PROTOCOLS = Registry(
     },
     groups=("rashomon.protocols", "rashomon.systems"),
 )
-"""By name. A protocol of your own is named as `package.module:Class`."""
+"""The registry of protocols by name. A user's protocol is named by its path, `package.module:Class`."""
 
 
 def protocol_traits(name: str) -> ProtocolTraits:

@@ -1,50 +1,61 @@
-"""Causal replication: every replica answers at once, without asking others, and never shows an effect without its cause.
+"""Causal replication: every replica responds without contacting the others, and never shows an effect without its
+cause.
 
-The idea
-    A client writes to its nearest replica and is answered at once; the other replicas learn of the write later. That works in
-    any partition, and costs no more than a local disk. The price is that there is no single order of all writes. What can
-    be kept is the order of cause and effect: if the writer of B had seen A, or had written A before, every replica that
-    shows B shows A as well. (An answer never appears without its question.) Writes at different places, whose writers did
-    not know of each other, may be seen in either order.
+## The idea
 
-How dependencies are tracked
-    Each replica numbers its own updates, and has a vector: for each replica, how many of its updates it has installed. An
-    update carries the vector of its writer, which covers everything that the writer's clients can have seen there. A replica
-    installs an update when it is the next one of its writer, and all other updates that its vector covers are installed.
-    Until then the update waits, and no client sees it.
+A client writes to its nearest replica, which acknowledges the write immediately. The other replicas receive the write
+later. This works during any partition, and costs only a local disk write. In exchange, there is no single order of all
+writes.
 
-        n1 writes "question"    its update reaches n2 at once, and n3 late
-        n2 writes "answer"      its update says: after 1 update of n1
-        n3                      gets the answer first, hides it until the question is there, then shows both
+The protocol preserves causal order instead. If the writer of B had read or written A before, every replica that shows B
+also shows A. For example, an answer never appears without its question. Concurrent writes, whose writers did not know
+of each other, may be seen in either order.
 
-How all replicas become equal
-    Two writes of one key that don't know of each other would leave replicas different for ever. So each write has a
-    version, (counter, number of the replica), with a counter above all that the replica has seen, and a key holds the
-    write of the highest version. A write has a higher version than all of its causes, so this respects cause and effect. And
-    it gives the same result everywhere: replicas with the same updates are equal.
+## Tracking dependencies
 
-Messages
-    heartbeat  vector                  I have these updates
-    updates    updates                 each with its writer, number, vector, key, version and effect
-    state      vector, counter, copies the whole state, for a replica that lacks more updates than are kept
+Each replica numbers its own updates. It also keeps a version vector, which counts the updates that it has installed
+from each replica. An update carries its writer's vector, which covers everything that the writer's clients can have
+seen. A replica installs an update when it is the next update from that writer and all updates in its vector are
+installed. Until then the update is buffered, and no client sees it. For example:
 
-    Every `spread_seconds` a replica sends its new updates to all others. If two heartbeats in a row say that a replica lacks an
-    update, every replica that has the update sends it: the writer may be dead, or cut off.
+1. n1 writes "question". The update reaches n2 immediately, but is delayed on its way to n3.
+2. n2 writes "answer". This update depends on update 1 of n1.
+3. n3 receives the answer first. It hides the answer until the question arrives, and then shows both.
 
-Clients
-    Clients carry causes too: a client's next write depends on all that the client has seen. This is guaranteed as long as a
-    client stays with its replica (in a campaign `clients: {mode: pinned}`). A client that moves may find that the new
-    replica is behind the old one. Each replica remembers on disk the last request of each of its clients.
+## Convergence
 
-What it survives, and what it is not
-    Whatever happens to replicas and links, every replica that is up answers reads and writes, and causality holds. It isn't
-    linearizable: reads are stale, and of two concurrent writes one is lost although both were acknowledged. Only reads
-    and blind writes are offered; a compare-and-set would need agreement. It doesn't survive replicas that lose their
-    disks: they would use the numbers of their updates again.
+Two concurrent writes to the same key could leave the replicas different forever. Each write therefore has a version,
+`(counter, replica number)`, whose counter is higher than any that the replica has seen. The write with the highest
+version wins. A write has a higher version than all of its causes, so this rule respects causal order. Replicas that
+have the same updates also have the same state.
+
+## Messages
+
+| message | fields | meaning |
+|---|---|---|
+| `heartbeat` | vector | the updates that the sender has |
+| `updates` | updates | new updates, each with its writer, number, vector, key, version and effect |
+| `state` | vector, counter, copies | the whole state, for a replica that lags behind the retained updates |
+
+Every `spread_seconds`, a replica sends its new updates to all others. If two consecutive heartbeats show that a replica
+lacks an update, every replica that has the update sends it, because the writer may be dead or cut off.
+
+## Clients
+
+A client's next write depends on everything that the client has seen. The protocol guarantees this as long as the client
+stays with one replica (`clients: {mode: pinned}` in a campaign). A client that switches replicas may find that the new
+replica is behind the old replica. Each replica stores the last request of each of its clients on disk.
+
+## Guarantees and limits
+
+Every running replica serves reads and writes, and causal consistency holds, under any failure of replicas or links. The
+protocol is not linearizable. Reads can be stale, and one of two concurrent writes is lost although both were
+acknowledged. Only reads and blind writes are supported, because compare-and-set requires consensus. The protocol does
+not tolerate the loss of a disk, after which a replica would reuse its update numbers.
 
 Sources: the lectures on causal consistency; Lamport, "Time, clocks, and the ordering of events", 1978; Ahamad, Neiger,
 Burns, Kohli and Hutto, "Causal memory: definitions, implementation, and programming", 1995; Lloyd et al., "Don't settle
-for eventual", 2011, for causality that converges.
+for eventual", 2011, for convergence.
 """
 
 from __future__ import annotations
@@ -68,13 +79,19 @@ CAUSES_FIRST = "an update is installed after all that it depends on"
 SAME_STATE = "replicas that have the same updates are equal"
 
 BLIND = "write"
-"""The only change that is offered: its effect doesn't depend on the state."""
+"""The only supported operation that changes the state: a blind write, whose effect does not depend on the current value."""
 UPDATES_PER_MESSAGE = 100
 UPDATES_KEPT = 2_000
-"""How many updates of each writer a replica keeps for others that lag. A replica that lags more is sent the whole state."""
+"""The number of updates per writer that a replica retains for lagging peers. A peer that lags further gets the whole
+state.
+"""
 WAITING_LIMIT = 5_000
-"""How many updates may wait for their causes; others are dropped, and sent again later. A replica that lags so much that the
-update which all others wait for might be dropped every time is sent the whole state."""
+"""The maximum number of updates that are buffered until their dependencies arrive. Further updates are dropped and
+resent.
+
+A replica that lags very far gets the whole state instead. Otherwise the one update that all buffered updates depend on
+could be dropped on every attempt.
+"""
 
 
 class CausalOptions(ProtocolOptions):
@@ -92,12 +109,12 @@ class CausalOptions(ProtocolOptions):
 
 
 class Update(NamedTuple):
-    """One write, as replicas send it and keep it."""
+    """A single write, in the form in which replicas send and store it."""
 
     writer: str
     number: int
     vector: dict[str, int]
-    """What it depends on: how many updates of each replica its writer had."""
+    """The update's dependencies: the number of updates that its writer had installed from each replica."""
     key: str
     version: tuple[int, int]
     effect: Any
@@ -109,6 +126,11 @@ class Update(NamedTuple):
 
 
 class Causal(RecordCountingProtocol):
+    """Causally consistent replication with version vectors and last-writer-wins conflict resolution.
+
+    Every replica serves reads and writes locally, even during a partition. The protocol is not linearizable.
+    """
+
     name = "causal"
     promises = (
         "causally consistent for clients that stay with their replica (mode: pinned), and convergent, under any failure "
@@ -130,22 +152,22 @@ class Causal(RecordCountingProtocol):
         super().__init__(io, machine, options)
         # Durable.
         self.vector: dict[str, int] = dict.fromkeys(io.replicas, 0)
-        """By replica: how many of its updates are installed here."""
+        """This replica's version vector: the number of updates that it has installed from each replica."""
         self.counter = 0
-        """The highest counter of all versions that were seen."""
+        """The highest version counter that this replica has seen."""
         self.versions: dict[str, tuple[tuple[int, int], Any]] = {}
-        """By key: its version and its effect."""
+        """The winning version of each key, with the effect of that write."""
         self.clients: dict[str, int] = {}
-        """By client: the sequence number of its last write at this replica."""
+        """The sequence number of each client's last write at this replica."""
         # In memory only.
         self.kept: dict[str, dict[int, Update]] = {replica: {} for replica in io.replicas}
-        """By writer and number: the latest updates, for replicas that lag."""
+        """The recent updates that are retained for lagging peers, by writer and update number."""
         self.waiting: dict[tuple[str, int], Update] = {}
-        """By writer and number: updates whose causes are not installed yet."""
+        """The buffered updates whose dependencies are not installed yet, by writer and update number."""
         self.sent: dict[str, int] = dict.fromkeys(io.peers, 0)
-        """By peer: the last own update that was sent to it."""
+        """The number of this replica's last update that was sent to each peer."""
         self.peer_vectors: dict[str, dict[str, int]] = {}
-        """By peer: the vector of its last heartbeat."""
+        """The version vector in each peer's latest heartbeat."""
 
     # ---- start, timers and status
 
@@ -228,7 +250,7 @@ class Causal(RecordCountingProtocol):
         self._install(update)
 
     def _dependencies(self) -> dict[str, int]:
-        """The causes of a new write: everything that is installed here, since its client may have seen it."""
+        """Return the dependencies of a new write: every installed update, because the client may have seen any of them."""
         return dict(self.vector)
 
     def _new_version(self, key: str) -> tuple[int, int]:
@@ -237,7 +259,7 @@ class Causal(RecordCountingProtocol):
     # ---- updates
 
     def _install(self, update: Update) -> None:
-        """Install an update whose causes are installed."""
+        """Install an update whose dependencies are already installed."""
         self.vector[update.writer] = update.number
         self.kept[update.writer][update.number] = update
         self.kept[update.writer].pop(update.number - UPDATES_KEPT, None)
@@ -245,7 +267,7 @@ class Causal(RecordCountingProtocol):
         self._observe_state()
 
     def _keep(self, key: str, version: tuple[int, int], effect: Any) -> None:
-        """Write a key, unless it holds a higher version."""
+        """Apply a write to a key, unless the key already has a higher version."""
         self.counter = max(self.counter, version[0])
         if key not in self.versions or self._wins(version, self.versions[key][0]):
             self.versions[key] = (version, effect)
@@ -266,7 +288,7 @@ class Causal(RecordCountingProtocol):
         self._install_ready()
 
     def _install_ready(self) -> None:
-        """Install waiting updates whose causes are installed. Each of them may be the cause of another one."""
+        """Install the buffered updates whose dependencies are installed, repeating until no more become ready."""
         ready = True
         while ready:
             ready = False
@@ -288,7 +310,7 @@ class Causal(RecordCountingProtocol):
     def _causes_are_here(self, update: Update) -> bool:
         return all(self.vector[other] >= number for other, number in update.vector.items() if other != update.writer)
 
-    # ---- spreading
+    # ---- propagating updates
 
     def _send_own(self, peer: str) -> None:
         own = self.vector[self.io.id]
@@ -297,7 +319,9 @@ class Causal(RecordCountingProtocol):
             self.sent[peer] = own
 
     def _send(self, peer: str, writer: str, first: int) -> None:
-        """Send the updates of a writer from number `first` on. Or the whole state, if some aren't kept or they are too many."""
+        """Send a writer's updates from number `first` on. Sends the whole state instead if they are too many or not all
+        retained.
+        """
         kept, last = self.kept[writer], self.vector[writer]
         too_many = last - first >= WAITING_LIMIT // len(self.io.replicas)
         if too_many or any(number not in kept for number in range(first, last + 1)):
@@ -308,10 +332,10 @@ class Causal(RecordCountingProtocol):
             self.io.send(peer, {"type": "updates", "updates": [kept[number] for number in range(start, end + 1)]})
 
     def _on_heartbeat(self, sender: str, vector: dict[str, int]) -> None:
-        """Send updates again if two heartbeats in a row show that the sender lacks them."""
+        """Retransmit updates if two consecutive heartbeats show that the sender lacks them."""
         before, self.peer_vectors[sender] = self.peer_vectors.get(sender), vector
         if vector[self.io.id] > self.vector[self.io.id]:
-            return  # the sender has updates of this replica that it doesn't have itself: it has lost its disk
+            return  # the sender has updates that this replica wrote but no longer has, so this replica lost its disk
         if before is None:
             return
         for writer in self.io.replicas:
@@ -319,7 +343,11 @@ class Causal(RecordCountingProtocol):
                 self._send(sender, writer, vector[writer] + 1)
 
     def _last_sent(self, peer: str, writer: str) -> int:
-        """The last update of this writer that the peer should have: the last one sent, or installed from another writer."""
+        """Return the number of the writer's last update that the peer should have by now.
+
+        For this replica's own updates, that is the last update sent to the peer. For other writers, it is the last
+        update installed here.
+        """
         return self.sent[peer] if writer == self.io.id else self.vector[writer]
 
     def _drop_what_all_have(self) -> None:
@@ -330,13 +358,15 @@ class Causal(RecordCountingProtocol):
             for number in [number for number in kept if number < all_have]:
                 del kept[number]
 
-    # ---- the state as a whole
+    # ---- state transfer and compaction
 
     def _state(self) -> dict[str, Any]:
         return {"type": "state", "vector": dict(self.vector), "counter": self.counter, "copies": dict(self.versions)}
 
     def _merge(self, state: Message) -> None:
-        """Add another replica's state. Neither state has an effect without its cause, so their union has none either."""
+        """Merge another replica's state into this one. Both states include the causes of all their updates, so the
+        union does too.
+        """
         for key, (version, effect) in state["copies"].items():
             self._keep(key, (version[0], version[1]), effect)
         self.counter = max(self.counter, state["counter"])
@@ -369,7 +399,7 @@ class Causal(RecordCountingProtocol):
 
 
 def _describe(update: Update) -> str:
-    """`3 of n1 (x is 17), after 2 of n2`"""
+    """Describe an update and its dependencies, such as `3 of n1 (x is 17), after 2 of n2`."""
     causes = [
         f"{number} of {replica}" for replica, number in update.vector.items() if number and replica != update.writer
     ]

@@ -1,10 +1,12 @@
-"""The client table: the last request of each client and its result, so that a repeated request is not executed again.
+"""The client table, which stores each client's last request and its result so that a retried request is not executed
+again.
 
-A client numbers its requests upwards and has one open at a time, so its last executed request is all that must be kept. The
-table is part of the replicated state: every snapshot contains it, or the next replica would execute a request once more.
-Papers on Raft call this client sessions.
+A client numbers its requests in increasing order and has only one outstanding at a time, so storing its last executed
+request is enough. The table is part of the replicated state and is included in every snapshot. Otherwise a replica that
+starts from the snapshot could execute a request a second time. The Raft literature calls this mechanism client
+sessions.
 
-Source: Liskov and Cowling, "Viewstamped Replication Revisited" (2012), section 4: the client table.
+Source: Liskov and Cowling, "Viewstamped Replication Revisited" (2012), section 4.
 """
 
 from __future__ import annotations
@@ -20,10 +22,10 @@ _as_text = json.JSONEncoder(sort_keys=True).encode
 
 
 class ClientTable(dict[str, list[Any]]):
-    """`{client: [sequence, result]}` of the last executed request of each client; a JSON value."""
+    """Maps each client to `[sequence, result]` of its last executed request. The table can be serialized as JSON."""
 
     def record(self, client: str, sequence: int, result: Any) -> None:
-        """Remember that the request was executed."""
+        """Record that a request was executed, and store its result."""
         self[client] = [sequence, result]
 
     def covers(self, client: str, sequence: int) -> bool:
@@ -31,31 +33,33 @@ class ClientTable(dict[str, list[Any]]):
         return client in self and sequence <= self[client][0]
 
     def outcome(self, client: str, sequence: int) -> Outcome | None:
-        """The outcome of a request that the table covers; None for a newer one."""
+        """Return the outcome to send for a retried request, or None if the request is newer than the client's last
+        request.
+        """
         if not self.covers(client, sequence):
             return None
         last, result = self[client]
         if sequence == last:
             return Outcome.ok(result)
-        # Not `fail`: it may have been executed when it was new.
+        # The outcome is not `fail`, because the request may have been executed when it first arrived.
         return Outcome.info("an earlier request than the last one of this client: its result is forgotten")
 
     def answer(self, io: Io, request: Request) -> bool:
-        """Reply to a request that the table covers. Returns whether it does."""
+        """Reply from the table if the request is a duplicate. Returns whether a reply was sent."""
         outcome = self.outcome(request.client, request.sequence)
         if outcome is not None:
             io.reply(request, outcome)
         return outcome is not None
 
     def restore(self, clients: Mapping[str, list[Any]]) -> None:
-        """Replace the content by that of a snapshot."""
+        """Replace the contents of the table with the client table from a snapshot."""
         self.clear()
         self.update(clients)
 
     def sequences(self) -> dict[str, int]:
-        """The number of each client's last executed request."""
+        """Return the sequence number of each client's last executed request."""
         return {client: sequence for client, (sequence, _) in self.items()}
 
     def digest(self) -> int:
-        """A checksum of the content: equal tables have equal digests."""
+        """Return a checksum of the table's contents. Equal tables have equal checksums."""
         return zlib.crc32(_as_text(self).encode())

@@ -1,4 +1,4 @@
-"""A failure detector by heartbeats. It may be wrong: each protocol that uses it says what happens then."""
+"""A heartbeat failure detector. It can wrongly suspect a live replica, and each protocol documents the consequences."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from rashomon.node.protocol import Io, ProtocolOptions
 
 
 class DetectorOptions(ProtocolOptions):
-    """The options of every protocol with a failure detector."""
+    """The options shared by all protocols that use the heartbeat failure detector."""
 
     heartbeat_seconds: float = Field(
         default=0.15, gt=0, le=86_400, description="how often a replica sends heartbeats to all others"
@@ -29,7 +29,7 @@ class DetectorOptions(ProtocolOptions):
 
 
 class Detector:
-    """Believes a peer alive if it was heard within the last `failure_timeout_seconds`."""
+    """A failure detector that considers a peer alive if a message from it arrived in the last `failure_timeout_seconds`."""
 
     def __init__(self, io: Io, options: DetectorOptions) -> None:
         self.io = io
@@ -39,22 +39,23 @@ class Detector:
         self._ticked_at = io.now()
 
     def hear(self, peer: str) -> None:
-        """Note that a message of this peer has arrived."""
+        """Record that a message from this peer has arrived."""
         self._heard_at[peer] = self.io.now()
 
     def is_alive(self, peer: str) -> bool:
         return peer in self._heard_at and self.io.now() - self._heard_at[peer] <= self.failure_timeout_seconds
 
     def alive(self) -> list[str]:
-        """The peers believed alive, sorted by number."""
+        """Return the peers that are considered alive, sorted by replica number."""
         heard_at, now, limit = self._heard_at, self.io.now(), self.failure_timeout_seconds
         return [peer for peer in self.io.peers if peer in heard_at and now - heard_at[peer] <= limit]
 
     def tick(self) -> float:
-        """Notice whether this replica itself was paused. Must be called every `heartbeat_seconds`.
+        """Detect whether this replica itself was paused. Must be called every `heartbeat_seconds`.
 
-        Returns the seconds of the pause, 0 if there was none. While a replica is paused it hears nobody, though its peers
-        may be alive. So the pause doesn't count as their silence, and the protocol should not count it against them either.
+        Returns the length of the pause in seconds, or 0 if there was none. A paused replica receives no messages even
+        though its peers may be alive. The detector therefore does not count the pause toward their timeouts, and the
+        protocol should not either.
         """
         now = self.io.now()
         pause = now - self._ticked_at - self.tick_seconds

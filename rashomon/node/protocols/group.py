@@ -1,10 +1,12 @@
-"""A shipped protocol that runs for one group inside a replica, and doesn't know that there are others.
+"""Runs a built-in protocol as one of several replication groups inside a replica. The protocol is unaware of other
+groups.
 
     replica n4                                 replica n5
       Group("group 1")                           Group("group 1")
         Raft, whose peers are n5 and n6   <->      Raft, whose peers are n4 and n6
 
-Messages and records of the group get a field `group`, and its timers a prefix. Its clients are the replicas themselves.
+A group's messages and journal records get a `group` field, and its timer names get a prefix. The clients of a group's
+protocol are the replicas themselves.
 """
 
 from __future__ import annotations
@@ -21,23 +23,25 @@ OnOutcome = Callable[[Outcome], None]
 
 
 class GroupHost(Protocol):
-    """A protocol that has groups inside. They share its journal, in which a record `started` comes first."""
+    """A protocol that contains replication groups. The groups share one journal, which begins with a `started` record."""
 
     def __init__(self, io: Io, machine: Machine, options: ProtocolOptions) -> None:
         super().__init__(io, machine, options)
         self.cluster: Mapping[str, Sequence[str]] = {}
-        """By group: its members."""
+        """The members of each group, by group name."""
         self.replies: deque[tuple[OnOutcome, Outcome]] = deque()
-        """Answers of the groups' protocols to this replica."""
+        """The queued replies from the groups' protocols to this replica, each with the callback that handles it."""
         self.own_messages: deque[Message] = deque()
-        """Messages of this replica to itself."""
+        """The queued messages that this replica has sent to itself."""
         self.journals: dict[str, list[Record]] = {}
-        """By group: its records on disk. If one group replaces its own, those of the others are written again."""
+        """The journal records of each group. When one group compacts, the records of the other groups are rewritten
+        from here.
+        """
         self.starts = 0
-        """How often this replica was started."""
+        """The number of times that this replica has started."""
 
     def read_journal(self, records: Sequence[Record]) -> None:
-        """Divide the records among the groups, and count this start."""
+        """Split the journal's records by group, and append a `started` record that counts this start."""
         for record in records:
             if record["type"] == "started":
                 self.starts = record["number"]
@@ -58,7 +62,7 @@ class GroupHost(Protocol):
         self.io.compact([self._started(), *(record for journal in self.journals.values() for record in journal)])
 
     def deliver(self, replica: str, message: Message) -> None:
-        """Send a message, also to this replica itself."""
+        """Send a message to any replica, including this replica itself."""
         if replica == self.io.id:
             self.own_messages.append(message)
         else:
@@ -70,14 +74,16 @@ class GroupHost(Protocol):
 
     @abstractmethod
     def _handle(self, sender: str, message: Message) -> None:
-        """Handle a message of a peer, or of this replica itself."""
+        """Handle a message from a peer or from this replica itself."""
 
     @abstractmethod
     def _notice_changes(self) -> bool:
-        """Go on with what depends on the state or the leader of a group. Returns whether any of these has changed."""
+        """React to changes in the state or leadership of the groups. Returns True if it must be called again to check
+        for more.
+        """
 
     def _settle(self) -> None:
-        """Go on with all that waits, until nothing is left to do now."""
+        """Process queued replies, messages to this replica itself, and group changes, until no work is left."""
         while True:
             if self.replies:
                 on_outcome, outcome = self.replies.popleft()
@@ -89,7 +95,9 @@ class GroupHost(Protocol):
 
 
 class GroupIo(Io):
-    """What the protocol of a group has as its world."""
+    """The `Io` of a group's protocol. It tags messages, records and timers with the group's name and forwards them to
+    the host.
+    """
 
     def __init__(self, host: GroupHost, group: str, members: Sequence[str]) -> None:
         self.id = host.io.id
@@ -98,7 +106,7 @@ class GroupIo(Io):
         self._host = host
         self._group = group
         self.waiting: dict[int, OnOutcome] = {}
-        """By token of a request."""
+        """The callback that waits for the outcome of each submitted command, by request token."""
 
     def now(self) -> float:
         return self._host.io.now()
@@ -113,7 +121,7 @@ class GroupIo(Io):
         self._host.compact(self._group, [{**record, "group": self._group} for record in records])
 
     def reply(self, request: Request, outcome: Outcome) -> None:
-        # Not at once: the protocol is in the middle of something, and the one that waits may have its next command.
+        # Queue the reply. The protocol is still in a handler, and the callback might submit another command to it.
         if request.token in self.waiting:
             self._host.replies.append((self.waiting.pop(request.token), outcome))
 
@@ -128,7 +136,7 @@ class GroupIo(Io):
 
 
 class Group:
-    """This replica's side of one group: its protocol, and the state that the group's log has given so far."""
+    """This replica's member of one replication group: the group's protocol instance and its state machine."""
 
     def __init__(
         self,
@@ -152,15 +160,18 @@ class Group:
         return bool(getattr(self.protocol, "leading", False))
 
     def recover(self, records: Sequence[Record], starts: int) -> None:
-        """`starts` says how often the replica was started: numbers of requests must grow, also over a restart."""
+        """Recover the group's protocol. `starts`, the replica's start count, keeps request numbers increasing across
+        restarts.
+        """
         self._sequence = starts << 32
         self.protocol.recover(records)
 
     def submit(self, f: str, value: Mapping[str, Any], on_outcome: OnOutcome) -> None:
-        """Have the group execute a command. The outcome is `ok` with a result, or the command may be sent again.
+        """Submit a command to the group. If its outcome is not `ok`, the caller may submit it again.
 
-        Several may be open at once, in spite of the rule for clients: if a later one overtakes an earlier one, that has the
-        outcome `info`, and since commands may come again, the sender repeats it.
+        Unlike an ordinary client, a replica may have several commands outstanding. If a later command overtakes an
+        earlier command, the earlier command gets the outcome `info`. Retrying is safe because all commands are
+        idempotent.
         """
         self._sequence += 1
         self.io.waiting[self._sequence] = on_outcome

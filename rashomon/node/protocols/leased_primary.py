@@ -1,52 +1,64 @@
-"""Leased primary: the replicas elect a primary for a limited time, its lease, in which it answers reads by itself.
+"""Leased primary: the replicas elect a primary for a limited time, its lease, during which it serves reads locally.
 
-The idea
-    Agreement by majorities is expensive. A primary with backups is cheap, but depends on a failure detector: where that is
-    wrong, there are two primaries. So this protocol uses agreement for one purpose, to elect the primary, and only for a
-    limited time, its lease. While the lease lasts no other primary is elected, whatever the replicas believe about who is
-    dead. The primary alone decides the order of writes, and acknowledges a write when a majority has it on disk. It answers
-    reads at once from its own state, without asking anybody. That is what the lease is for.
+## The idea
 
-How the primary is elected
-    As a leader in `rashomon.node.protocols.raft`: a term has at most one primary, elected by a majority of votes, and a replica
-    votes only for a log that is at least as up to date as its own. So a new primary has every acknowledged write, and its
-    log brings the backups up to date. Backups refuse entries of an earlier term (fencing), so of two primaries only one
-    could get a write acknowledged.
+Consensus is expensive. Primary-backup replication is cheap, but it depends on a failure detector, and a wrong suspicion
+leads to two primaries (split brain). This protocol uses consensus to elect a primary, and only for a limited time.
+While the lease lasts, no other primary can be elected, whichever replicas are suspected. The primary alone orders the
+writes, and acknowledges a write when a majority has it on disk. The lease lets it serve reads immediately from its own
+state, without contacting other replicas.
 
-The lease
-    Every message of the primary asks to renew the lease, and every answer grants it. No clocks are compared; each replica
-    measures a time span on its own clock:
+## Elections
 
-    - the primary has the lease for `lease_seconds` from when it SENT a round of heartbeats that a majority answered;
-    - a replica that answered votes for nobody else for (1 + d) / (1 - d) times as long from when it ANSWERED, d being
-      `max_drift`.
+The primary is elected like a leader in Raft (`rashomon.node.protocols.raft`). A term has at most one primary, which
+needs the votes of a majority. A replica votes only for a log that is at least as up to date as its own. A new primary
+therefore has every acknowledged write, and brings the backups up to date from its log. Backups reject entries from an
+earlier term (fencing), so if there were two primaries, only one could get a write acknowledged.
 
-        primary     sent |--------- lease ---------|
-        backup        answered |------------ votes for nobody else ------------|
+## The lease
 
-    An answer comes after its question, so the primary's span begins first. It also ends first in true time, if no clock runs
-    faster or slower than true time by more than the share d. And no majority can elect another primary without a replica
-    that granted the lease. A replica that was restarted doesn't remember what it granted, so it votes for nobody until such
-    a span is over. A primary that gets no majority until its lease is over resigns.
+Every message from the primary requests a renewal of the lease, and every response grants it. Clocks are never compared.
+Each replica measures an interval on its own clock:
 
-Messages, log, snapshots and clients
-    As in `rashomon.node.protocols.raft`. A read that comes when there is no lease waits until a majority has renewed it.
+- The primary holds the lease for `lease_seconds`, counted from when it *sent* a round of heartbeats that a majority
+  answered.
+- A backup votes for no other replica for (1 + d) / (1 - d) times as long, counted from when it *responded*. Here d is
+  `max_drift`.
 
-Members that change
-    As in `rashomon.node.protocols.raft`. A lease needs the answers of a majority of the members that the primary's log names
-    last. Another primary needs the votes of a majority of these members, or of members that differ from them by one replica.
-    Both share a replica that granted the lease. A replica that lost its disk has forgotten what it granted, and doesn't vote
-    as the member that it was.
+```
+  primary     sent |--------- lease ---------|
+  backup       responded |--------- votes for no other replica ---------|
+```
 
-What it survives, and where it fails
-    It stays linearizable under crashes, restarts, pauses, partitions, lost, repeated and late messages, as long as clocks
-    keep within `max_drift`. A clock that drifts more, or jumps, breaks it: a backup whose clock runs ahead helps to elect a
-    new primary, while the old one still has a lease by its own clock, and answers reads with values that have been
-    overwritten. Writes stay safe even then. It makes progress while a majority is up and connected. The lease has a price:
-    after a primary's death no other is elected before the lease is over.
+A response follows its request, so the primary's interval starts first. It also ends first in real time, provided that
+no clock drifts by more than the fraction d. Every majority that could elect another primary includes a replica that
+granted the lease. A restarted replica does not remember its grants, so it votes for nobody during one full interval. A
+primary resigns if its lease expires before a majority has responded.
 
-Sources: the lectures on Paxos naming a primary for a lease; Gray and Cheriton, "Leases", 1989; Burrows, "The Chubby lock
-service", 2006; Ongaro's thesis, 2014, 6.4.1, on leases in Raft.
+## Messages, log, snapshots and clients
+
+These are the same as in Raft. A read that arrives while the primary has no lease waits until a majority has renewed the
+lease.
+
+## Membership changes
+
+These also work as in Raft. A lease needs responses from a majority of the latest configuration in the primary's log.
+Another primary needs votes from a majority of the same configuration, or of a configuration that differs by one
+replica. Either majority includes a replica that granted the lease. A replica that has lost its disk has forgotten its
+grants, but it no longer votes as its former self.
+
+## Guarantees and limits
+
+The protocol is linearizable under crashes, restarts, pauses, partitions, and lost, duplicated or delayed messages, as
+long as clock drift stays within `max_drift`. A clock that drifts more, or jumps, causes stale reads. A backup with a
+fast clock helps to elect a new primary while the old primary, which still has a lease by its own clock, returns values
+that have been overwritten. Writes remain safe even then.
+
+The protocol makes progress while a majority is running and connected. Leases make failover slower, because no new
+primary can be elected until the lease of a crashed primary has expired.
+
+Sources: the lectures on using Paxos to elect a primary with a lease; Gray and Cheriton, "Leases", 1989; Burrows, "The
+Chubby lock service", 2006; Ongaro's thesis, 2014, section 6.4.1, on leases in Raft.
 """
 
 from __future__ import annotations
@@ -92,13 +104,18 @@ class LeasedPrimaryOptions(RaftOptions):
 
 
 class HeartbeatRound(NamedTuple):
-    """A round of heartbeats, and when it was sent."""
+    """The number of a round of heartbeats, and the time at which the primary sent it."""
 
     round: int
     at: float
 
 
 class LeasedPrimary(Raft):
+    """Raft with leader leases: the primary serves reads locally while its lease lasts.
+
+    The protocol is linearizable as long as clocks do not jump and their drift stays within `max_drift`.
+    """
+
     name = "leased-primary"
     promises = (
         "linearizable under crashes, restarts, pauses, partitions and any delay or loss of messages, as long as clocks "
@@ -119,13 +136,15 @@ class LeasedPrimary(Raft):
     def __init__(self, io: Io, machine: Machine, options: LeasedPrimaryOptions) -> None:
         super().__init__(io, machine, options)
         self.granted_at: float | None = None
-        """When this replica last granted a lease, or may have done so in an earlier incarnation."""
+        """The time at which this replica last granted a lease. After a restart, this is the time of the restart."""
         self.granted_to: str | None = None
-        """The primary that got the last lease; None if it isn't known any more."""
+        """The primary that received this replica's last grant, or None if that is unknown after a restart."""
         self.misses_primary = False
         """Whether the election timeout has expired since this replica last granted a lease."""
         self.rounds: deque[HeartbeatRound] = deque()
-        """Of the primary: its rounds of heartbeats, from the last confirmed one on."""
+        """On the primary: the rounds of heartbeats that it has sent, starting with the last round that a majority
+        confirmed.
+        """
 
     # ---- start, timers and status
 
@@ -159,7 +178,7 @@ class LeasedPrimary(Raft):
         super()._become_leader()
 
     def _lease_ends(self) -> float:
-        """When the lease ends, on this replica's clock; the present time if there is none."""
+        """Return the time on this replica's clock at which its lease expires, or the current time if it has no lease."""
         self._drop_old_rounds()
         if not self.rounds or self.rounds[0].round > self._confirmed_round():
             return self.io.now()
@@ -175,7 +194,7 @@ class LeasedPrimary(Raft):
         return self.io.now() < self._lease_ends()
 
     def _read(self, request: Request) -> None:
-        """Answer at once if there is a lease: no other replica can have acknowledged a write."""
+        """Serve a read locally if the lease is valid, since no other replica can then have acknowledged a write."""
         if self._has_lease() and self.applied >= self._read_index():
             self.io.reply(request, Outcome.ok(self.machine.execute(request.operation).result))
         else:
@@ -192,12 +211,12 @@ class LeasedPrimary(Raft):
         self.misses_primary = False
 
     def _grant_seconds(self) -> float:
-        """How long a replica votes for nobody else after it granted a lease: longer than the lease, by the clocks' drift."""
+        """Return how long a grant keeps a replica from voting for others: the lease length plus the maximum clock drift."""
         drift = self.options.max_drift
         return self.options.lease_seconds * (1 + drift) / (1 - drift)
 
     def _bound_seconds(self) -> float:
-        """For how many seconds this replica must not help to elect another primary; 0 if it may."""
+        """Return the number of seconds until this replica may help to elect another primary, or 0 if it may do so now."""
         if self.granted_at is None:
             return 0.0
         return max(0.0, self.granted_at + self._grant_seconds() - self.io.now())
@@ -205,7 +224,7 @@ class LeasedPrimary(Raft):
     def _start_pre_vote(self) -> None:
         self.misses_primary = True
         bound_seconds = self._bound_seconds()
-        if bound_seconds > 0:  # try again soon after the lease
+        if bound_seconds > 0:  # try again shortly after the lease expires
             self.timeout_began = self.io.now()
             self.election_timeout = bound_seconds + self.io.random.uniform(0.0, 0.2) * self.options.election_seconds
         else:
@@ -221,6 +240,6 @@ class LeasedPrimary(Raft):
     # ---- messages
 
     def on_message(self, sender: str, message: Message) -> None:
-        # The vote is ignored completely: its higher term would depose the primary that has the lease.
+        # Ignore the vote request completely, because its higher term would depose the primary that holds the lease.
         if message["type"] != "vote" or not self._must_refuse(sender):
             super().on_message(sender, message)

@@ -1,33 +1,40 @@
 """Log shipping: the primary streams its log to the backups, which write it to disk and execute it later, or never.
 
-The idea
-    Databases and file systems work this way. A backup doesn't have to execute an update before it says OK: the log on its
-    disk is enough, since the state can be computed from the log. So clients wait for disks only, and a slow backup slows
-    nobody down. The price is paid when the primary dies: before the next primary answers anybody, it must replay the part
-    of its log that it has not executed yet. That is cheap if the part is short.
+## The idea
 
-    Everything else is primary-backup: views, epochs, heartbeats, who takes over, how a replica returns, and what happens
-    to a request that is sent again. See `rashomon.node.protocols.primary_backup`, which has the same messages:
+Many databases and file systems replicate this way. A backup does not have to execute an update before acknowledging it.
+Having the log on disk is enough, because the state can be computed from the log. Clients therefore wait only for disk
+writes, and a backup that executes slowly does not delay them. The cost comes at failover: before the new primary serves
+any client, it must replay the part of its log that it has not executed yet.
 
-    update     first, entries              add these to your log, the first of which has this number
-    ok         applied                     everything up to this number is in the log on my disk
-    state      applied, machine, clients   a checkpoint: the whole state up to this number
+Views, epochs, heartbeats, failover, rejoining and retried requests work as in `rashomon.node.protocols.primary_backup`.
+The messages are also the same:
 
-Two kinds of backup
-    An active backup (the default) executes its log in the background, every `apply_seconds`, so that little is left to
-    replay when it becomes primary. It replaces its own log by a checkpoint now and then.
+| message | fields | meaning |
+|---|---|---|
+| `update` | first, entries | append these updates to the log, starting at number `first` |
+| `ok` | applied | the sender has the log on disk up to this number |
+| `state` | applied, machine, clients | a checkpoint: the whole state up to this number |
 
-    With `passive: true` a backup is only a disk, and executes nothing. When it becomes primary, it does what the old primary
-    itself would do after a crash: load the last checkpoint, and replay the log from there. To keep the log short, the
-    primary sends a checkpoint every `compact_every` updates, and the backup drops the log before it.
+## Active and passive backups
 
-Where it fails
-    As primary-backup: if the failure detector is right, it is linearizable and survives the crash of all replicas but one;
-    a partition or a long pause makes two primaries. With `replication: async`, updates that were not sent are lost. With
-    `reads: any` active backups answer reads as well, from a state that is up to `apply_seconds` old.
+An active backup (a hot standby, the default) executes its log in the background every `apply_seconds`, so little is
+left to replay when it becomes the primary. It periodically replaces its own log with a checkpoint.
 
-    One more mistake is possible here: a backup that becomes primary and answers before it has replayed its log. Its disk has
-    the acknowledged writes, but its state does not; and this state is what it sends to the others from then on.
+With `passive: true`, a backup (a cold standby) only stores the log and executes nothing. When it becomes the primary,
+it does what the old primary would do after a crash: it loads the last checkpoint and replays the log from there. To
+keep the log short, the primary sends a checkpoint every `compact_every` updates, and the backup discards the log before
+it.
+
+## Guarantees and limits
+
+The guarantees are those of primary-backup. While the failure detector is correct, the protocol is linearizable and
+survives the crash of all replicas but one. A partition or a long pause leads to two primaries (split brain). With
+`replication: async`, updates that the primary had not yet sent are lost when it crashes. With `reads: any`, active
+backups also serve reads, from a state that is up to `apply_seconds` old.
+
+Log shipping allows one additional bug: a new primary that serves clients before it has replayed its log. The
+acknowledged writes are then on its disk but not in its state, and it sends that incomplete state to the other replicas.
 
 Sources: the lectures on primary-backup ("stream the log to the backup: they don't have to actually apply the changes
 before replying, just make the log durable"); Gray and Reuter, "Transaction processing", 1993, on hot and cold standby.
@@ -68,6 +75,11 @@ class LogShippingOptions(PrimaryBackupOptions):
 
 
 class LogShipping(PrimaryBackup):
+    """Primary-backup in which backups only append updates to a log, and replay the log before they take over.
+
+    Backups can be hot standbys, which execute the log in the background, or cold standbys (`passive: true`).
+    """
+
     name = "log-shipping"
     promises = (
         "linearizable under crashes (replication: sync) while its failure detector is right, as primary-backup: what is "
@@ -95,9 +107,9 @@ class LogShipping(PrimaryBackup):
     def __init__(self, io: Io, machine: Machine, options: LogShippingOptions) -> None:
         super().__init__(io, machine, options)
         self.unapplied: deque[list[Any]] = deque()
-        """The end of the log that isn't executed yet. Here `applied` is the number of the last update in the log."""
+        """The updates at the end of the log that are not executed yet. In this protocol, `applied` includes them."""
         self.checkpoint_at = 0
-        """Of the primary: the last update in the last checkpoint that it sent to passive backups."""
+        """On the primary: the last update covered by the latest checkpoint that it sent to passive backups."""
 
     # ---- start, timers and status
 
@@ -125,7 +137,7 @@ class LogShipping(PrimaryBackup):
     # ---- the log
 
     def _install(self, update: list[Any]) -> Any:
-        """The primary executes an update at once. All others only add it to their log."""
+        """Install an update. The primary executes it immediately, and any other replica only appends it to its log."""
         if self.role == "primary":
             return super()._install(update)
         self._add_update(update)
@@ -136,7 +148,7 @@ class LogShipping(PrimaryBackup):
         return not self.unapplied
 
     def _replay(self) -> None:
-        """Execute the rest of the log."""
+        """Execute all updates in the log that have not been executed yet."""
         for update in self.unapplied:
             self._apply_update(update)
         self.unapplied.clear()
@@ -153,7 +165,7 @@ class LogShipping(PrimaryBackup):
     # ---- checkpoints
 
     def _state(self) -> dict[str, Any]:
-        """The state after the last executed update; the rest of the log follows it."""
+        """Return a checkpoint of the state after the last executed update. It does not include the updates in `unapplied`."""
         return {**super()._state(), "applied": self.applied - len(self.unapplied)}
 
     def _restore(self, state: dict[str, Any]) -> None:
@@ -163,7 +175,7 @@ class LogShipping(PrimaryBackup):
     def _compact(self) -> None:
         rest = [{"type": "entry", "entry": update} for update in self.unapplied]
         self.io.compact([self._state(), *rest])
-        self.record_count = 1  # the rest is not counted: compacting again would not make it shorter
+        self.record_count = 1  # unexecuted updates are not counted, since another compaction would not remove them
 
     def _send_checkpoints_if_due(self) -> None:
         if self.options.passive and self.applied - self.checkpoint_at >= self.options.compact_every:

@@ -1,4 +1,4 @@
-"""A replica that joins or leaves, and the administrators who wait for it. There is one such change at a time."""
+"""Tracks the membership change that is in progress, and the administrator requests that are waiting for it."""
 
 from __future__ import annotations
 
@@ -6,23 +6,24 @@ from rashomon.node.protocol import Io, Outcome, Request
 
 
 class PendingMemberChange:
-    """The change that is under way at the replica that leads, if there is one."""
+    """The membership change that the leader is carrying out, if any. Only one change can be in progress at a time."""
 
     def __init__(self, io: Io) -> None:
         self._io = io
         self._requests: list[Request] = []
         self._expires_at = 0.0
         self.f = ""
-        """`join` or `leave`."""
+        """The kind of membership change: `join` or `leave`."""
         self.replica = ""
-        """The replica that joins or leaves; empty if nothing is under way."""
+        """The replica that is joining or leaving, or an empty string if no change is in progress."""
         self.place = 0
-        """Where the log says so; 0 if it doesn't yet."""
+        """The log index of the membership change, or 0 if it is not in the log yet."""
 
     def begin(self, request: Request, seconds: float) -> bool:
-        """Begin the change that is asked for. Returns False if it is under way already, or another one is.
+        """Start the requested membership change, with a time limit of `seconds`.
 
-        In both cases nobody else has to answer the request.
+        Returns False if a change is already in progress. The caller does not need to reply then: a request for the same
+        change waits for its outcome, and a request for a different change is rejected.
         """
         f, replica = request.operation["f"], request.operation["key"]
         if self.replica and (f, replica) != (self.f, self.replica):
@@ -38,11 +39,13 @@ class PendingMemberChange:
 
     @property
     def is_late(self) -> bool:
-        """Whether it takes longer than `begin` has allowed."""
+        """Whether the membership change has exceeded the time limit that was passed to `begin`."""
         return bool(self.replica) and self._io.now() > self._expires_at
 
     def end(self, outcome: Outcome) -> None:
-        """Answer all who have asked for the change. Does nothing if there is none."""
+        """Finish the membership change, and reply to every request that is waiting for it. Does nothing if there is no
+        change.
+        """
         requests, self._requests = self._requests, []
         self.f = self.replica = ""
         for request in requests:

@@ -1,76 +1,95 @@
-"""Multi-Paxos: the replicas agree on a log of requests, one slot after the other, and every replica executes it.
+"""Multi-Paxos: the replicas agree on a log of requests, slot by slot, and every replica executes that log.
 
-The idea
-    All replicas start in the same state and execute the same operations in the same order, so their states stay equal. The
-    order is a log of numbered slots. Each slot gets a list of client requests, which Lamport calls a decree; the replicas
-    agree on it with the consensus algorithm Paxos. A decree is chosen once a majority has accepted it under one ballot. Any
-    two majorities share a replica, and that replica tells later leaders what it has accepted: so what is chosen stays chosen.
+## The idea
 
-Ballots
-    A ballot is (round, number of the replica): it belongs to one replica, and all ballots are ordered. A replica writes its
-    ballot to disk before it sends it to anyone, and takes a higher round after a restart, so no ballot is ever used twice.
+All replicas start in the same state and execute the same operations in the same order, so their states stay equal. The
+order is a log of numbered slots. Each slot holds a list of client requests, which Lamport calls a decree. The replicas
+agree on each decree with the Paxos consensus algorithm. A decree is chosen once a majority has accepted it under the
+same ballot. Any two majorities share a replica, which reports what it has accepted to later leaders. A chosen decree
+therefore stays chosen.
 
-Messages (the first five are Paxos; slots and decrees travel as lists of [slot, decree])
-    prepare    ballot                       let me lead; what have you accepted?
-    promise    ballot, applied, accepted    I take part in no lower ballot; up to `applied` I know what was chosen, and
-                                            after it this is what I accepted, and under which ballots
-    accept     ballot, entries, commit      please accept these decrees
-    accepted   ballot, slots                I have accepted them, and they are on my disk
-    commit     ballot, commit               everything up to this slot is chosen
-    nack       ballot                       I have promised this higher ballot
-    heartbeat  leading, applied, hears, ... I am alive; how far I am, whom I hear, whom I follow
-    fetch      first                        I lack the decrees from this slot on
-    decrees    first, decrees               here they are
-    snapshot   applied, machine, clients    I no longer have them; here is the state after them
-    ask_disk   question                     you are about to join: which disk do you have now?
-    has_disk   question, disk               this one
+## Ballots
 
-One leader at a time, if all goes well
-    A replica leads when a majority has promised its ballot. The promises hold for ALL slots, so a stable leader needs one
-    round trip for a decree (accept, accepted), and can have several slots in flight. Every replica expects the same one to
-    lead: the lowest-numbered replica that is believed alive, is connected to a majority in both directions, and isn't far
-    behind. If two replicas try to lead at once, that costs time and nothing else: acceptors refuse the lower ballot
-    (nack), and the refused replica steps down and tries again after a random delay. A replica that doesn't hear the
-    leader, but hears that a majority follows it, doesn't try to lead.
+A ballot is a pair `(round, replica number)`, so each ballot belongs to one replica and all ballots are totally ordered.
+A replica writes its ballot to disk before sending it, and uses a higher round after a restart. No ballot is ever used
+twice.
 
-What a new leader takes over
-    First it learns everything that any replica of its majority knows to be chosen. For each later slot in which one of them
-    has accepted something, it proposes the decree of the highest ballot: only this decree can have been chosen. Slots in
-    between, in which nobody of the majority has accepted anything, are filled with a no-op. New requests come after that.
+## Messages
 
-Clients
-    Each replica remembers the last request of each client and its result. This table is part of the replicated state: a
-    request that reaches the log twice is executed once, and gets the same result both times. A replica that doesn't lead
-    answers `fail`, unless it has proposed the request itself. Then it waits until the slot is decided: the request is there
-    (`ok`), or another decree is, and the request can't be chosen any more (`fail`). After `answer_seconds` it answers that
-    the outcome is unknown (`info`). Reads go through the log like writes, so a leader that was deposed without knowing it
-    answers nothing stale.
+The first five messages are those of Paxos. Slots and decrees are sent as lists of `[slot, decree]`.
 
-Members that join and leave
-    Who the members are follows from the log: a decree that names them counts for all slots after its own. So nobody can
-    know the majority of a slot before all slots up to the last such decree are decided. The leader therefore proposes
-    nothing after it until it is applied. Then it asks the new members for their promises, with a new ballot, before it goes
-    on. A new leader that finds such a decree does the same.
+| message | fields | meaning |
+|---|---|---|
+| `prepare` | ballot | a candidate requests promises and the accepted decrees |
+| `promise` | ballot, applied, accepted | no lower ballot will be accepted; lists the decrees accepted after `applied` |
+| `accept` | ballot, entries, commit | the leader proposes these decrees |
+| `accepted` | ballot, slots | the sender has accepted the decrees and has them on disk |
+| `commit` | ballot, commit | all slots up to `commit` are chosen |
+| `nack` | ballot | the sender has promised this higher ballot |
+| `heartbeat` | leading, applied, hears, ... | the sender's progress, its leader, and the peers that it hears |
+| `fetch` | first | a request for the chosen decrees from this slot on |
+| `decrees` | first, decrees | the response to `fetch` |
+| `snapshot` | applied, machine, clients | the response to `fetch` if the decrees have been discarded |
+| `ask_disk` | question | the leader requests the disk number of a joining replica |
+| `has_disk` | question, disk | the response to `ask_disk` |
 
-    All replicas hear heartbeats and learn what is chosen, so a newcomer has caught up before it joins. Only members promise
-    and accept. A replica that has lost its disk has forgotten what it promised, so it isn't the member whose name it has:
-    each new disk has a random number, and the log names members with the numbers of their disks. The leader asks a
-    newcomer for that number: a heartbeat may be from before the loss, and the newcomer would be a member that never votes.
+## Leader election
 
-What is on disk
-    The promised ballot and every accepted decree, before the answer that tells of them. Accepted decrees are written with
-    the last applied slot; if the newest such note is lost, the other replicas know. Every `snapshot_every` decrees, and
-    when the members change, the journal becomes one snapshot and the decrees that are not applied yet.
+A replica becomes the leader when a majority has promised its ballot. The promises cover all slots, so a stable leader
+needs only one round trip per decree (`accept`, `accepted`), and can have several slots in flight.
 
-What it survives, and where it stops
-    Multi-Paxos stays linearizable under any crashes, restarts, pauses, partitions, lost, repeated, late and reordered
-    messages, and wrong clocks. It makes progress while some majority is up, connected and timely for a while; no algorithm
-    can promise more in a network without bounds on delay (Fischer, Lynch and Paterson). It does not survive a replica that
-    loses its disk, nor one that lies.
+All replicas expect the same leader: the lowest-numbered replica that appears alive, is connected to a majority in both
+directions, and is not far behind. Two competing candidates cost time but do not affect safety. Acceptors reject the
+lower ballot with a `nack`, and the rejected replica steps down and retries after a random delay. A replica that cannot
+hear the leader does not try to take over if it hears that a majority follows that leader.
+
+## Recovery by a new leader
+
+A new leader first learns every decree that any replica in its majority knows to be chosen. For each later slot in which
+one of these replicas has accepted a decree, it proposes the decree with the highest ballot, which is the only decree
+that can have been chosen. It fills the gaps between those slots with no-ops. New requests go into the following slots.
+
+## Clients
+
+Each replica stores the last request of each client and its result. This table is part of the replicated state, so a
+request that enters the log twice is executed once and gets the same result both times.
+
+A replica that is not the leader replies `fail`, unless it proposed the request while it was the leader. In that case it
+waits until the slot is decided. It replies `ok` if the slot holds the request, and `fail` if it holds another decree,
+because the request can then no longer be chosen. After `answer_seconds`, it replies that the outcome is unknown
+(`info`). Reads go through the log like writes, so a leader that has been deposed without knowing it serves no stale
+reads.
+
+## Membership changes
+
+The membership is stored in the log. A decree that lists the members applies to all later slots. The majority for a slot
+is therefore unknown until the latest such decree and all slots before it are decided. After proposing a membership
+change, the leader proposes nothing more until the change is applied. It then requests promises from the new members
+under a new ballot. A new leader that finds a pending membership change does the same.
+
+All replicas receive heartbeats and learn the chosen decrees, so a new replica catches up before it joins. Only members
+promise and accept. A replica that has lost its disk has forgotten its promises, and must not count as its former self.
+Each new disk therefore gets a random number, and the log identifies members by name and disk number. The leader
+explicitly requests this number from a joining replica. A heartbeat might predate the loss of the disk, and the outdated
+number would create a member that never votes.
+
+## Durable state
+
+An acceptor writes its promised ballot and every accepted decree to disk before it responds. Each accepted decree is
+written together with the last applied slot. If the latest such record is lost, the replica learns the chosen slots
+again from its peers. Every `snapshot_every` decrees, and after each membership change, the journal is replaced by a
+snapshot and the decrees that are not applied yet.
+
+## Guarantees and limits
+
+Multi-Paxos is linearizable under any crashes, restarts, pauses, partitions, clock errors, and lost, duplicated, delayed
+or reordered messages. It makes progress whenever a majority is running, connected and responsive for long enough. No
+algorithm can guarantee more in a network with unbounded delays (Fischer, Lynch and Paterson). It does not tolerate
+Byzantine replicas, or a replica that loses its disk and continues as the same member.
 
 Sources: Lamport, "The Part-Time Parliament", 1998, and "Paxos Made Simple", 2001; Chandra, Griesemer and Redstone,
-"Paxos Made Live", 2007; the lectures' scenarios (proposer dies after prepare, after accept; acceptor dies; two
-proposers), which tests/node/test_multi_paxos.py plays.
+"Paxos Made Live", 2007. tests/node/test_multi_paxos.py runs the scenarios from the lectures: a proposer crashes after
+prepare or after accept, an acceptor crashes, and two proposers compete.
 """
 
 from __future__ import annotations
@@ -92,9 +111,9 @@ from rashomon.node.protocols.pending import PendingRequests
 from rashomon.node.traits import ProtocolTraits
 
 Ballot = tuple[int, int]
-"""Round, then the number of the replica that owns it."""
+"""A Paxos ballot: the round number, followed by the number of the replica that owns the ballot."""
 Command = list[Any]
-"""A request in a decree: `[client, sequence, operation]`. Without a client it names the members: `[None, 0, {"n1": 0}]`."""
+"""A request in a decree, `[client, sequence, operation]`. A membership change has no client: `[None, 0, {"n1": 0}]`."""
 Decree = list[Command]
 """The content of a slot: the requests to be executed, in order. An empty decree is a no-op."""
 
@@ -102,7 +121,7 @@ NO_BALLOT: Ballot = (0, 0)
 REQUESTS_PER_DECREE = 64
 ENTRIES_PER_MESSAGE = 64
 SLOTS_AHEAD_PER_WINDOW = 8
-"""An acceptor accepts slots up to this many windows after its last applied one. Beyond that it has to catch up first."""
+"""How far an acceptor may lag, in multiples of `window`. It ignores proposals for later slots until it has caught up."""
 QUEUE_LIMIT = 10_000
 ANOTHER_DECREE = "another decree was chosen in its place"
 _NOT_IN_TIME = "the newcomer has not caught up in time"
@@ -157,19 +176,24 @@ class Candidacy:
 
 @dataclass
 class PeerState:
-    """What a peer reported in its last heartbeat."""
+    """The state that a peer reported in its latest heartbeat."""
 
     ballot: Ballot
     leading: bool
     leader: str | None
     fit: bool
-    """Whether the peer can lead."""
+    """Whether the peer is eligible to lead: it is a member, is connected to a majority, and is not far behind."""
     applied: int
     hears: list[str]
     disk: int
 
 
 class MultiPaxos(Protocol):
+    """Multi-Paxos: a replicated log with a stable leader, snapshots and membership changes.
+
+    The protocol is linearizable, and is available while a majority of the replicas is running and connected.
+    """
+
     name = "multi-paxos"
     promises = (
         "linearizable under crashes, restarts, pauses, partitions and any delay or loss of messages; "
@@ -212,59 +236,65 @@ class MultiPaxos(Protocol):
     def __init__(self, io: Io, machine: Machine, options: MultiPaxosOptions) -> None:
         super().__init__(io, machine, options)
         self.members: dict[str, int] = dict.fromkeys(io.first_members, 0)
-        """Whose promises count from the next slot on, each with the number of its disk."""
+        """The members whose votes count for the next slot, each mapped to the number of its disk."""
         self.disk = 0
-        """The number of the own disk; 0 for those with which the first members began."""
+        """The number of this replica's disk. It is 0 for the original disks of the initial members, and random for
+        later disks.
+        """
         self.other_members = io.peers if len(self.members) == len(io.replicas) else self._find_other_members()
         self.quorum = _majority(self.members)
         self.number = replica_number(io.id)
         # The acceptor's state: durable.
         self.promised = NO_BALLOT
         self.accepted: dict[int, AcceptedDecree] = {}
-        """By slot; only slots that are not applied yet."""
-        # The learner's state: durable, but for the latest decrees, which other replicas know.
+        """The decree that this acceptor has accepted in each slot that is not applied yet."""
+        # The learner's state: durable, except for the latest decrees, which can be learned again from other replicas.
         self.applied = 0
         self.chosen: dict[int, Decree] = {}
-        """By slot: known to be chosen and not applied yet, because an earlier slot is missing."""
+        """The decrees that are known to be chosen but cannot be applied yet because an earlier slot is missing, by slot."""
         self.clients = ClientTable()
         """The last request of each client: `[sequence, result]`."""
         self.snapshot_slot = 0
         """The last slot that the snapshot on disk contains."""
         self.log: dict[int, Decree] = {}
-        """By slot: the last applied decrees, for replicas that lag; in memory only."""
+        """The recently applied decrees by slot, kept in memory so that lagging replicas can fetch them."""
         # The proposer's state: in memory only.
         self.ballot = NO_BALLOT
-        """The ballot with which this replica leads, or last tried to."""
+        """The ballot under which this replica leads, or under which it last tried to become the leader."""
         self.leading = False
         self.candidacy: Candidacy | None = None
         self.proposals: dict[int, Proposal] = {}
         self.next_slot = 1
         self.last_inherited = 0
-        """The last slot that may have been decided before this replica led."""
+        """The last slot that may have been decided before this replica became the leader."""
         self.queue: deque[Command] = deque()
         self.pending = PendingRequests(io, self.clients, self._leader)
         self.change = PendingMemberChange(io)
         self.disk_question = 0
-        """Tells the newcomer's answer from those that it gave when it joined earlier."""
+        """A random id in the current `ask_disk` request, which distinguishes its response from responses to earlier
+        requests.
+        """
         self.newcomer_disk: int | None = None
         self.has_new_members = False
-        """Whether the members have changed since this replica has asked for their promises."""
+        """Whether the membership has changed since this replica last requested promises."""
         self.awaits_members = False
-        """Whether a decree that names members is in flight: then nothing is proposed after it."""
+        """Whether a membership change is in flight. No later slot is proposed until the change is applied."""
         # The other replicas.
         self.detector = Detector(io, options)
         self.peer_states: dict[str, PeerState] = {}
         self.highest_ballot = NO_BALLOT
         self.expected_last_tick: str | None = None
-        """The expected leader, as of the last tick."""
+        """The replica that was expected to be the leader at the previous timer tick."""
         self.rejections = 0
-        """How often in a row this replica has given way to a higher ballot."""
+        """The number of consecutive times that this replica has stepped down for a higher ballot. It sets the backoff
+        delay.
+        """
         self.may_lead_after = 0.0
         self.fetched_at = -options.retry_seconds
-        """When this replica last asked another one for decrees."""
+        """The time at which this replica last sent a `fetch` request."""
         self.applied_last_tick = 0
         self.observed_slot = 0
-        """The slot after which `observe` was last called."""
+        """The last applied slot at the time of the previous call to `observe`."""
 
     # ---- start, timers and status
 
@@ -392,7 +422,7 @@ class MultiPaxos(Protocol):
             self.io.send(self.change.replica, {"type": "ask_disk", "question": self.disk_question})
 
     def _go_on_with_change(self) -> None:
-        """Propose the change as soon as the newcomer has caught up, and tell the administrators what became of it."""
+        """Propose the pending membership change once any joining replica has caught up, and reply when the change ends."""
         change = self.change
         if not change.replica:
             return
@@ -404,7 +434,8 @@ class MultiPaxos(Protocol):
         elif change.is_late:
             change.end(Outcome.info("the new members are proposed") if change.place else Outcome.fail(_NOT_IN_TIME))
         elif self.leading and not change.place and not self.awaits_members and self._has_caught_up(change):
-            # Asked again: an inherited decree may have changed the members since, and nobody might be left.
+            # Check again, because a decree inherited from an earlier leader may have changed the membership in the
+            # meantime.
             if change.f == "leave" and (problem := self._problem_with_leaving(change.replica)):
                 change.end(Outcome.fail(problem))
                 return
@@ -416,12 +447,16 @@ class MultiPaxos(Protocol):
             self._propose([(change.place, [[None, 0, disks]])])
 
     def _is_known_to_a_member(self, change: PendingMemberChange) -> bool:
-        """Whether a member has applied the change. Who has left may be gone once that is confirmed, with what only it knew."""
+        """Return whether a member of the new configuration has applied the change.
+
+        A removed leader may be shut down as soon as its removal is confirmed, so it must not be the only replica that
+        knows the change was chosen.
+        """
         peers = (self.peer_states[peer] for peer in self.other_members if peer in self.peer_states)
         return self._is_member or any(peer.applied >= (change.place or self.applied) for peer in peers)
 
     def _has_caught_up(self, change: PendingMemberChange) -> bool:
-        """Whether a newcomer has all but the last slots on its present disk. One that leaves needn't."""
+        """Return whether a joining replica has nearly all slots on its current disk. Always true for a leaving replica."""
         newcomer = self.peer_states.get(change.replica)
         if change.f == "leave" or newcomer is None:
             return change.f == "leave"
@@ -438,7 +473,7 @@ class MultiPaxos(Protocol):
             self.has_new_members = True
 
     def _follow_members(self) -> None:
-        """Go on with a change, and with the promises of new members, if this replica leads or wants to."""
+        """Advance the pending membership change. If the members have changed, a leader or candidate requests new promises."""
         self._go_on_with_change()
         if not self.has_new_members:
             return
@@ -463,7 +498,7 @@ class MultiPaxos(Protocol):
             elif self.io.now() - self.candidacy.began > 2 * self.options.failure_timeout_seconds:
                 self._step_down("too few promises, or decrees that could not be learned, for too long")
             return
-        # Only at the second tick: a lower-numbered replica may be able to lead and not have said so yet.
+        # Wait for a second tick, because a lower-numbered replica may be eligible without having announced it yet.
         steady, self.expected_last_tick = expected == self.expected_last_tick, expected
         may_lead = expected == self.io.id and steady and not self.leading and self.io.now() >= self.may_lead_after
         if may_lead and not self._majority_is_led():
@@ -480,7 +515,7 @@ class MultiPaxos(Protocol):
         self._lead_if_promised()
 
     def _new_ballot(self) -> Ballot:
-        """A ballot higher than any that this replica has seen, which no other replica or incarnation uses."""
+        """Return a ballot that is higher than any this replica has seen, and that no other replica or incarnation uses."""
         return max(self.highest_ballot, self.promised)[0] + 1, self.number
 
     def _on_promise(self, sender: str, message: Message) -> None:
@@ -489,7 +524,7 @@ class MultiPaxos(Protocol):
             self._lead_if_promised()
 
     def _lead_if_promised(self) -> None:
-        """Lead once a majority has promised, and this replica knows every decree that one of them knows to be chosen."""
+        """Become the leader once a majority has promised and this replica has every decree that they know to be chosen."""
         candidacy = self.candidacy
         if candidacy is None or len(candidacy.promises) < self.quorum or self.has_new_members:
             return
@@ -510,7 +545,7 @@ class MultiPaxos(Protocol):
         self._propose_queued()
 
     def _decrees_to_propose(self, promises: Iterable[Message]) -> list[tuple[int, Decree]]:
-        """For every slot that may be decided already: the only decree that can be, or a no-op if none can."""
+        """Return the proposal for each slot that may already be decided: the decree with the highest ballot, or a no-op."""
         highest: dict[int, AcceptedDecree] = {}
         for promise in promises:
             for slot, ballot, decree in promise["accepted"]:
@@ -520,7 +555,7 @@ class MultiPaxos(Protocol):
         decrees = {slot: found.decree for slot, found in highest.items()} | self.chosen
         last = max(decrees, default=self.applied)
         entries = [(slot, decrees.get(slot, [])) for slot in range(self.applied + 1, last + 1)]
-        # Others than the present members decide what comes after a change of members.
+        # Stop at the first membership change, because the slots after it are decided by different members.
         change = next((number for number, (_, decree) in enumerate(entries) if _names_members(decree)), len(entries))
         return entries[: change + 1]
 
@@ -586,7 +621,7 @@ class MultiPaxos(Protocol):
             self.io.send(peer, {"type": "commit", "ballot": self.ballot, "commit": self.applied})
 
     def _retry(self) -> None:
-        """Send unanswered messages again: links lose messages."""
+        """Retransmit the requests that have not been answered, because the network may have lost them."""
         self._ask_for_disk()
         long_ago = self.io.now() - self.options.retry_seconds
         if self.candidacy and self.candidacy.sent_at <= long_ago:
@@ -611,7 +646,7 @@ class MultiPaxos(Protocol):
         for client, sequence, _ in self.queue:
             self.pending.fail((client, sequence), "not the leader")
         self.queue.clear()
-        if self._is_member or self.change.replica != self.io.id:  # else `_go_on_with_change` confirms its leaving
+        if self._is_member or self.change.replica != self.io.id:  # otherwise `_advance_change` confirms its removal
             self.change.end(
                 Outcome.info("the new members are proposed") if self.change.place else Outcome.fail("not the leader")
             )
@@ -620,7 +655,7 @@ class MultiPaxos(Protocol):
         self._yield_to(_ballot(message["ballot"]))
 
     def _yield_to(self, ballot: Ballot) -> None:
-        """Step down for a higher ballot. Before the next attempt to lead wait for a random time, longer after each."""
+        """Step down if `ballot` is higher, and delay the next attempt to lead with randomized exponential backoff."""
         if (self.leading or self.candidacy) and ballot > self.ballot:
             delay = self.io.random.uniform(0.2, 1.0) * self.options.retry_seconds * 2**self.rejections
             self.rejections = min(self.rejections + 1, 4)
@@ -630,7 +665,7 @@ class MultiPaxos(Protocol):
     # ---- acceptor
 
     def _promise(self, ballot: Ballot) -> None:
-        """Take part in no lower ballot, not even after a restart."""
+        """Durably promise not to take part in any ballot below `ballot`."""
         self.promised = ballot
         self.io.append({"type": "promise", "ballot": ballot})
 
@@ -669,7 +704,8 @@ class MultiPaxos(Protocol):
         for slot, decree in message["entries"]:
             if slot > horizon:
                 continue
-            # An applied slot was chosen: no proposal for it can differ, and it needn't be written again.
+            # An applied slot is already chosen. Any proposal for it has the same decree, so it need not be written
+            # again.
             if slot > self.applied and (slot not in self.accepted or self.accepted[slot].ballot < ballot):
                 self._accept(ballot, slot, decree)
             slots.append(slot)
@@ -678,13 +714,17 @@ class MultiPaxos(Protocol):
         self._on_commit(sender, message)
 
     def _slots_ahead(self) -> int:
-        """How far a replica may be behind, and still take part."""
+        """Return the number of slots by which a replica may lag and still accept proposals or become the leader."""
         return SLOTS_AHEAD_PER_WINDOW * self.options.window
 
     # ---- learner
 
     def _on_commit(self, sender: str, message: Message) -> None:
-        """Apply the slots up to `commit`: the ballot's owner knows them to be chosen, so its accepted decrees are."""
+        """Apply the slots up to `commit`.
+
+        The sender knows that these slots are chosen, so any decree accepted in them under the sender's ballot is the
+        chosen decree. Other decrees are fetched.
+        """
         ballot, commit = _ballot(message["ballot"]), message["commit"]
         for slot in range(self.applied + 1, commit + 1):
             if slot not in self.chosen:
@@ -706,7 +746,8 @@ class MultiPaxos(Protocol):
             for command in decree:
                 self._apply(command)
             self.pending.answer_committed(self.applied, ANOTHER_DECREE)
-        # New members go to disk at once: after a restart, too few of the old ones may be left to say what was chosen.
+        # Persist a membership change immediately. After a restart, too few of the old members may remain to report that
+        # it was chosen.
         if self.members is not members or self.applied - self.snapshot_slot >= self.options.snapshot_every:
             self._compact()
 
@@ -739,16 +780,16 @@ class MultiPaxos(Protocol):
         self.applied = snapshot["applied"]
         self.machine.restore(snapshot["machine"])
         self.clients.restore(snapshot["clients"])
-        self._set_members(snapshot.get("members", self.members))  # replicas of earlier versions wrote none
+        self._set_members(snapshot.get("members", self.members))  # older snapshots have no members
         for slots in (self.accepted, self.chosen):
             for slot in [slot for slot in slots if slot <= self.applied]:
                 del slots[slot]
         self.log.clear()
 
     def _compact(self) -> None:
-        """Replace the journal by a snapshot, the promised ballot, and the decrees that are not applied yet.
+        """Replace the journal with a snapshot, the promised ballot, and the decrees that are not applied yet.
 
-        In memory some older decrees stay, for replicas that lag.
+        Some applied decrees stay in memory, so that lagging replicas can fetch them.
         """
         records: list[Record] = [self._snapshot(), {"type": "promise", "ballot": self.promised}]
         if self.disk:
@@ -768,7 +809,7 @@ class MultiPaxos(Protocol):
         return {"type": "disk", "disk": self.disk}
 
     def _fetch_if_behind(self) -> None:
-        """Ask for decrees that others have applied, if this replica has applied nothing since the last tick."""
+        """Fetch the decrees that a peer has already applied, if this replica has made no progress since the last tick."""
         alive = [peer for peer in self.detector.alive() if peer in self.peer_states]
         most_advanced = max(alive, key=lambda peer: self.peer_states[peer].applied, default=None)
         if most_advanced and self.peer_states[most_advanced].applied > self.applied == self.applied_last_tick:
@@ -812,7 +853,8 @@ class MultiPaxos(Protocol):
 
     def _after_catching_up(self, sender: str, message: Message, is_new: bool) -> None:
         if self.leading and is_new:
-            # Another leader decides now. If this one went on, followers would take the decrees of its ballot for chosen.
+            # Another leader has taken over. If this replica kept leading, followers would wrongly treat the decrees of
+            # its ballot as chosen.
             self._step_down(f"{sender} knows decrees that were not chosen here")
         self._apply_chosen()
         self.fetched_at = self.io.now() - self.options.retry_seconds
@@ -820,7 +862,7 @@ class MultiPaxos(Protocol):
             self._fetch(sender)
         self._lead_if_promised()
 
-    # ---- the other replicas, and which one should lead
+    # ---- heartbeats and leader selection
 
     def _heartbeat(self, peers: Iterable[str]) -> None:
         message = {
@@ -839,7 +881,7 @@ class MultiPaxos(Protocol):
 
     def _on_heartbeat(self, sender: str, message: Message) -> None:
         if sender not in self.peer_states and self.io.id not in message["hears"]:
-            self._heartbeat([sender])  # one of the two has just started: don't wait for the next tick
+            self._heartbeat([sender])  # this replica or the sender has just started, so respond immediately
         ballot, applied = _ballot(message["ballot"]), message["applied"]
         self.peer_states[sender] = PeerState(
             ballot,
@@ -854,7 +896,7 @@ class MultiPaxos(Protocol):
             self._on_commit(sender, {"ballot": ballot, "commit": applied})
 
     def _is_connected(self, members: Collection[str] | None = None) -> bool:
-        """Whether this replica and the peers connected to it in both directions are a majority of the members."""
+        """Return whether this replica and the peers with working links in both directions form a majority of the members."""
         members = self.members if members is None else members
         linked = [
             peer
@@ -866,7 +908,9 @@ class MultiPaxos(Protocol):
         return len(linked) + (self.io.id in members) >= _majority(members)
 
     def _is_fit(self) -> bool:
-        """Whether this replica can lead: a member, connected to a majority, and not far behind."""
+        """Return whether this replica is eligible to lead: it is a member, is connected to a majority, and is not far
+        behind.
+        """
         if not (self._is_member and self._is_connected()):
             return False
         newest = max([self.peer_states[peer].applied for peer in self._known_alive()], default=0)
@@ -876,21 +920,23 @@ class MultiPaxos(Protocol):
         return [peer for peer in self.detector.alive() if peer in self.peer_states]
 
     def _expected_leader(self) -> str | None:
-        """The replica that should lead: the lowest-numbered live replica that can."""
+        """Return the replica that should lead: the lowest-numbered live replica that is eligible."""
         fit = [peer for peer in self._known_alive() if self.peer_states[peer].fit]
         if self._is_fit():
             fit.append(self.io.id)
         return min(fit, key=replica_number, default=None)
 
     def _heard_leader(self) -> str | None:
-        """The leader, if this replica hears it."""
+        """Return the leader if this replica is the leader or receives its heartbeats directly, otherwise None."""
         if self.leading:
             return self.io.id
         leaders = [peer for peer in self._known_alive() if self.peer_states[peer].leading]
         return max(leaders, key=lambda peer: self.peer_states[peer].ballot, default=None)
 
     def _leader(self) -> str | None:
-        """The replica that clients should ask: the leader, also if only others hear it, or the expected next leader."""
+        """Return the replica to redirect clients to: the leader, even if only peers can hear it, or the expected next
+        leader.
+        """
         heard = self._heard_leader()
         if heard is not None:
             return heard
@@ -902,7 +948,7 @@ class MultiPaxos(Protocol):
         return expected if expected != self.io.id else None
 
     def _majority_is_led(self) -> bool:
-        """Whether a majority follows a leader with a lower number, although this replica may not hear it."""
+        """Return whether a majority follows a leader with a lower replica number, even if this replica cannot hear it."""
         leaders = [self.peer_states[peer].leader for peer in self._known_alive() if peer in self.members]
         for leader in leaders:
             if leader is None or replica_number(leader) >= self.number:
@@ -949,7 +995,7 @@ class MultiPaxos(Protocol):
     # ---- observations for the simulator's invariants
 
     def observe(self) -> Iterable[Observation]:
-        """The state, now and then. All else is judged from outside: see `rashomon.harness.invariants.multi_paxos`."""
+        """Report state digests at some slots. `rashomon.harness.invariants.multi_paxos` checks everything else externally."""
         if self.applied == self.observed_slot:
             return ()
         self.observed_slot = self.applied

@@ -1,43 +1,53 @@
-"""Naive two-phase agreement: a coordinator proposes a value, a majority says yes, it says "commit". It isn't enough.
+"""Naive two-phase agreement: a coordinator proposes a value and commits it when a majority acknowledges it. This is
+unsafe.
 
-The idea
-    This is what one would build before one has heard of Paxos. Operations stand in numbered slots. One replica, the
-    coordinator, takes the operation that a client wants, and sends it to all: slot 5 is V. Each replica writes that down and
-    acks. When a majority has acked, the operation is committed: the coordinator executes it, answers the client, and sends
-    "commit" to all, which execute what they have written down. The coordinator is the lowest-numbered replica believed
-    alive; when it is silent, the next one takes its place.
+## The idea
 
-Messages
-    heartbeat  applied          I am alive, and have executed so many slots
-    value      slot, request    let this request be in the slot
-    ack        slot             I have it on disk
-    commit     slot             a majority has it: execute it
-    behind     applied          I lack the slots after this one
-    state      applied, machine, clients   then take my whole state
+This is the protocol that one might design without knowing Paxos. Operations are ordered in numbered slots. One replica,
+the coordinator, takes a client's operation and proposes it to all replicas for the next slot. Each replica writes the
+proposal to disk and acknowledges it. When a majority has acknowledged it, the operation is committed. The coordinator
+executes it, replies to the client, and sends `commit` to all replicas, which execute the proposal that they stored. The
+coordinator is the lowest-numbered replica that appears alive. When it falls silent, the next replica takes over.
 
-    A coordinator that proposes a value for a slot which another replica has filled already is sent the state, and tries the
-    next slot. Without failures, an operation takes three messages for each of the other replicas.
+## Messages
 
-Where it fails
-    Nothing tells the values of two coordinators apart, and no coordinator asks what may have been committed before it. So:
+| message | fields | meaning |
+|---|---|---|
+| `heartbeat` | applied | the sender is alive and has executed this many slots |
+| `value` | slot, request | a proposal of this request for the slot |
+| `ack` | slot | the sender has the proposal on disk |
+| `commit` | slot | a majority has the proposal, so execute it |
+| `behind` | applied | the sender lacks the slots after this one |
+| `state` | applied, machine, clients | the whole state, for a replica that is behind |
 
-    Two coordinators. A link between n1 and n2 is cut, both reach n3, and n2 believes n1 dead. n1 says "slot 5 is A", n2
-    says "slot 5 is B", and n3 acks both. Each has a majority, and each tells its client that the operation is done. n1 goes on
-    with A in slot 5, n2 with B, and n3 with the one that it heard last. From then on the result of a read depends on the
-    replica. With `coordinators: all` every replica coordinates the requests that it gets, and this happens without any fault.
+If a coordinator proposes a value for a slot that another replica has already filled, it receives that replica's state
+and tries the next slot. Without failures, an operation takes three messages per follower.
 
-    A coordinator that dies. n1 commits A in slot 5, answers the client, and dies before it says "commit". Others have A
-    on their disks; but n2, which takes over, doesn't look for it, and proposes B for slot 5. A was acknowledged and is
-    lost. The new coordinator should have asked a majority what they had acked.
+## How it fails
 
-    Three things are missing: a number that orders coordinators (a ballot), a first phase in which a new coordinator asks a
-    majority what they have accepted, and replicas that refuse an outdated coordinator. With them, this is Paxos.
+The proposals of two coordinators cannot be told apart, and a new coordinator never asks what may already be committed.
+This causes two failures.
 
-What it promises
-    It is linearizable as long as no replica fails, no message is late and there is one coordinator. After one failure it may
-    be wrong for ever: slots are never compared again.
+**Two coordinators.** The link between n1 and n2 is cut, so n2 suspects n1, but both can reach n3. For slot 5, n1
+proposes A and n2 proposes B. n3 acknowledges both. Each coordinator has a majority and tells its client that the
+operation succeeded. n1 continues with A in slot 5, n2 with B, and n3 with the proposal that it received last. From then
+on, the result of a read depends on the replica. With `coordinators: all`, every replica coordinates its own requests,
+and this happens without any fault.
 
-Source: the lectures' "basic two-phase", where the question "what if there's more than one coordinator?" leads to Paxos.
+**A coordinator crashes.** n1 commits A in slot 5, replies to the client, and crashes before it sends `commit`. Other
+replicas have A on disk, but the new coordinator n2 does not look for it and proposes B for slot 5. A was acknowledged
+and is now lost. The new coordinator should have asked a majority what they had acknowledged.
+
+Three things are missing: a number that orders the coordinators (a ballot), a first phase in which a new coordinator
+asks a majority what they have accepted, and replicas that reject an outdated coordinator. Adding them gives Paxos.
+
+## Guarantees and limits
+
+The protocol is linearizable as long as no replica fails, no message is delayed, and there is only one coordinator.
+After a single failure the replicas may differ forever, because slots are never compared again.
+
+Source: "basic two-phase" in the lectures, where the question "what if there's more than one coordinator?" leads to
+Paxos.
 """
 
 from __future__ import annotations
@@ -59,7 +69,7 @@ from rashomon.node.traits import ProtocolTraits, ProtocolVariant
 ONE_VALUE = "a slot holds one value"
 
 QUEUE_LIMIT = 1_000
-"""How many requests may wait at a replica; others are refused."""
+"""The maximum number of requests that may wait at a replica. Further requests are rejected."""
 
 
 class NaiveTwoPhaseOptions(DetectorOptions):
@@ -78,25 +88,31 @@ class NaiveTwoPhaseOptions(DetectorOptions):
 
 @dataclass
 class SlotRound:
-    """The coordinator's present slot."""
+    """The proposal that the coordinator is currently collecting acknowledgments for."""
 
     slot: int
     key: tuple[str, int]
     entry: list[Any]
-    """Client, sequence number and operation."""
+    """The proposed request, as `[client, sequence, operation]`."""
     since: float
     acks: set[str] = field(default_factory=set)
 
 
 @dataclass
 class UncommittedRequest:
-    """All deliveries of a request that isn't committed yet."""
+    """A request that is not committed yet, with every copy of it that the client has sent."""
 
     since: float
     requests: list[Request]
 
 
 class NaiveTwoPhase(RecordCountingProtocol):
+    """A deliberately unsafe protocol that shows why Paxos is needed.
+
+    A coordinator commits a value once a majority has acknowledged it, without ballots or a prepare phase. A crash or a
+    partition can lose acknowledged writes.
+    """
+
     name = "naive-two-phase"
     promises = (
         "linearizable while nobody fails and nobody alive is believed dead; a crash, a pause or a cut link may lose "
@@ -116,8 +132,7 @@ class NaiveTwoPhase(RecordCountingProtocol):
             "what a backup has written is needed only if the coordinator crashes",
         ),
     )
-    """The coordinator."""
-    progresses_with = "all"  # a majority would do, but not without the coordinator
+    progresses_with = "all"  # a majority is enough only if it includes the coordinator
     Options = NaiveTwoPhaseOptions
     background_messages = frozenset({"heartbeat"})
     message_templates = {
@@ -136,17 +151,17 @@ class NaiveTwoPhase(RecordCountingProtocol):
         super().__init__(io, machine, options)
         # Durable.
         self.applied = 0
-        """The last slot that was executed here."""
+        """The last slot that this replica has executed."""
         self.clients = ClientTable()
         self.acked: tuple[int, list[Any]] | None = None
-        """The last slot that this replica has acked, and the request in it."""
+        """The last slot that this replica has acknowledged, and the request that was proposed for it."""
         # In memory only.
         self.detector = Detector(io, options)
         self.peer_progress: dict[str, int] = {}
-        """By peer: the last slot that it has executed, as of its last heartbeat."""
+        """The last slot that each peer had executed at the time of its latest heartbeat."""
         self.round: SlotRound | None = None
         self.waiting: dict[tuple[str, int], UncommittedRequest] = {}
-        """In order of arrival, with the request of the present round."""
+        """The uncommitted requests in order of arrival, including the request that is currently proposed."""
 
     # ---- start, timers and status
 
@@ -162,7 +177,7 @@ class NaiveTwoPhase(RecordCountingProtocol):
         self.record_count = len(records)
         self.observations.clear()
         for peer in self.io.peers:
-            self.detector.hear(peer)  # at the start all peers are believed alive
+            self.detector.hear(peer)  # all peers are assumed to be alive at startup
         self.io.set_timer("tick", self.options.heartbeat_seconds)
 
     def on_timer(self, name: str) -> None:
@@ -180,7 +195,7 @@ class NaiveTwoPhase(RecordCountingProtocol):
 
     @property
     def coordinator(self) -> str:
-        """The replica that this one believes to be the coordinator."""
+        """The replica that this replica believes to be the coordinator: the lowest-numbered replica that appears alive."""
         return min([self.io.id, *self.detector.alive()], key=replica_number)
 
     @property
@@ -233,7 +248,7 @@ class NaiveTwoPhase(RecordCountingProtocol):
             self._begin_next()
 
     def _resign(self) -> None:
-        """Give up all requests, for a coordinator with a lower number. Their outcome is unknown: some may have been acked."""
+        """Step down for a lower-numbered coordinator. Waiting requests get an unknown outcome, since some may be stored."""
         self.round = None
         for key in list(self.waiting):
             self._answer(key, Outcome.info("another replica coordinates now", leader=self.coordinator))
@@ -241,7 +256,7 @@ class NaiveTwoPhase(RecordCountingProtocol):
     # ---- the coordinator
 
     def _begin_next(self) -> None:
-        """Propose the oldest request for the next slot, unless a round is unfinished."""
+        """Propose the oldest waiting request for the next slot, unless a proposal is still in progress."""
         while self.round is None and self.waiting:
             key = next(iter(self.waiting))
             known = self.clients.outcome(*key)
@@ -279,7 +294,7 @@ class NaiveTwoPhase(RecordCountingProtocol):
     # ---- every replica
 
     def _write_acked(self, slot: int, entry: list[Any]) -> None:
-        """Write the request to disk. It replaces what any coordinator had proposed before."""
+        """Write a proposal to disk. It replaces the previous proposal, whichever coordinator sent that."""
         if self.acked != (slot, entry):
             self.acked = slot, entry
             self._append({"type": "acked", "slot": slot, "request": entry})
@@ -315,12 +330,12 @@ class NaiveTwoPhase(RecordCountingProtocol):
         self.observations.append(Agreed(ONE_VALUE, f"slot {self.applied}", entry))
 
     def _skip_filled_slot(self) -> None:
-        """If another coordinator has filled the slot of the present round, try the next one."""
+        """Move the current proposal to the next slot if another coordinator has already filled its slot."""
         if self.round is not None and self.round.slot <= self.applied:
             self.round = None
             self._begin_next()
 
-    # ---- the state as a whole
+    # ---- state transfer and compaction
 
     def _state(self) -> dict[str, Any]:
         return {

@@ -1,54 +1,68 @@
-"""Single-decree Paxos: the replicas agree on one value for each key, once and for ever.
+"""Single-decree Paxos: the replicas agree on one permanent value for each key.
 
-The idea
-    Several replicas may propose, some may die, and still no two replicas ever believe that different values were chosen. A
-    value is chosen once a majority of replicas has accepted it under one proposal number. Any two majorities share a
-    replica. So a later proposer, which asks a majority first, meets a replica that accepted the value, and proposes the
-    same value again. Every replica is proposer, acceptor and learner in one. Nobody leads: any replica serves any client.
+## The idea
 
-    Each key is an agreement of its own. The protocol is made for the machine `write-once`, which can be written once for each
-    key: the first request that changes a key is chosen for it. Later requests find the key decided and are answered from the
-    decision; a request that would change the key once more (some machines have such requests) fails.
+Several replicas may propose values and some may crash, but no two replicas ever learn different chosen values. A value
+is chosen once a majority has accepted it under the same proposal number. Any two majorities share a replica. A later
+proposer first queries a majority, so it finds a replica that accepted the value and proposes that value again. Every
+replica is a proposer, an acceptor and a learner. There is no leader, and any replica serves any client.
 
-What a replica knows of each key, as in the lectures
-    n_a, v_a    the highest proposal that it accepted, and its value
-    n_h         the highest proposal number that it has seen
-    my_n        the number of its own proposal
-    A number is (count, number of the replica): all numbers are ordered, and no two replicas use the same one. n_h, n_a and
-    v_a are on disk before the answer that tells of them. A proposer's own number counts as seen, so it uses no number
-    again after a restart.
+Each key is a separate Paxos instance. The protocol is meant for the state machine `write-once`, in which the first
+write to a key wins. Later requests are answered from that decision. A request that would change the key a second time,
+which other state machines allow, fails.
 
-Messages (each names the `key`)
-    prepare          n             a proposer picks my_n > n_h: will you ignore all lower numbers from now on?
-    prepare-ok       n, n_a, v_a   n >= n_h: n_h = n; and this is what I have accepted
-    prepare-reject   n, n_h        n < n_h: I have promised a higher number
-    accept           n, v          a majority said ok: v is the value of the highest n_a among them, or, if there is
-                                   none, the proposer's own
-    accept-ok        n             n >= n_h: n_h = n_a = n, v_a = v
-    accept-reject    n, n_h        n < n_h: another proposer was faster. This must be checked here too, not only at prepare
-    decide           v             a majority accepted v, so it is chosen. Replicas that know it answer later proposers so
+## State for each key
 
-    A proposer that is rejected, or isn't answered by a majority within `retry_seconds`, begins again with a higher
-    number and a longer timeout. A replica that accepted a value and hears no decision proposes by itself: the first
-    proposer may be dead.
+The variable names follow the lectures:
 
-Reads
-    A replica that knows the decision answers from it: the decision never changes. Otherwise it proposes, without a value of
-    its own. If no replica of a majority has accepted anything, nothing had been chosen when the read began, and that is the
-    answer. If one has, the read finishes the agreement on that value.
+- `n_a`, `v_a`: the number and the value of the highest proposal that this replica has accepted.
+- `n_h`: the highest proposal number that this replica has seen.
+- `my_n`: the number of this replica's own proposal.
 
-Two proposers
-    The prepare of one proposer makes the accept of the other fail. If both begin again at once, this can go on for ever: no
-    algorithm is sure to end in a network without bounds on delay (Fischer, Lynch and Paterson). So a rejected proposer waits
-    for a random time, longer after each rejection, and in practice one of them soon wins. `back_off: false` shows the duel.
+A proposal number is a pair `(count, replica number)`, so numbers are totally ordered and unique. A replica writes
+`n_h`, `n_a` and `v_a` to disk before it responds. A proposer's own number also updates `n_h`, so it never reuses a
+number after a restart.
 
-What it survives, and where it stops
-    Paxos never decides twice, under any crashes, restarts, pauses, partitions, lost, repeated and late messages, and wrong
-    clocks. With 2f + 1 replicas it decides while f of them are away. It does not survive a replica that loses its disk.
+## Messages
 
-Sources: Lamport, "The Part-Time Parliament", 1998, and "Paxos Made Simple", 2001; the lectures' Paxos, whose scenarios
-(proposer dies after prepare, after accept; acceptor dies after accept; two proposers; a value accepted by one replica only;
-the master and that replica die together) tests/node/test_paxos.py plays.
+Every message also carries the `key`.
+
+| message | fields | meaning |
+|---|---|---|
+| `prepare` | n | a proposer picks `my_n > n_h` and requests a promise to ignore lower numbers |
+| `prepare-ok` | n, n_a, v_a | if `n >= n_h`: the acceptor sets `n_h = n` and reports what it has accepted |
+| `prepare-reject` | n, n_h | if `n < n_h`: the acceptor has promised a higher number |
+| `accept` | n, v | a majority has promised; `v` is the value with the highest `n_a`, or else the proposer's own |
+| `accept-ok` | n | if `n >= n_h`: the acceptor sets `n_h = n_a = n` and `v_a = v` |
+| `accept-reject` | n, n_h | if `n < n_h`: another proposer has prepared since, so this check is needed here too |
+| `decide` | v | a majority has accepted `v`; replicas that know this also send it to later proposers |
+
+A proposer that is rejected retries with a higher number. If no majority responds within `retry_seconds`, it retries
+with a higher number and a longer timeout. A replica that has accepted a value but receives no decision starts its own
+proposal, because the first proposer may have crashed.
+
+## Reads
+
+A replica that knows the decision serves reads from it, because the decision never changes. Otherwise it starts a
+proposal without a value of its own. If no replica in a majority has accepted anything, no value was chosen when the
+read began, and the read returns that. Otherwise the read completes the agreement on the accepted value.
+
+## Dueling proposers
+
+One proposer's `prepare` makes another proposer's `accept` fail. If both retry immediately, this livelock can continue
+forever. No consensus algorithm is guaranteed to terminate in a network with unbounded delays (Fischer, Lynch and
+Paterson). A rejected proposer therefore waits for a random time that grows with each rejection, and in practice one
+proposer soon wins. Set `back_off: false` to see the duel.
+
+## Guarantees and limits
+
+Paxos never chooses two values, under any crashes, restarts, pauses, partitions, clock errors, and lost, duplicated or
+delayed messages. With 2f + 1 replicas, it can decide while f of them are unavailable. It does not tolerate the loss of
+a disk.
+
+Sources: Lamport, "The Part-Time Parliament", 1998, and "Paxos Made Simple", 2001. tests/node/test_paxos.py runs the
+scenarios from the lectures: a proposer crashes after prepare or after accept, an acceptor crashes after accept, two
+proposers compete, only one replica accepts a value, and that replica crashes together with the proposer.
 """
 
 from __future__ import annotations
@@ -66,14 +80,14 @@ from rashomon.node.protocols.record_counting import RecordCountingProtocol
 from rashomon.node.traits import ProtocolTraits
 
 Number = tuple[int, int]
-"""A count, then the number of the replica that proposes."""
+"""A proposal number: a counter, followed by the number of the proposing replica."""
 Command = list[Any]
-"""A proposed value is a request: `[client, sequence, operation]`."""
+"""The value that Paxos agrees on: a client's request, as `[client, sequence, operation]`."""
 
 NO_NUMBER: Number = (0, 0)
 WAITING_PER_KEY = 1_000
 MAX_DOUBLINGS = 3
-"""The timeout of a proposal is doubled so often: where messages take longer than `retry_seconds`, none would end otherwise."""
+"""The maximum number of times that a proposal's timeout is doubled. Doubling lets proposals finish on slow networks."""
 
 NEVER_BACK = "the number promised for a key never goes back"
 ONE_VALUE = "a key has one value, which a majority has accepted under one number"
@@ -102,20 +116,20 @@ class PaxosOptions(ProtocolOptions):
 
 @dataclass
 class Proposal:
-    """An unfinished proposal of this replica."""
+    """A proposal that this replica has started and not yet finished."""
 
     my_n: Number
     readers: set[int]
-    """The tokens of the reads that waited when it began: they may be answered that nothing is chosen."""
+    """The tokens of the reads that were waiting when the proposal began. Only these may be told that no value is chosen."""
     promises: dict[str, tuple[Number, Command | None]] = field(default_factory=dict)
     value: Command | None = None
-    """None until a majority has answered the prepare with ok."""
+    """The proposed value, or None until a majority has responded with `prepare-ok`."""
     accepted_by: set[str] = field(default_factory=set)
 
 
 @dataclass
 class UndecidedRequest:
-    """A request that waits until its key is decided."""
+    """A client's request that is waiting for a value to be chosen for its key."""
 
     since: float
     request: Request
@@ -123,7 +137,7 @@ class UndecidedRequest:
 
 @dataclass
 class Agreement:
-    """What this replica knows of a key that isn't decided."""
+    """This replica's acceptor and proposer state for a key that is not decided yet."""
 
     n_h: Number = NO_NUMBER
     n_a: Number = NO_NUMBER
@@ -132,15 +146,20 @@ class Agreement:
     proposal: Proposal | None = None
     waiting: list[UndecidedRequest] = field(default_factory=list)
     seen: Number = NO_NUMBER
-    """The highest number that a rejection named."""
+    """The highest proposal number that an acceptor has reported in a rejection."""
     rejections: int = 0
     timeouts: int = 0
-    """How many proposals in a row no majority has answered in time: the next one gets a longer timeout."""
+    """The number of consecutive proposals that timed out. Each timeout doubles the time limit of the next proposal."""
     is_due: bool = False
-    """Whether a timer is set to begin a proposal."""
+    """Whether a timer is set that will start a new proposal for this key."""
 
 
 class Paxos(RecordCountingProtocol):
+    """Single-decree Paxos, with a separate instance for each key and no leader.
+
+    The first write to a key is chosen permanently, so the protocol works with the `write-once` state machine.
+    """
+
     name = "paxos"
     promises = (
         "linearizable, one decision for each key, under crashes, restarts, pauses, partitions and any delay or loss of "
@@ -177,9 +196,9 @@ class Paxos(RecordCountingProtocol):
         self.number = replica_number(io.id)
         # Durable.
         self.agreements: dict[str, Agreement] = {}
-        """By key; only keys that this replica doesn't know to be decided."""
+        """The Paxos state of each key that this replica does not know to be decided."""
         self.decided: dict[str, list[Any]] = {}
-        """By key: the chosen value, and the result of its operation."""
+        """The chosen request and its result, for each decided key."""
         # In memory only.
         self.rejections = 0
 
@@ -220,7 +239,7 @@ class Paxos(RecordCountingProtocol):
         }
 
     def on_timer(self, name: str) -> None:
-        """Begin a new proposal for the key that the timer is named after, if it is still needed."""
+        """Start a new proposal, if it is still needed. The timer's name is the key."""
         agreement = self.agreements.get(name)
         if agreement is None:
             return
@@ -253,14 +272,14 @@ class Paxos(RecordCountingProtocol):
             self._compact_if_due()
 
     def _key_of(self, request: Request) -> str:
-        """The agreement that decides the request."""
+        """Return the key of the Paxos instance that decides this request."""
         return request.operation["key"]
 
     def _is_query(self, request: Request) -> bool:
         return self.machine.is_query(request.operation)
 
     def _answer(self, request: Request) -> None:
-        """Answer a request whose key is decided, by this request or by another."""
+        """Reply to a request whose key is decided, whether this request or a different request was chosen."""
         (client, sequence, _), result = self.decided[request.operation["key"]]
         if (client, sequence) == (request.client, request.sequence):
             self.io.reply(request, Outcome.ok(result))
@@ -322,7 +341,9 @@ class Paxos(RecordCountingProtocol):
             self._decide_if_accepted(key, proposal)
 
     def _accepted_value(self, proposal: Proposal) -> Command | None:
-        """The value that may be chosen already: the one accepted under the highest number."""
+        """Return the value accepted under the highest proposal number, which may already be chosen, or None if there is
+        none.
+        """
         return max(proposal.promises.values(), key=lambda promise: promise[0])[1]
 
     def _own_value(self, agreement: Agreement) -> Command | None:
@@ -332,7 +353,7 @@ class Paxos(RecordCountingProtocol):
         return None
 
     def _answer_undecided_reads(self, key: str, agreement: Agreement, proposal: Proposal) -> None:
-        """Answer the reads that waited when the proposal began: nothing had been chosen then."""
+        """Reply to the reads that were waiting when the proposal began. No value had been chosen at that time."""
         answered = [waiting.request for waiting in agreement.waiting if waiting.request.token in proposal.readers]
         agreement.waiting = [waiting for waiting in agreement.waiting if waiting.request.token not in proposal.readers]
         agreement.proposal = None
@@ -351,7 +372,7 @@ class Paxos(RecordCountingProtocol):
             self._decide_if_accepted(message["key"], proposal)
 
     def _decide_if_accepted(self, key: str, proposal: Proposal) -> None:
-        """Phase 3: if a majority has accepted the value, it is chosen. Tell all replicas."""
+        """Phase 3: if a majority has accepted the value, it is chosen. Announce the decision to all replicas."""
         if len(proposal.accepted_by) >= self.quorum:
             self._send_all({"type": "decide", "key": key, "v": proposal.value})
             self._learn(key, proposal.value)
@@ -362,13 +383,15 @@ class Paxos(RecordCountingProtocol):
             self._give_way(message["key"], agreement, _number(message["n_h"]))
 
     def _proposal(self, message: Message) -> tuple[Agreement | None, Proposal | None]:
-        """The agreement of the message's key, and the proposal that the message answers, if it is unfinished."""
+        """Return the Paxos state for a response's key, and the proposal that it responds to if that is still in progress."""
         agreement = self.agreements.get(message["key"])
         proposal = agreement.proposal if agreement else None
         return agreement, proposal if proposal and proposal.my_n == _number(message["n"]) else None
 
     def _give_way(self, key: str, agreement: Agreement, seen: Number) -> None:
-        """Give up a proposal for a higher number, and begin again after a random time, longer after each rejection."""
+        """Abandon a proposal after seeing a higher number, and retry with randomized exponential backoff if that is
+        enabled.
+        """
         agreement.proposal = None
         agreement.seen = max(agreement.seen, seen)
         self.rejections += 1
@@ -384,9 +407,10 @@ class Paxos(RecordCountingProtocol):
         self.io.set_timer(key, seconds)
 
     def _propose_later(self, key: str) -> None:
-        """Propose the accepted value later, if no decision is heard: its proposer may be dead.
+        """Schedule a proposal of the accepted value, in case the original proposer crashes before it announces a
+        decision.
 
-        The delay is random, so that not all replicas propose at the same time.
+        The delay is random, so that the replicas do not all propose at the same time.
         """
         agreement = self.agreements[key]
         if agreement.v_a is not None and agreement.proposal is None:
@@ -395,7 +419,7 @@ class Paxos(RecordCountingProtocol):
     # ---- acceptor
 
     def _promise(self, key: str, agreement: Agreement, n: Number) -> None:
-        """Ignore all lower numbers from now on, also after a restart."""
+        """Durably promise to ignore all proposal numbers below `n`."""
         agreement.n_h = n
         self._append({"type": "promise", "key": key, "n": n})
 
@@ -447,12 +471,14 @@ class Paxos(RecordCountingProtocol):
         self.agreements.pop(key, None)
 
     def _compact_if_due(self) -> None:
-        """Called at the end of every handler, since the journal grows by promises too, and not only by decisions."""
+        """Compact the journal if it is too long. Every handler calls this, since promises grow the journal as decisions
+        do.
+        """
         if self.record_count > self.options.snapshot_every:
             self._compact()
 
     def _compact(self) -> None:
-        """Replace the journal by all decisions, and the promised numbers and accepted values of the other keys."""
+        """Replace the journal with all decisions, plus the promises and accepted values of the undecided keys."""
         machine, decided = self.machine.snapshot(), dict(self.decided)
         records: list[Record] = [{"type": "snapshot", "machine": machine, "decided": decided}]
         for key, agreement in self.agreements.items():

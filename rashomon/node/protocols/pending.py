@@ -1,11 +1,11 @@
-"""Requests in a replicated log whose clients still wait for an answer.
+"""Tracks the requests in a replicated log whose clients are still waiting for a reply.
 
-A replica that loses the lead doesn't know yet what becomes of the requests that it has put into the log. It answers each
-client as soon as it can answer truthfully:
+A deposed leader does not yet know whether the requests that it appended will be committed. It replies to each client as
+soon as the outcome is certain, or when time runs out:
 
-    the request was applied, at whatever index                  ok, with the result
-    another request was committed at its index                  fail: the request can't be committed any more
-    neither is known after the time that the protocol allows    info
+- `ok`, with the result, if the request was applied at any index.
+- `fail` if a different request was committed at its index, so that it can no longer be committed.
+- `info` (unknown outcome) if neither has happened within the protocol's time limit.
 """
 
 from __future__ import annotations
@@ -17,12 +17,14 @@ from rashomon.node.protocol import Io, Outcome, Request
 from rashomon.node.protocols.client_table import ClientTable
 
 RequestId = tuple[str, int]
-"""A client, and the sequence number of its request."""
+"""Identifies a request by its client and sequence number."""
 
 
 @dataclass
 class _Pending:
-    """All deliveries of one request, the time of the first, and the request's index in the log; None while it is queued."""
+    """A waiting request: its first arrival time, its log index (None while it is queued), and every copy that was
+    received.
+    """
 
     since: float
     index: int | None
@@ -30,7 +32,7 @@ class _Pending:
 
 
 class PendingRequests:
-    """Answers waiting clients from the replica's client table. `leader` names the replica that they should ask next."""
+    """Replies to waiting clients with results from the client table. `leader` returns the replica to redirect them to."""
 
     def __init__(self, io: Io, clients: ClientTable, leader: Callable[[], str | None]) -> None:
         self._io = io
@@ -38,7 +40,7 @@ class PendingRequests:
         self._leader = leader
         self._pending: dict[RequestId, _Pending] = {}
         self._by_index: dict[int, list[RequestId]] = {}
-        """By index: the requests that this replica has put there."""
+        """The requests that this replica has appended at each log index."""
 
     def __len__(self) -> int:
         return len(self._pending)
@@ -50,28 +52,29 @@ class PendingRequests:
         return id in self._pending
 
     def add(self, request: Request) -> None:
-        """Add a request, or one more delivery of it."""
+        """Add a new request, or a retransmitted copy of a request that is already waiting."""
         id = (request.client, request.sequence)
         if id not in self._pending:
             self._pending[id] = _Pending(self._io.now(), None)
         self._pending[id].deliveries.append(request)
 
     def record_index(self, index: int, ids: Iterable[RequestId]) -> None:
-        """Note that these requests were put into the log at `index`. Some of them may have been answered already."""
+        """Record that these requests were appended to the log at `index`. Some of them may already have received a reply."""
         self._by_index[index] = list(ids)
         for id in self._by_index[index]:
             if id in self._pending:
                 self._pending[id].index = index
 
     def answer_applied(self, id: RequestId) -> None:
-        """Answer a request that has been applied, now or earlier."""
+        """Reply to a request that has been applied, either just now or earlier."""
         for request in self._remove(id):
             self._clients.answer(self._io, request)
 
     def answer_committed(self, index: int, reason: str) -> None:
-        """Answer the requests that were put at `index`, after the entry committed there was applied.
+        """Reply to the requests that this replica appended at `index`, after the entry committed there has been
+        applied.
 
-        Requests that were not applied fail with `reason`.
+        A request that was not applied fails with the error `reason`.
         """
         for id in self._by_index.pop(index, ()):
             if id in self._pending and self._pending[id].index == index:
@@ -80,17 +83,17 @@ class PendingRequests:
                         self._io.reply(request, Outcome.fail(reason, leader=self._leader()))
 
     def answer_committed_up_to(self, last: int, reason: str) -> None:
-        """As `answer_committed`, for every index up to `last`."""
+        """Call `answer_committed` for every log index up to and including `last`."""
         for index in [index for index in self._by_index if index <= last]:
             self.answer_committed(index, reason)
 
     def fail(self, id: RequestId, reason: str) -> None:
-        """Answer `fail` to a request that was never put into the log, and won't be."""
+        """Reply `fail` to a request that was never appended to the log and never will be."""
         for request in self._remove(id):
             self._io.reply(request, Outcome.fail(reason, leader=self._leader()))
 
     def expire(self, seconds: float, reason: str) -> None:
-        """Answer `info` to every request that is in the log and has been waiting for longer than `seconds`."""
+        """Reply `info` (unknown outcome) to every request that is in the log and has waited for longer than `seconds`."""
         limit = self._io.now() - seconds
         overdue = [id for id, pending in self._pending.items() if pending.since < limit and pending.index is not None]
         for id in overdue:

@@ -1,96 +1,107 @@
-"""Primary-backup: one replica decides, the others copy what it did.
+"""Primary-backup: one replica executes all requests, and the others copy its updates.
 
-The idea
-    Clients talk to the primary. It executes a request, sends an update to every backup, waits until each backup has the
-    update on its disk, and then answers. Backups are passive: they install the updates that they are sent, in order. All
-    replicas but one may crash, and the last one still has everything that was ever acknowledged: f + 1 replicas survive f
-    failures.
+## The idea
 
-    An update is the effect of an operation (`ship: state`), or the operation itself, which every backup executes once
-    more (`ship: operations`). Operations are shorter if they change much, and expensive if they compute much. They work
-    only because machines are deterministic.
+Clients send their requests to the primary. The primary executes a request, sends an update to every backup, waits until
+each backup has the update on disk, and then replies. Backups only install the updates that they receive, in order. If
+all replicas but one crash, the survivor still has every acknowledged write, so f + 1 replicas tolerate f failures.
 
-"Did it happen?" and "happened twice"
-    When the primary dies, its client can't know how far its request came. There are three cases:
+An update is either the effect of an operation (`ship: state`) or the operation itself, which every backup executes
+again (`ship: operations`). Shipping operations saves bandwidth when they change a lot of data, and costs time when they
+are expensive to compute. It works only because the state machines are deterministic.
 
-    no backup has the update                            it did not happen, and is lost with the primary
-    the backups have it, the answer was never sent      it happened, and must not happen twice
-    the answer was sent, and got lost                   the same
+## Retried requests
 
-    In all three the client sends the request to the next primary again, with the same id. To make this harmless, every
-    replica remembers the last request of each client and its result; this table travels with the updates. A request that
-    is in the table already gets the remembered result.
+When the primary crashes, its client cannot know how far the request got. There are three cases:
 
-Who is primary: views and the failure detector
-    A view is a number, a primary, and its members: the replicas whose OK is needed. A new view begins whenever the
-    primary or the members change. Its number is higher than all numbers that its primary has seen; of two views with the
-    same number, the one with the higher-numbered primary counts as higher. An epoch is all views of one primary since it
-    took over; within an epoch, updates are numbered without a gap. Views and updates are in the journal before any message
-    tells of them.
+1. No backup has the update. The request had no lasting effect.
+2. The backups have the update, but the reply was never sent. The request took effect and must not be executed again.
+3. The reply was sent but lost. The request also took effect.
 
-    A replica is a member of a view (`primary`, `backup`) or it is `joining`. It is joining after a restart, when it
-    learns that a view excludes it, and when it was primary and hears of a higher view. A joining replica answers no
-    clients and can't become primary: a primary has to send it the whole state first. So an old primary that comes back
-    never displaces the present one, although it may have the lowest number.
+In all three cases the client resends the request to the new primary, with the same id. To make this safe, every replica
+stores the last request of each client and its result. This table is replicated with the updates. A request that is
+already in the table gets the stored result.
 
-    Every replica sends heartbeats to all others. A replica that is silent for `failure_timeout_seconds` is believed dead.
-    When the primary is believed dead, or says that it was restarted, the lowest-numbered member that is believed alive
-    becomes primary. Its own state then counts: it begins a new view with all replicas that it believes alive, and sends
-    them the whole state. Until a dead replica is suspected, clients wait: the death of a backup delays every write, and
-    that of the primary everything.
+## Views and failover
 
-    A backup may send heartbeats and acknowledge nothing, because it doesn't hear the primary. It is excluded after the
-    same time, but not given up at once: as long as it counts itself a member it can become primary, and what was
-    acknowledged without it would be lost. So its OK is needed until it is silent, or says that it has left: that it is
-    joining, and knows of no higher view than the present one. From then on it refuses the states of earlier views, which
-    may still be on their way.
+A view consists of a number, a primary, and the members whose acknowledgments are required. A new view begins whenever
+the primary or the members change. Its number is higher than any that its primary has seen. If two views have the same
+number, the view with the higher-numbered primary ranks higher. An epoch is the sequence of views from when a primary
+takes over until it is replaced. Within an epoch, updates are numbered without gaps. Views and updates are written to
+the journal before any message mentions them.
 
-    If no replica is a member of a view (at the first start, or after all have crashed), no replica may trust its own
-    disk: others may have gone on without it. Each waits until it hears from all members of the highest view that any
-    replica remembers. Then the replica with the longest log of that view becomes primary.
+A replica is either a member of a view (`primary` or `backup`) or `joining`. It becomes `joining` after a restart, when
+it learns that a view excludes it, or when it is the primary and learns of a higher view. A joining replica serves no
+clients and cannot take over until a primary has sent it the whole state. An old primary that returns therefore never
+displaces the current primary, even if it has the lowest replica number.
 
-    A message may be so late that its receiver has crashed since it was sent. Such a state or heartbeat must not make a
-    replica primary that has missed updates since. So each incarnation of a replica draws a random number, its `life`. A
-    joining replica accepts only a state for its present life, and relies only on replicas that say that they hear it in
-    this life.
+Every replica sends heartbeats to all others, and suspects a replica that has been silent for `failure_timeout_seconds`.
+When the primary is suspected or reports that it has restarted, the lowest-numbered live member takes over. It starts a
+new view with all replicas that appear alive, and sends them its whole state. Clients wait until a crashed replica is
+suspected: a backup's crash delays all writes, and the primary's crash delays all requests.
 
-Members that join and leave
-    An administrator says which replicas may be members of a view. That is an update like all others: it is on the disk of
-    every member before it is confirmed, and the next primary knows it. A replica that may join is sent the state, as after
-    a restart, and joins the view; writes wait for its OK from then on. One that has to leave is excluded, and never
-    admitted again. A primary that has to leave waits until all others know it, and then lets them choose the next one.
+A backup that cannot hear the primary may keep sending heartbeats without acknowledging any update. The primary removes
+it from the view after the same timeout, but keeps waiting for its acknowledgments. As long as the backup believes that
+it is a member, it could take over and lose the writes that were acknowledged without it. The primary stops waiting when
+the backup falls silent, or reports that it is `joining` and knows of no view higher than the current view. From then on
+the backup rejects state transfers from earlier views, which may still be in flight.
 
-Messages (each carries the sender's `view`)
-    heartbeat  active, applied, life, hears,    I am alive; how far I am; my life; whom I hear, and in which life;
-               highest                          the highest view that I know of
-    update     first, entries                   install these updates, the first of which has this number
-    ok         applied                          everything up to this number is on my disk
-    state      applied, machine, clients, for   here is the whole state; be a member of my view, if this is still your life
+If no replica is a member of a view, as on the first start or after all have crashed, no replica can trust its own disk,
+because others may have continued without it. Each replica waits until it hears from all members of the highest view
+that any replica remembers. The replica with the longest log in that view then becomes the primary.
 
-Reads
-    The primary answers a read from its own state, but not before everything in that state is acknowledged: otherwise it
-    would show a write that can still be lost. With `reads: any` backups are hot standbys, which answer reads as well.
-    That relieves the primary, and is not linearizable: an update reaches one backup before another, so a client that asks
-    one after the other can see the new value and then the old one.
+A message can be delayed until after its receiver has crashed and restarted. Such an outdated state transfer or
+heartbeat must not let a replica take over after it has missed updates. Each incarnation of a replica therefore picks a
+random id, called its `life`. A joining replica accepts only a state transfer that is addressed to its current `life`,
+and relies only on replicas that report hearing that `life`.
 
-Two levels of consistency in one service
-    Some machines have functions whose effect may be lost although it was acknowledged (`Machine.weakly_durable`), such as
-    marking a mail as read. The primary answers them at once, and sends their updates with the next update of another
-    function, or after `replication_interval_seconds`. All other functions wait for their update, and for every earlier
-    one that must not be lost.
+## Membership changes
 
-What it survives, and where it fails
-    With `replication: sync` it is linearizable under crashes, restarts, lost and late messages, as long as the failure
-    detector is right. A partition, or a pause longer than `failure_timeout_seconds`, makes a live primary look dead. Then
-    there are two primaries; each excludes the replicas of the other side, and both acknowledge writes. When they meet
-    again, the higher view stays, and what the other side has acknowledged since the partition is overwritten.
+An administrator decides which replicas are allowed to be members of a view. This list is replicated like any other
+update, so it is on every member's disk before the change is confirmed. A newly admitted replica receives the whole
+state, as after a restart, and joins the view. From then on, writes wait for its acknowledgment. A removed replica is
+excluded from the view and is not readmitted automatically. A primary that is removed waits until all other members have
+stored the change, and then lets them choose its successor.
 
-    With `replication: async` the primary answers at once and sends updates every `replication_interval_seconds`
-    (asynchronous replication). When it dies, all updates that it had not sent are lost, although they were acknowledged.
+## Messages
+
+Every message also carries the sender's `view`.
+
+| message | fields | meaning |
+|---|---|---|
+| `heartbeat` | active, applied, life, hears, highest | the sender's progress, the peers it hears, and its highest view |
+| `update` | first, entries | install these updates, starting at number `first` |
+| `ok` | applied | the sender has all updates up to this number on disk |
+| `state` | applied, machine, clients, for | the whole state; join this view if `for` is the receiver's current `life` |
+
+## Reads
+
+The primary serves a read from its own state, but only after all updates in that state are acknowledged. Otherwise it
+could return a write that can still be lost. With `reads: any`, backups are hot standbys that also serve reads. This
+reduces the primary's load but is not linearizable. An update reaches one backup before another, so a client that reads
+from both can see the new value and then the old value.
+
+## Two durability levels in one service
+
+Some state machines have operations whose effects may be lost after they are acknowledged (`Machine.weakly_durable`),
+such as marking a mail as read. The primary does not wait for the backups to acknowledge these updates. It sends them
+with the next ordinary update, or after `replication_interval_seconds`. Every other operation waits for its own update
+and for all earlier updates that must not be lost.
+
+## Guarantees and limits
+
+With `replication: sync`, the protocol is linearizable under crashes, restarts, and lost or delayed messages, as long as
+the failure detector is correct. A partition, or a pause longer than `failure_timeout_seconds`, makes a live primary
+look dead and causes split brain. Each of the two primaries excludes the replicas on the other side, and both
+acknowledge writes. When they reconnect, the higher view wins, and the writes that the other side acknowledged during
+the partition are lost.
+
+With `replication: async`, the primary replies immediately and sends updates every `replication_interval_seconds`. If it
+crashes, the acknowledged updates that it had not sent yet are lost.
 
 Sources: the classic lectures on replication (remote-write primary-backup, asynchronous replication); Budhiraja,
 Marzullo, Schneider and Toueg, "The primary-backup approach", 1993; Skeen, "Determining the last process to fail", 1985,
-for the wait after a total crash.
+for recovery after all replicas have crashed.
 """
 
 from __future__ import annotations
@@ -131,9 +142,9 @@ NOTHING_LOST = "a new primary knows everything that was acknowledged before"
 
 UPDATES_PER_MESSAGE = 200
 _CHANGE_TIMEOUTS = 10.0
-"""How long a change of members may take, in times after which a silent replica is believed dead."""
+"""The time limit for a membership change, as a multiple of `failure_timeout_seconds`."""
 UPDATES_KEPT = 5_000
-"""How many updates a primary keeps for backups that lag. A backup that lags more is sent the whole state."""
+"""The number of updates that a primary retains for lagging backups. A backup that lags further gets the whole state."""
 
 
 class PrimaryBackupOptions(DetectorOptions):
@@ -158,7 +169,10 @@ class PrimaryBackupOptions(DetectorOptions):
 
 
 class View(NamedTuple):
-    """The primary, and the members whose OK it needs. `since` is the number of the view in which its epoch began."""
+    """A numbered configuration: the primary, and the members whose acknowledgments it needs.
+
+    `since` is the number of the view in which this primary took over.
+    """
 
     number: int
     primary: str
@@ -167,12 +181,12 @@ class View(NamedTuple):
 
     @property
     def rank(self) -> tuple[int, int]:
-        """Orders the views: by number, then by the number of the primary."""
+        """The sort key of the view: its number, and then the replica number of its primary."""
         return self.number, replica_number(self.primary) if self.primary else 0
 
     @property
     def epoch(self) -> tuple[str, int]:
-        """Equal for all views of one primary since it took over."""
+        """Identifies the primary's time in office. It is equal for all views from its takeover until it is replaced."""
         return self.primary, self.since
 
     @property
@@ -190,32 +204,32 @@ class View(NamedTuple):
 
 @dataclass
 class PeerState:
-    """What a peer reported in its last messages."""
+    """The state that a peer reported in its latest messages."""
 
     view: View
     active: bool
     applied: int
     life: int
     hears_me: bool
-    """Whether it has heard this replica since the last restart of this replica."""
+    """Whether the peer has received a message from the current incarnation of this replica."""
 
 
 @dataclass
 class Progress:
-    """What the primary knows of one backup."""
+    """The primary's record of how far replication to one backup has progressed."""
 
     acked: int | None
-    """The last update that is on its disk; None until it has acknowledged the state."""
+    """The last update that the backup has on disk, or None until it has acknowledged the state transfer."""
     sent: int
     state_sent_at: float
     progressed_at: float
-    """When it last acknowledged something new, or had nothing to acknowledge."""
+    """The last time at which the backup acknowledged a new update or was fully up to date."""
     life: int
-    """The life of the backup for which this holds."""
+    """The random id of the backup's incarnation that this record describes."""
 
 
 class Pending(NamedTuple):
-    """An answer that waits until all backups have acknowledged the update `after`."""
+    """A reply that is held back until all backups have acknowledged the update numbered `after`."""
 
     after: int
     request: Request
@@ -224,7 +238,7 @@ class Pending(NamedTuple):
 
 @dataclass
 class Observed:
-    """What `PrimaryBackup.observe` has reported so far: it compares the state with this."""
+    """The values that `PrimaryBackup.observe` last reported, so that it reports only changes."""
 
     active: bool = False
     view: View | None = None
@@ -232,10 +246,16 @@ class Observed:
     led: tuple[str, int] | None = None
     """The last epoch in which this replica was primary."""
     stored: tuple[tuple[str, int], int] | None = None
-    """An epoch, and the last update in it."""
+    """The epoch and the update number that the replica had reached when `observe` last checked its state."""
 
 
 class PrimaryBackup(RecordCountingProtocol):
+    """Primary-backup replication with a heartbeat failure detector and automatic failover.
+
+    With synchronous replication, the protocol is linearizable under crashes. A partition or a long pause causes split
+    brain. With asynchronous replication, a crash of the primary loses acknowledged writes.
+    """
+
     name = "primary-backup"
     promises = (
         "linearizable under crashes (replication: sync) while its failure detector is right; a partition or a long pause "
@@ -245,7 +265,7 @@ class PrimaryBackup(RecordCountingProtocol):
     tolerates = "f of f + 1 replicas"
     roles = ("primary", "backup", "joining")
     leader_role = "primary"
-    progresses_with = "all"  # after a crash of all, the members of the last view are waited for
+    progresses_with = "all"  # after all replicas have crashed, recovery waits for every member of the last view
     changes_members = True
     Options = PrimaryBackupOptions
     invariants_class = "rashomon.harness.invariants.primary_backup:PrimaryBackupInvariants"
@@ -268,28 +288,30 @@ class PrimaryBackup(RecordCountingProtocol):
 
     def __init__(self, io: Io, machine: Machine, options: PrimaryBackupOptions) -> None:
         super().__init__(io, machine, options)
-        # The state: in the journal, and equal on all members of a view, but for updates that are on their way.
+        # Durable state. It is equal on all members of a view, except for updates that are in flight.
         self.view = View(0, "", 0, io.first_members)
         self.admitted = io.first_members
-        """The replicas that may be members of a view."""
+        """The replicas that the administrator allows to be members of a view."""
         self.applied = 0
         self.clients = ClientTable()
         """The last request of each client that was not a query: `[sequence, result]`."""
         # In memory only.
         self.active = False
         self.life = io.random.getrandbits(32)
-        """Tells this incarnation of the replica from earlier ones."""
+        """A random id that distinguishes this incarnation of the replica from earlier incarnations."""
         self.peer_states: dict[str, PeerState] = {}
         self.highest = (0, 0)
-        """The rank of the highest view that was seen."""
+        """The rank of the highest view that this replica has seen."""
         self.detector = Detector(io, options)
-        # Of the primary.
+        # Used by the primary only.
         self.progress: dict[str, Progress] = {}
-        """The backups whose OK is needed: the members, and those that are excluded but may not know it."""
+        """The backups whose acknowledgments are required: the members, and excluded backups that may not know of their
+        exclusion.
+        """
         self.kept: dict[int, list[Any]] = {}
-        """By number: the updates that some backup may still lack."""
+        """The updates that some backup may still lack, by update number."""
         self.last_required = 0
-        """The last update of a function that isn't weakly durable: no later answer leaves before it is acknowledged."""
+        """The last update that must not be lost. Replies to later requests wait until the backups have acknowledged it."""
         self.pending: deque[Pending] = deque()
         self.change = PendingMemberChange(io)
         # For `observe`.
@@ -358,7 +380,7 @@ class PrimaryBackup(RecordCountingProtocol):
         }
 
     def _leader(self) -> str | None:
-        """The replica that clients should ask: the primary of the highest view that has a live member."""
+        """Return the replica to redirect clients to: the primary of the highest view that has a live member."""
         if self.role == "primary":
             return self.io.id
         views = [self.peer_states[peer].view for peer in self.detector.alive() if self.peer_states[peer].active]
@@ -384,7 +406,9 @@ class PrimaryBackup(RecordCountingProtocol):
             self._answer()
 
     def _execute(self, request: Request) -> Outcome:
-        """Execute the request, unless it is a repetition. Its update is sent by `_send_updates`."""
+        """Execute a request on the primary, unless it is a duplicate. `_send_updates` later sends the update to the
+        backups.
+        """
         operation = request.operation
         if self.machine.is_query(operation):
             return Outcome.ok(self.machine.execute(operation).result)
@@ -394,8 +418,8 @@ class PrimaryBackup(RecordCountingProtocol):
         if self.options.ship == "operations":
             update = [request.client, request.sequence, dict(operation)]
         else:
-            # A result without an effect is replicated too. Otherwise the next primary could execute the request again,
-            # and this time change something.
+            # Replicate the result even if the operation had no effect. Otherwise the next primary could execute a retry
+            # of the request, which might then change the state.
             update = [request.client, request.sequence, *self.machine.execute(operation)]
         self._append({"type": "entry", "entry": update})
         result = self._install(update)
@@ -409,7 +433,7 @@ class PrimaryBackup(RecordCountingProtocol):
         return self.clients.outcome(request.client, request.sequence)
 
     def _acknowledged(self) -> int:
-        """The last update that every replica in `progress` has on its disk."""
+        """Return the number of the last update that every required backup has acknowledged."""
         acked = [-1 if progress.acked is None else progress.acked for progress in self.progress.values()]
         return min(acked, default=self.applied)
 
@@ -420,7 +444,7 @@ class PrimaryBackup(RecordCountingProtocol):
             self.io.reply(pending.request, pending.outcome)
         self._check_change()
 
-    # ---- members that join and leave
+    # ---- membership changes
 
     def on_change(self, request: Request) -> None:
         f, replica = request.operation["f"], request.operation["key"]
@@ -429,7 +453,7 @@ class PrimaryBackup(RecordCountingProtocol):
         elif f == "join" and not self.detector.is_alive(replica) and replica != self.io.id:
             self.io.reply(request, Outcome.fail(f"{replica} can't join: {self.io.id} doesn't hear it"))
         elif f == "leave" and (set(self.view.members) <= {replica} or set(self.admitted) == {replica}):
-            # A primary whose own leaving is written down is still in the view, but isn't admitted any more.
+            # A primary that has logged its own removal is still in the view, but is no longer in `admitted`.
             self.io.reply(request, Outcome.fail(f"{replica} can't leave: it is the last member"))
         elif self.change.begin(request, _CHANGE_TIMEOUTS * self.options.failure_timeout_seconds):
             self._admit_or_not(f == "join", replica)
@@ -438,7 +462,7 @@ class PrimaryBackup(RecordCountingProtocol):
             self._check_change()
 
     def _admit_or_not(self, joins: bool, replica: str) -> None:
-        """Write down that the replica may be a member, or not any more."""
+        """Append an update that adds the replica to the admitted replicas or removes it, unless that changes nothing."""
         if joins == (replica in self.admitted):
             return
         wanted = set(self.admitted) ^ {replica}
@@ -451,7 +475,7 @@ class PrimaryBackup(RecordCountingProtocol):
             self._begin_view(self.view.members, since=self.view.since)
 
     def _check_change(self) -> None:
-        """Tell the administrators if the change is complete, or takes too long."""
+        """Reply to the administrator's requests if the membership change is complete or has timed out."""
         change = self.change
         if change.replica and self._acknowledged() >= change.place and self._is_complete(change):
             change.end(Outcome.ok(None))
@@ -463,7 +487,8 @@ class PrimaryBackup(RecordCountingProtocol):
 
     def _is_complete(self, change: PendingMemberChange) -> bool:
         if change.replica == self.io.id:
-            # If the last backup has died meanwhile, only this replica knows that it leaves, and what was written since.
+            # The primary may leave only if a backup remains. Otherwise no other replica would have the change or the
+            # writes after it.
             return change.f == "join" or any(peer in self.admitted for peer in self.progress)
         if change.f == "leave":
             return change.replica not in self.progress
@@ -479,14 +504,14 @@ class PrimaryBackup(RecordCountingProtocol):
 
     def _add_update(self, update: list[Any]) -> None:
         self.applied += 1
-        if update[0] is None:  # a change counts from when it is in the log, also if that is executed later
+        if update[0] is None:  # a membership change applies once it is logged, even if execution lags
             self.admitted = tuple(update[2])
         self.observed_updates.append(
             Agreed(ONE_UPDATE, f"update {self.applied} of {self.view.epoch_name}", update, "update")
         )
 
     def _apply_update(self, update: list[Any]) -> Any:
-        """Change the machine and the client table by an update. Returns the result of its operation."""
+        """Apply an update to the state machine and the client table. Returns the result of its operation."""
         if update[0] is None:
             return None
         if self.options.ship == "operations":
@@ -499,7 +524,7 @@ class PrimaryBackup(RecordCountingProtocol):
         return result
 
     def _send_updates(self, number: int) -> None:
-        """Send each backup the updates that it wasn't sent yet, at least up to this number."""
+        """Send each backup the updates that have not been sent to it yet, at least up to update `number`."""
         for peer, progress in self.progress.items():
             self._send_updates_to(number, peer, progress)
 
@@ -540,7 +565,7 @@ class PrimaryBackup(RecordCountingProtocol):
             progress.progressed_at = self.io.now()
             self._answer()
 
-    # ---- the state as a whole
+    # ---- state transfer and compaction
 
     def _state(self) -> dict[str, Any]:
         machine, clients = self.machine.snapshot(), dict(self.clients)
@@ -554,12 +579,12 @@ class PrimaryBackup(RecordCountingProtocol):
         }
 
     def _state_for(self, peer: str) -> Message:
-        """The state as a message. It is valid only for the life of the peer that was heard last."""
+        """Build a state transfer message. It is valid only for the incarnation of the peer that was heard most recently."""
         return {**self._state(), "for": self.peer_states[peer].life}
 
     def _restore(self, state: dict[str, Any]) -> None:
         self.view = View.from_json(state["view"])
-        self.admitted = tuple(state.get("admitted", self.io.first_members))  # replicas of earlier versions wrote none
+        self.admitted = tuple(state.get("admitted", self.io.first_members))  # older snapshots lack this field
         self.applied = state["applied"]
         self.machine.restore(state["machine"])
         self.clients = ClientTable(state["clients"])
@@ -570,7 +595,7 @@ class PrimaryBackup(RecordCountingProtocol):
         if not self.active and (message["for"] != self.life or view.rank < self.highest):
             return
         if view.same_epoch(self.view) and message["applied"] <= self.applied:
-            # The state is late or repeated: this replica has installed later updates of the same epoch.
+            # This state transfer is delayed or duplicated. The replica already has these updates of the same epoch.
             self._write_view(view)
         else:
             self._step_down(f"the state of {sender} replaces what is here")
@@ -595,7 +620,9 @@ class PrimaryBackup(RecordCountingProtocol):
             self._append({"type": "view", "view": view})
 
     def _begin_view(self, members: Iterable[str], since: int | None = None) -> None:
-        """Begin a new view with this replica as primary. It begins a new epoch too, unless `since` says that one goes on."""
+        """Start a new view with this replica as the primary. Pass `since` to continue the current epoch instead of
+        starting one.
+        """
         number = self.highest[0] + 1
         wanted = {self.io.id, *(replica for replica in members if replica in self.admitted)}
         chosen = tuple(replica for replica in self.io.replicas if replica in wanted)
@@ -608,7 +635,7 @@ class PrimaryBackup(RecordCountingProtocol):
         self.active = True
         self.kept.clear()
         self.last_required = self.applied
-        # All live replicas are members from the start: one that is excluded might become primary too.
+        # Include all live replicas from the start, because an excluded replica might also try to become the primary.
         self._begin_view(self.detector.alive())
         self.progress.clear()
         for peer in self.view.members:
@@ -616,9 +643,9 @@ class PrimaryBackup(RecordCountingProtocol):
                 self._admit(peer)
 
     def _admit(self, peer: str) -> None:
-        """Make a joining replica a member: send it the state, and wait for its OK from now on.
+        """Make a joining replica a member: send it the state, and require its acknowledgments from now on.
 
-        Its OK is needed at once, because it may become primary as soon as it has the state.
+        Its acknowledgments are required immediately, because it can become the primary as soon as it has the state.
         """
         now, life, progress = self.io.now(), self.peer_states[peer].life, self.progress.get(peer)
         if peer not in self.view.members:
@@ -632,7 +659,9 @@ class PrimaryBackup(RecordCountingProtocol):
         self._send_state(peer, progress)
 
     def _step_down(self, reason: str) -> None:
-        """Stop being a member. The outcome of unacknowledged requests is unknown: the next primary may have them or not."""
+        """Leave the current view. Pending requests get an unknown outcome, since the next primary may or may not have
+        them.
+        """
         if self.active:
             self.io.log(f"leaves view {self.view.number}: {reason}")
         self.active = False
@@ -643,7 +672,7 @@ class PrimaryBackup(RecordCountingProtocol):
         self.progress.clear()
         self.kept.clear()
 
-    # ---- live and dead replicas
+    # ---- failure detection and failover
 
     def _send(self, peer: str, message: Message) -> None:
         self.io.send(peer, {**message, "view": self.view})
@@ -662,7 +691,7 @@ class PrimaryBackup(RecordCountingProtocol):
             self._send(peer, message)
 
     def _check_backups(self) -> None:
-        """Exclude backups that are silent or acknowledge nothing, and send unacknowledged updates again."""
+        """Exclude the backups that are silent or make no progress, and retransmit unacknowledged updates."""
         now = self.io.now()
         self.progress = {peer: progress for peer, progress in self.progress.items() if self.detector.is_alive(peer)}
         members = {self.io.id}
@@ -671,7 +700,8 @@ class PrimaryBackup(RecordCountingProtocol):
                 progress.progressed_at = now
             if peer in self.view.members and now - progress.progressed_at <= self.options.failure_timeout_seconds:
                 members.add(peer)
-        if members != set(self.view.members) or self.highest > self.view.rank:  # excluded replicas wait for the highest
+        # Excluded replicas accept only the highest view.
+        if members != set(self.view.members) or self.highest > self.view.rank:
             self._begin_view(members, since=self.view.since)
         self._answer()
         for peer, progress in self.progress.items():
@@ -687,7 +717,7 @@ class PrimaryBackup(RecordCountingProtocol):
             del self.kept[number]
 
     def _check_primary(self) -> None:
-        """Become primary, if the primary is gone and no other member has a lower number."""
+        """Take over if the primary has failed and no other live member has a lower replica number."""
         primary = self.view.primary
         if self.detector.is_alive(primary) and self.peer_states[primary].active:
             return
@@ -696,11 +726,11 @@ class PrimaryBackup(RecordCountingProtocol):
             self._become_primary(f"{primary} is gone")
 
     def _lead_if_all_crashed(self) -> None:
-        """If no replica is a member of a view: become primary, unless a replica may know more."""
+        """Take over if no replica is a member of a view, unless another replica may have newer updates."""
         alive = self.detector.alive()
         if any(self.peer_states[peer].active for peer in alive):
             return
-        # A peer that hasn't heard this replica since its restart may have reported a state of long ago.
+        # A peer that has not heard from this incarnation may have reported its state long ago, so ignore it.
         alive = [peer for peer in alive if self.peer_states[peer].hears_me]
         known = {peer: (self.peer_states[peer].view, self.peer_states[peer].applied) for peer in alive}
         known[self.io.id] = (self.view, self.applied)
@@ -708,9 +738,10 @@ class PrimaryBackup(RecordCountingProtocol):
             self._become_primary("no replica is a member of a view, and no other knows more")
 
     def _successor(self, known: dict[str, tuple[View, int]]) -> str | None:
-        """After a crash of all: the replica that should become primary. None while a member of the last view is missing.
+        """Return the replica that should take over after all replicas have crashed, or None while a member of the last
+        view is down.
 
-        `known` has the last view and the last update of each replica.
+        `known` maps each replica to its last view and the number of its last update.
         """
         newest = max((view for view, _ in known.values()), key=lambda view: view.rank)
         if newest.rank < self.highest or not set(newest.members) <= known.keys():
@@ -726,7 +757,7 @@ class PrimaryBackup(RecordCountingProtocol):
         self.highest = max(self.highest, view.rank, tuple(message.get("highest", (0, 0))))
         self._record_peer_state(sender, view, message)
         if message["type"] != "heartbeat" and view.rank < self.view.rank and not view.same_epoch(self.view):
-            self._heartbeat([sender])  # tells the sender of the later view
+            self._heartbeat([sender])  # informs the sender of the later view
         self._follow_view(view, message.get("active", True))
         match message["type"]:
             case "heartbeat":
@@ -745,10 +776,10 @@ class PrimaryBackup(RecordCountingProtocol):
         life, applied = message.get("life", before.life), message.get("applied", before.applied)
         self.peer_states[sender] = PeerState(view, message.get("active", True), applied, life, hears_me)
         if life != before.life and not hears_me:
-            self._heartbeat([sender])  # the sender waits to learn that it is heard
+            self._heartbeat([sender])  # the sender is waiting for confirmation that its new incarnation is heard
 
     def _follow_view(self, view: View, active: bool) -> None:
-        """Leave the present view, or update it, if a member of a higher view was heard."""
+        """Handle a higher view reported by one of its members: adopt that view, or step down."""
         if not (active and self.active and view.rank > self.view.rank):
             return
         if self.role == "primary":
@@ -761,7 +792,7 @@ class PrimaryBackup(RecordCountingProtocol):
     def _on_heartbeat(self, sender: str, message: Message) -> None:
         if self.role == "primary" and not message["active"]:
             if sender not in self.view.members and tuple(message["highest"]) == self.view.rank:
-                self.progress.pop(sender, None)  # it has left, and only a new state can bring it back
+                self.progress.pop(sender, None)  # it has left the view, and can return only through a state transfer
                 self._answer()
             if self.peer_states[sender].hears_me and sender in self.admitted:
                 self._admit(sender)
@@ -771,9 +802,11 @@ class PrimaryBackup(RecordCountingProtocol):
     # ---- observations for the simulator's invariants
 
     def observe(self) -> Iterator[Observation]:
-        """Most invariants hold also while there are two primaries, since each has an epoch of its own.
+        """Report the observations from which the simulator checks this protocol's invariants.
 
-        That no acknowledged update is lost is promised only with `replication: sync`, and until the failure detector is wrong.
+        Most invariants hold even during split brain, because each primary has its own epoch. Acknowledged updates are
+        guaranteed to survive only with `replication: sync`, and only until the failure detector wrongly suspects a
+        replica.
         """
         last, is_primary = self.observed, self.role == "primary"
         if self.active != last.active:

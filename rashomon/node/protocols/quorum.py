@@ -1,45 +1,55 @@
-"""Quorum: every replica holds a copy, and each read asks enough replicas to meet every finished write.
+"""Quorum replication: every replica holds a copy, and each read contacts enough replicas to see every completed write.
 
-The idea
-    There is no leader, no log and no failure detector. Each replica has a copy of each key, with a version. A write goes to
-    all replicas and is done when `write_quorum` (W) of them have it on disk. A read asks all replicas and takes the newest
-    of the first `read_quorum` (R) answers. If R + W > N, every read meets every finished write. That is enough for reads
-    and blind writes of single registers; a compare-and-set would need agreement, and is refused. Any replica serves any
-    client.
+## The idea
 
-Versions
-    A version is (counter, number of the replica). A writer first asks R replicas for their versions and takes a higher
-    counter; two writers that take the same counter differ in their number. Clocks are not used. A writer's own copy is on
-    its disk before any other replica is told, so a version is never used for two values.
+There is no leader, log or failure detector, and any replica serves any client. Each replica has a versioned copy of
+each key. A write is sent to all N replicas and completes when `write_quorum` (W) of them have it on disk. A read
+queries all replicas and takes the newest of the first `read_quorum` (R) responses. If R + W > N, every read quorum
+overlaps every write quorum. That is enough for reads and blind writes of single registers. Compare-and-set requires
+consensus and is not supported.
 
-Reads write back
-    A read that finds a value on some replicas only has met an unfinished write, which may never be finished. If the read
-    just returned the value, a later read that misses those replicas would return an older one (new-old inversion). So the
-    read first stores the newest copy on W replicas itself, unless W of them have answered that they have it.
+## Versions
 
-Clients that ask again
-    A write that is executed twice, with another write in between, would bring back an overwritten value. So a repeated write
-    must keep its version. One replica numbers the write, that is, gives it the version, and remembers this on disk. Which
-    replica that is follows from the request's id, and all others forward the request to it. Two replicas could not agree on
-    the version by reading and writing registers alone (Herlihy). The price: a write waits while that replica is away.
+A version is a pair `(counter, replica number)`. A writer first queries R replicas for their versions and picks a higher
+counter. If two writers pick the same counter, their replica numbers break the tie. Clocks are not used. A writer stores
+its own copy on disk before sending it, so a version is never used for two values.
 
-Messages
-    ask      task, key          what is your copy?
-    copy     task, key, copy    my copy; null if there is none
-    store    task, key, copy    keep this copy, if it is newer than yours
-    stored   task               I have this copy or a newer one on disk
-    forward  client, sequence, operation    this write is yours to number
-    done     client, sequence, result       the write is done
-    A copy is [version, effect].
+## Read repair
 
-What it survives, and where it fails
-    With R + W > N it stays linearizable under any crashes, restarts, pauses, partitions, lost, repeated and late messages,
-    and wrong clocks. A read is answered while R replicas (and W, to write back) are up and connected; a write needs W
-    replicas and the one that numbers it. With R + W <= N reads miss finished writes: fast, and not linearizable. It does not
-    survive replicas that lose their disks.
+A read that finds a value on only some replicas has seen an incomplete write, which may never complete. If the read
+simply returned that value, a later read from other replicas could return an older value (a new-old inversion). The read
+therefore first writes the newest copy back to W replicas, unless W replicas have already reported it.
+
+## Retried writes
+
+If a write were executed twice with another write in between, it would restore an overwritten value. A retried write
+must therefore keep its version. A single replica assigns the version ("numbers" the write) and stores it on disk. The
+request's id determines that replica, and all others forward the request to it. Two replicas could not agree on the
+version using only reads and writes of registers (Herlihy). As a consequence, a write waits while its assigned replica
+is unavailable.
+
+## Messages
+
+A copy is sent as `[version, effect]`.
+
+| message | fields | meaning |
+|---|---|---|
+| `ask` | task, key | a request for the receiver's copy |
+| `copy` | task, copy | the sender's copy, whose effect is null if the key was never written |
+| `store` | task, key, copy | store this copy if it is newer than the receiver's copy |
+| `stored` | task | the sender has this copy or a newer copy on disk |
+| `forward` | client, sequence, operation | a write whose version the receiver must assign |
+| `done` | client, sequence, result | the forwarded write is complete |
+
+## Guarantees and limits
+
+With R + W > N, the protocol is linearizable under any crashes, restarts, pauses, partitions, clock errors, and lost,
+duplicated or delayed messages. A read needs R reachable replicas, and W if it has to write back. A write needs R
+replicas to pick its version, W replicas to store it, and the replica that assigns the version. With R + W <= N, reads
+can miss completed writes, which is faster but not linearizable. The protocol does not tolerate the loss of a disk.
 
 Sources: Gifford, "Weighted voting for replicated data", 1979; Attiya, Bar-Noy and Dolev, "Sharing memory robustly in
-message-passing systems", 1995, for reads that write back; Lynch and Shvartsman, 1997, for several writers; Herlihy,
+message-passing systems", 1995, for reads that write back; Lynch and Shvartsman, 1997, for multiple writers; Herlihy,
 "Wait-free synchronization", 1991; the lectures on quorums (2f + 1 replicas for f failures).
 """
 
@@ -58,12 +68,12 @@ from rashomon.node.protocols.record_counting import RecordCountingProtocol
 from rashomon.node.traits import ProtocolTraits
 
 Version = tuple[int, int]
-"""A counter, then the number of the replica that wrote."""
+"""The version of a write: a counter, followed by the number of the replica that assigned it."""
 RequestId = tuple[str, int]
 
 NO_VERSION: Version = (0, 0)
 BLIND = "write"
-"""The only change that is offered: its effect doesn't depend on the state."""
+"""The only supported operation that changes the state: a blind write, whose effect does not depend on the current value."""
 OPEN_LIMIT = 10_000
 
 NEVER_OLDER = "a copy never becomes older"
@@ -90,7 +100,7 @@ class QuorumOptions(ProtocolOptions):
 
 @dataclass(frozen=True)
 class Copy:
-    """What a replica holds for a key: the effect of the write with the highest version."""
+    """A replica's copy of a key: the version and the effect of the newest write that the replica has."""
 
     version: Version
     effect: Any
@@ -104,19 +114,21 @@ NOTHING = Copy(NO_VERSION, None)
 
 @dataclass
 class QuorumOperation:
-    """An unfinished read or write. It first asks all replicas for their copies, then stores one."""
+    """A read or write in progress. It first queries all replicas for their copies, and then stores a copy on a write
+    quorum.
+    """
 
     number: int
     operation: Operation
     since: float
     sent_at: float
     id: RequestId | None = None
-    """Of a write; None for a read."""
+    """The client and sequence number of a write, or None for a read."""
     requests: list[Request] = field(default_factory=list)
     forwarded_by: list[str] = field(default_factory=list)
-    """Peers that forwarded the write."""
+    """The peers that forwarded this write and are waiting for its result."""
     copies: dict[str, Copy] = field(default_factory=dict)
-    """By replica: the copies that were answered."""
+    """The copy that each replica has returned in the query phase."""
     storing: Copy | None = None
     stored_by: set[str] = field(default_factory=set)
     result: Any = None
@@ -124,7 +136,7 @@ class QuorumOperation:
 
 @dataclass
 class Forwarded:
-    """A write that another replica numbers."""
+    """A write that this replica has forwarded to the replica that assigns its version."""
 
     since: float
     sent_at: float
@@ -133,6 +145,12 @@ class Forwarded:
 
 
 class Quorum(RecordCountingProtocol):
+    """Leaderless read and write quorums for registers (the ABD algorithm).
+
+    The protocol is linearizable if `read_quorum` plus `write_quorum` exceeds the number of replicas. It does not
+    support compare-and-set.
+    """
+
     name = "quorum"
     promises = (
         "linearizable reads and writes (R + W > N) under crashes, restarts, pauses, partitions and any delay or loss of "
@@ -163,15 +181,15 @@ class Quorum(RecordCountingProtocol):
         super().__init__(io, machine, options)
         self.read_quorum = min(options.read_quorum or io.majority, len(io.replicas))
         self.write_quorum = min(options.write_quorum or io.majority, len(io.replicas))
-        # Durable. The machine's state follows from the copies.
+        # Durable. The state machine is rebuilt from the copies.
         self.copies: dict[str, Copy] = {}
         self.numbered: dict[str, list[Any]] = {}
-        """By client: the last write that this replica numbered, `[sequence, key, version, effect, result]`."""
+        """Each client's last write whose version this replica assigned, as `[sequence, key, version, effect, result]`."""
         # In memory only.
         self.tasks: dict[int, QuorumOperation] = {}
         self.next_task = 0
         self.writing: dict[RequestId, QuorumOperation] = {}
-        """The tasks of writes that this replica numbers."""
+        """The writes in progress whose versions this replica assigns, by client and sequence number."""
         self.forwarded: dict[RequestId, Forwarded] = {}
 
     # ---- start, timers and status
@@ -184,7 +202,7 @@ class Quorum(RecordCountingProtocol):
             else:
                 self._install(record["key"], _copy(record["copy"]))
         self.record_count = len(records)
-        # So that late answers to tasks of an earlier incarnation are not taken for answers to new ones.
+        # Start at a random number, so that delayed responses to an earlier incarnation do not match new tasks.
         self.next_task = self.io.random.getrandbits(40)
         self.io.set_timer("tick", self.options.retry_seconds / 2)
 
@@ -242,7 +260,7 @@ class Quorum(RecordCountingProtocol):
             self._forward(id, self.forwarded[id])
 
     def _numbered_by(self, id: RequestId) -> str:
-        """The replica that gives this write its version. It is the same for every delivery, at every replica."""
+        """Return the replica that assigns this write's version. Every replica computes the same answer for every retry."""
         replicas = self.io.replicas
         return replicas[zlib.crc32(f"{id[0]}/{id[1]}".encode("utf-8", "surrogatepass")) % len(replicas)]
 
@@ -258,7 +276,8 @@ class Quorum(RecordCountingProtocol):
             if sender not in task.forwarded_by:
                 task.forwarded_by.append(sender)
             self._advance(task)
-        # A write older than the client's last one isn't answered: the client doesn't wait for it any more.
+        # A write that is older than the client's last write gets no response, because the client is no longer waiting
+        # for it.
 
     def _on_done(self, message: Message) -> None:
         forwarded = self.forwarded.pop((message["client"], message["sequence"]), None)
@@ -284,7 +303,7 @@ class Quorum(RecordCountingProtocol):
     # ---- reading and writing
 
     def _begin(self, task: QuorumOperation) -> QuorumOperation:
-        """Ask all replicas for their copies."""
+        """Register a new read or write, and send the messages of its current phase to all peers."""
         self.next_task += 1
         task.number = self.next_task
         self.tasks[task.number] = task
@@ -294,7 +313,9 @@ class Quorum(RecordCountingProtocol):
         return task
 
     def _write(self, id: RequestId, operation: Operation) -> QuorumOperation | None:
-        """The task of a write that this replica numbers, new or repeated; None if its client has sent a later write."""
+        """Find or start the task for a write whose version this replica assigns. Returns None if the client has a later
+        write.
+        """
         if id in self.writing:
             return self.writing[id]
         client, sequence = id
@@ -320,7 +341,7 @@ class Quorum(RecordCountingProtocol):
                 self.io.send(peer, {"type": "store", "task": task.number, "key": key, "copy": copy})
 
     def _advance(self, task: QuorumOperation) -> None:
-        """Go on to the next step, if enough replicas have answered."""
+        """Move a read or write to its next phase, if a quorum has responded."""
         if task.storing is None:
             task.copies[self.io.id] = self._copy(task.operation["key"])
             if len(task.copies) < self.read_quorum:
@@ -335,7 +356,7 @@ class Quorum(RecordCountingProtocol):
             self._finish(task)
 
     def _store_newest(self, task: QuorumOperation) -> None:
-        """Store the newest copy. The read returns its value once a write quorum has it."""
+        """Start the write-back phase of a read. The read returns the newest copy once a write quorum has it."""
         key = task.operation["key"]
         newest = max(task.copies.values(), key=lambda copy: copy.version)
         self._keep(key, newest)
@@ -345,7 +366,7 @@ class Quorum(RecordCountingProtocol):
         task.stored_by.add(self.io.id)
 
     def _store_new(self, task: QuorumOperation, id: RequestId) -> None:
-        """Give a write its version, above all versions that R replicas know, and store it."""
+        """Assign a write a version higher than any in the read quorum's responses, and store it locally."""
         key = task.operation["key"]
         executed = self.machine.execute(task.operation)
         version = self._new_version(max(copy.version for copy in task.copies.values()))
@@ -353,7 +374,7 @@ class Quorum(RecordCountingProtocol):
         task.storing = Copy(version, executed.effect)
         write = [id[1], key, version, executed.effect, executed.result]
         self.numbered[id[0]] = write
-        # One record for the copy and its request: neither is ever on disk without the other.
+        # A single record holds the copy and its request, so neither can be on disk without the other.
         self._append({"type": "numbered", "client": id[0], "write": write})
         self._install(key, task.storing)
         task.stored_by = {self.io.id}
@@ -381,7 +402,7 @@ class Quorum(RecordCountingProtocol):
         return self.copies.get(key, NOTHING)
 
     def _keep(self, key: str, copy: Copy) -> None:
-        """Write the copy to disk, if it is newer than the own one."""
+        """Write a copy to disk and install it, if it is newer than this replica's copy."""
         if copy.version > self._copy(key).version:
             self._append({"type": "copy", "key": key, "copy": copy.as_json()})
             self._install(key, copy)
@@ -400,7 +421,8 @@ class Quorum(RecordCountingProtocol):
         ]
         records += [{"type": "copy", "key": key, "copy": copy.as_json()} for key, copy in self.copies.items()]
         self.io.compact(records)
-        # Copies and clients are kept for ever, so only new records count: compacting again would not drop these.
+        # Count only new records, because another compaction could not remove the copies and client records just
+        # written.
         self.record_count = 0
 
     # ---- messages

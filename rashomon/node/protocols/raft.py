@@ -1,111 +1,134 @@
-"""Raft: the replicas elect a leader, and everybody copies the leader's log.
+"""Raft: the replicas elect a leader, and all of them replicate the leader's log.
 
-The idea
-    All replicas start in the same state and execute the same operations in the same order, so their states stay equal. Like
-    Multi-Paxos, Raft agrees on that order with majorities. Unlike Multi-Paxos, it lets entries flow one way only, from the
-    leader to the followers, and elects no leader whose log might lack a committed entry. So a new leader has nothing to
-    learn before it begins, and a log never has gaps.
+## The idea
 
-Terms and votes
-    Time is divided into terms, numbered upwards; each has at most one leader. A replica that hears of a higher term
-    enters it at once, and a leader or candidate of a lower term gives up. A replica votes once in a term, for the first
-    candidate that asks and whose log is at least as up to date as its own: the candidate's last entry is of a higher term,
-    or it is of the same term and the candidate's log is not shorter. A majority of votes makes a leader. Term and vote are
-    on disk before the answer leaves: a replica that forgot its vote in a restart could help to elect two leaders in one
-    term.
+All replicas start in the same state and execute the same operations in the same order, so their states stay equal. Like
+Multi-Paxos, Raft uses majorities to agree on that order. Unlike Multi-Paxos, entries flow only from the leader to the
+followers, and a replica whose log might lack a committed entry cannot be elected. A new leader therefore has nothing to
+fetch before it starts, and a log never has gaps.
 
-The log
-    An entry holds a request and the term of the leader that wrote it. With each batch of entries the leader sends index
-    and term of the entry right before them. A follower without exactly that entry refuses the batch, and the leader tries
-    further back until the logs match. From there on the follower takes the leader's entries and drops its own that
-    differ. So two logs that have an entry of the same index and term are equal up to that entry (log matching). Entries
-    that the follower has already stay, and so do all entries after them: a late message must not remove what a newer one
-    brought.
+## Terms and votes
 
-When an entry is committed
-    An entry of the leader's own term is committed once it is on the disks of a majority: every later leader needs a vote
-    from that majority, and so has the entry. An entry of an EARLIER term is not committed by counting disks: a candidate
-    that lacks it, but has an entry of a term in between, could still win and overwrite it. It is committed together with
-    the first entry of the leader's own term that follows it. To make this happen soon, a new leader begins its term with a
-    no-op.
+Time is divided into numbered terms, each with at most one leader. A replica that learns of a higher term enters it
+immediately, and steps down if it was a leader or candidate. A replica votes once per term, for the first candidate
+whose log is at least as up to date as its own. This means that the candidate's last entry has a higher term, or has the
+same term and at least the same index. A candidate with a majority of the votes becomes the leader. A replica writes its
+term and vote to disk before it responds. If it forgot its vote in a restart, it could help to elect two leaders in one
+term.
 
-Elections, and why there is a pre-vote
-    A follower that hears from no leader until its election timeout expires first asks all others whether they WOULD vote
-    for it. The timeout is drawn between one and two times `election_seconds`, anew for each election, so that two replicas
-    seldom become candidates together. Replicas that heard from a leader within `election_seconds` say no. Only if a
-    majority says yes, which binds nobody and writes nothing, does the follower enter a new term and ask for votes.
+## Log replication
 
-    Without the pre-vote, a replica that was cut off would raise its term all the while, and depose a working leader when
-    it returns. A replica that is heard by others, but doesn't hear the leader, would do so again and again. The pre-vote
-    has a price: followers that hear a leader never elect another one, so a leader that gets no answers from a majority for
-    `election_seconds` must resign.
+An entry holds a request and the term of the leader that created it. With each batch of entries, the leader sends the
+index and term of the preceding entry. A follower that lacks this entry rejects the batch, and the leader retries from
+an earlier index until the logs match. From there on, the follower replaces any conflicting entries with the leader's
+entries. Two logs that have an entry with the same index and term are therefore equal up to that entry (log matching).
+If a batch contains no conflict, the follower keeps all its later entries, because a delayed message must not remove
+entries that a newer message delivered.
 
-Messages (each carries the sender's `term`)
-    prevote    stands, last_index, last_term    would you vote for me in the term `stands`?
-    prevoted   stands, granted                  yes, or no
-    vote       last_index, last_term            vote for me in this term
-    voted      granted                          you have my vote, or not
-    append     prev, prev_term, entries, commit, round    put these after the entry `prev` of that term
-    appended   match, round                     my log equals yours up to `match`, on my disk
-    refused    prev, hint, round                I don't have your entry `prev`; try from `hint` on
-    heartbeat  commit, round                    I lead; you may apply everything up to `commit`
-    alive      round                            you lead
-    snapshot   index, index_term, machine, clients, round    I no longer have the entries; here is the state after them
+## Committing entries
 
-Members that change
-    The members are the replicas of which majorities are counted. They are named by an entry of the log, and each replica goes
-    by the last such entry in its log, committed or not. Before the first one, all replicas count that aren't spare. Snapshots
-    name the members too.
+An entry of the leader's own term is committed once a majority has it on disk. Every later leader needs a vote from that
+majority, and therefore has the entry. An entry of an *earlier* term is not committed just because a majority has it. A
+candidate that lacks it, but has an entry of an intermediate term, could still win an election and overwrite it. Such an
+entry is committed together with the first later entry of the leader's own term. To make this happen quickly, a new
+leader starts its term with a no-op entry.
 
-    Members change by one replica at a time. Then any majority of the old members shares a replica with any majority of the
-    new ones, so no two leaders can decide at once while some replicas go by the old entry and some by the new one. For that a
-    leader waits with a change until the last one is committed, and also until an entry of its own term is: an earlier leader
-    may have begun a change that is on its disk alone, and two changes that know nothing of each other add up to two replicas.
+## Elections and pre-vote
 
-        join     The leader sends the newcomer its log, or a snapshot, and counts it in no majority. When it has got in less
-                 than `election_seconds` what was there at the beginning of a round, the entry with the new members follows.
-                 So no majority waits for a replica that has an empty log.
-        leave    The entry follows at once. A leader that leaves goes on until it is committed, without counting itself; then
-                 it stops, and the others elect a new one. Who has left gets the log until it knows that.
+A follower whose election timeout expires first runs a pre-vote, in which it asks the others whether they *would* vote
+for it. The timeout is chosen at random for each election, between one and two times `election_seconds`, so that two
+replicas rarely become candidates together. A replica that has heard from a leader within `election_seconds` denies the
+pre-vote. A pre-vote is not binding and writes nothing to disk. The follower enters a new term and requests real votes
+only if a majority grants the pre-vote.
 
-    The leader answers `ok` when the entry is committed. It answers `fail` and changes nothing while another change is open, if
-    too few of the new members answer it to commit anything, and if a newcomer doesn't catch up within `answer_seconds`.
+Without pre-vote, a partitioned replica would keep increasing its term, and would depose a healthy leader when it
+returned. A replica that can send messages but cannot hear the leader would do so repeatedly. With pre-vote, however,
+followers that hear a leader never elect another. A leader must therefore resign if no majority has responded to it for
+`election_seconds`.
 
-    Who has left disturbs nobody. It may not know it, and hear of no leader. But it gets no majority for its pre-vote, so it
-    enters no new term; and replicas that hear a leader ignore a higher term of a candidate that is no member.
+## Messages
 
-    A replica that has lost its disk has forgotten its votes and entries. It is a new replica with an old name, gives its disk
-    a random number, and sends this number with each message. Entries name members with the numbers of their disks. So whatever
-    the new replica answers doesn't count for the lost member, and it votes only for candidates that know its number. The lost
-    member must leave before the new replica can join.
+Every message also carries the sender's `term`.
 
-Reads
-    Reads don't go through the log. The leader notes its commit index (or the index of its no-op, if that isn't committed
-    yet) and asks all replicas in a round of heartbeats whether it still leads; reads that wait at the same time share a
-    round. It answers from its state when a majority has confirmed the round and the noted index is applied. A leader that
-    was deposed without knowing it gets no such majority, and so answers nothing stale. No clock is trusted.
+| message | fields | meaning |
+|---|---|---|
+| `prevote` | stands, last_index, last_term | a pre-vote request for the term `stands` |
+| `prevoted` | stands, granted | the response to `prevote` |
+| `vote` | last_index, last_term | a vote request (RequestVote) |
+| `voted` | granted | the response to `vote` |
+| `append` | prev, prev_term, entries, commit, round | append these entries after entry `prev` (AppendEntries) |
+| `appended` | match, round | the sender's log on disk matches the leader's log up to `match` |
+| `refused` | prev, hint, round | the sender lacks entry `prev`; retry from `hint` |
+| `heartbeat` | commit, round | the sender is the leader; entries up to `commit` may be applied |
+| `alive` | round | the response to `heartbeat` |
+| `snapshot` | index, index_term, machine, clients, round | the state, if the entries have been discarded (InstallSnapshot) |
 
-Clients
-    Each replica remembers the last request of each client and its result. This table is part of the replicated state: a
-    request that reaches the log twice is executed once, and gets the same result both times. A replica that doesn't lead
-    answers `fail`, and names the leader. A leader that is deposed with a request in its log waits until that index is
-    committed: the request is there (`ok`), or another entry is, and the request can't be committed any more (`fail`).
-    After `answer_seconds` it answers that the outcome is unknown (`info`).
+## Membership changes
 
-What is on disk
-    Term, vote and log, before any message tells of them. The commit index is not on disk: the next leader finds it out.
-    Every `snapshot_every` entries the journal becomes one snapshot and the entries after it. The same number of entries
-    stays in memory for followers that lag; a follower that lags more is sent the snapshot.
+Majorities are counted among the members. A configuration entry in the log lists the members, and each replica uses the
+latest such entry in its log, whether or not it is committed. Before the first such entry, all replicas except the
+spares are members. Snapshots include the configuration.
 
-What it survives, and where it stops
-    Raft stays linearizable under any crashes, restarts, pauses, partitions, lost, repeated, late and reordered messages,
-    and wrong clocks. It makes progress while some majority is up, connected and timely for a while: of 2f + 1 replicas f
-    may fail. A replica that loses its disk counts as failed until it has left and joined again. Raft does not survive a
-    replica that lies.
+The membership changes by one replica at a time. Any majority of the old configuration then overlaps any majority of the
+new configuration, so two leaders cannot both commit while replicas disagree about the configuration. A leader starts a
+change only after the previous change is committed. It also waits until an entry of its own term is committed. An
+earlier leader may have started a change that exists only on its own disk, and two independent changes could differ by
+two replicas.
+
+- To add a replica (`join`), the leader first sends it the log or a snapshot, without counting it in majorities.
+  Catching up proceeds in rounds. When a round takes less than `election_seconds`, the leader appends the new
+  configuration. This keeps majorities from waiting for a replica with an empty log.
+- To remove a replica (`leave`), the leader appends the new configuration immediately. A leader that removes itself
+  keeps leading, without counting itself, until that entry is committed. It then steps down, and the others elect a new
+  leader. A removed replica keeps receiving the log until it knows of its removal.
+
+The leader replies `ok` when the configuration entry is committed. It replies `fail` and changes nothing if another
+change is in progress, if it cannot reach a majority of the new configuration, or if a joining replica does not catch up
+within `answer_seconds`.
+
+A removed replica cannot disrupt the cluster, even if it never learns of its removal. It gets no majority in the
+pre-vote, so it never enters a new term. In addition, replicas that hear a leader ignore vote requests from non-members.
+
+A replica that has lost its disk has forgotten its votes and entries, so it counts as a new replica with an old name. It
+gives its disk a random number and includes that number in every message. Configurations identify members by name and
+disk number. The new replica's responses therefore do not count for the lost member, and it votes only for candidates
+that know its new number. The lost member must be removed before the new replica can join.
+
+## Reads
+
+Reads do not go through the log. The leader records its commit index, or the index of its no-op if that is not committed
+yet (ReadIndex). It then confirms its leadership with a round of heartbeats, which concurrent reads share. It serves the
+read from its state when a majority has responded and the recorded index is applied. A leader that has been deposed
+without knowing it gets no such majority, so it serves no stale reads. This does not depend on clocks.
+
+## Clients
+
+Each replica stores the last request of each client and its result. This table is part of the replicated state, so a
+request that enters the log twice is executed once and gets the same result both times.
+
+A replica that is not the leader replies `fail` and names the leader. A leader that is deposed with a request in its log
+waits until that index is committed. It replies `ok` if the index holds the request, and `fail` if it holds another
+entry, because the request can then no longer be committed. After `answer_seconds`, it replies that the outcome is
+unknown (`info`).
+
+## Durable state
+
+A replica writes its term, vote and log to disk before any message mentions them. The commit index is not stored,
+because the next leader determines it again. Every `snapshot_every` entries, the journal is replaced by a snapshot and
+the entries after it. The same number of older entries stays in memory for lagging followers. A follower that lags
+further gets the snapshot.
+
+## Guarantees and limits
+
+Raft is linearizable under any crashes, restarts, pauses, partitions, clock errors, and lost, duplicated, delayed or
+reordered messages. It makes progress whenever a majority is running, connected and responsive for long enough, so 2f +
+1 replicas tolerate f failures. A replica that loses its disk counts as failed until it has been removed and added
+again. Raft does not tolerate Byzantine replicas.
 
 Sources: Ongaro and Ousterhout, "In search of an understandable consensus algorithm", 2014; Ongaro, "Consensus: bridging
-theory and practice", 2014, for members (chapter 4), the pre-vote (9.6), reads (6.4) and a leader that resigns (6.2); Ongaro,
-"Bug in single-server membership changes", on the mailing list raft-dev, 2015, for the entry of the leader's own term.
+theory and practice", 2014, for membership changes (chapter 4), pre-vote (9.6), reads (6.4) and leader resignation
+(6.2); Ongaro, "Bug in single-server membership changes", on the raft-dev mailing list, 2015, for the rule that a leader
+first commits an entry of its own term.
 """
 
 from __future__ import annotations
@@ -136,7 +159,7 @@ NOTHING_LOST = "a new leader knows everything that was acknowledged before it le
 
 ANOTHER_ENTRY = "another entry was committed in its place"
 UNDECIDED_LIMIT = 10_000
-"""A leader refuses requests while so many entries of its log are not committed, or so many reads not answered."""
+"""A leader rejects new requests while it has this many uncommitted entries or this many unanswered reads."""
 
 
 class RaftOptions(ProtocolOptions):
@@ -173,7 +196,7 @@ class RaftOptions(ProtocolOptions):
 
 @dataclass
 class Candidacy:
-    """The votes for this replica in `term`; with `pre`, the answers to its pre-vote."""
+    """The votes that this replica has collected for `term`. If `pre` is true, they are pre-votes."""
 
     term: int
     pre: bool
@@ -181,7 +204,7 @@ class Candidacy:
 
 
 class PendingRead(NamedTuple):
-    """A read that is answered when this round of heartbeats is confirmed and `entry` is applied."""
+    """A read that waits until a majority has confirmed heartbeat round `round` and the log is applied up to `entry`."""
 
     round: int
     entry: int
@@ -189,6 +212,11 @@ class PendingRead(NamedTuple):
 
 
 class Raft(ChangesMembers):
+    """Raft consensus with pre-vote, ReadIndex reads, snapshots and single-server membership changes.
+
+    The protocol is linearizable, and is available while a majority of the replicas is running and connected.
+    """
+
     name = "raft"
     promises = (
         "linearizable under crashes, restarts, pauses, partitions and any delay or loss of messages; "
@@ -227,9 +255,9 @@ class Raft(ChangesMembers):
         # Durable.
         self.term = 0
         self.voted: str | None = None
-        """The replica that this one voted for in its term."""
+        """The candidate that this replica has voted for in the current term, if any."""
         self.log = RaftLog()
-        # The state. Entries are applied as soon as they are known to be committed, so this is the commit index too.
+        # Entries are applied as soon as they are known to be committed, so `applied` is also the commit index.
         self.applied = 0
         self.clients = ClientTable()
         """The last request of each client that was not a query: `[sequence, result]`."""
@@ -238,18 +266,18 @@ class Raft(ChangesMembers):
         # In memory only.
         self.candidacy: Candidacy | None = None
         self.timeout_began = io.now()
-        """The election timeout counts from here: the last message of a leader, vote given or election begun."""
+        """The start of the current election timeout. A leader's message, a granted vote or a new election resets it."""
         self.election_timeout = self._draw_election_timeout()
         self.heard_leader_at: float | None = None
         self.pending = PendingRequests(io, self.clients, lambda: self.leader)
-        # Of the leader.
+        # Used by the leader only.
         self.noop_index = 0
-        """The index of this leader's no-op."""
+        """The index of the no-op entry with which this leader started its term."""
         self.round = 0
-        """The last round of heartbeats that this leader has sent."""
+        """The number of the last round of heartbeats that this leader has sent."""
         self.reads: deque[PendingRead] = deque()
         self.observed_entry = 0
-        """The entry after which `observe` was last called."""
+        """The last applied index at the time of the previous call to `observe`."""
 
     # ---- start, timers and status
 
@@ -344,7 +372,9 @@ class Raft(ChangesMembers):
     # ---- reads
 
     def _read(self, request: Request) -> None:
-        """Answer from the own state, once a majority has confirmed that this replica led when the request had arrived."""
+        """Serve a read from the local state once a majority has confirmed that this replica was still the leader when
+        it arrived.
+        """
         is_idle = self.round == self._confirmed_round()
         self.reads.append(PendingRead(self.round + 1, self._read_index(), request))
         if is_idle:
@@ -352,21 +382,21 @@ class Raft(ChangesMembers):
         self._answer_reads()
 
     def _read_index(self) -> int:
-        """The index that must be applied before a read that comes now is answered.
+        """Return the index that must be applied before a read that arrives now can be served.
 
-        Until a new leader has committed its no-op, it doesn't know how much earlier leaders had committed.
+        Until a new leader has committed its no-op, it does not know how many entries earlier leaders committed.
         """
         return max(self.applied, self.noop_index)
 
     def _confirmed_round(self) -> int:
-        """The last round of heartbeats that a majority, this replica included, has answered."""
+        """Return the last round of heartbeats that a majority, counting this replica, has responded to."""
         rounds = [progress.round for progress in self.voters]
         if self.is_member:
             rounds.append(self.round)
         return sorted(rounds, reverse=True)[self.quorum - 1]
 
     def _begin_round(self) -> None:
-        """Send heartbeats with the commit index. Each answer confirms that this replica leads."""
+        """Send a round of heartbeats with the commit index. Each response confirms that this replica is still the leader."""
         self.round += 1
         for peer, progress in self.progress.items():
             # A follower must not apply entries that may differ from the leader's.
@@ -415,7 +445,7 @@ class Raft(ChangesMembers):
         self._stand(self.term, {"type": "vote", **self._last_entry()})
 
     def _stand(self, term: int, question: Message) -> None:
-        """Ask all other members for their votes, or whether they would give them."""
+        """Send a vote or pre-vote request to all other members."""
         self.candidacy = Candidacy(term, question["type"] == "prevote", {self.io.id} if self.is_member else set())
         for peer in self.others:
             disk = self.members.disks[peer]
@@ -441,7 +471,7 @@ class Raft(ChangesMembers):
         return {"type": "term", "term": self.term, "voted": self.voted}
 
     def _is_up_to_date(self, last_index: int, last_term: int) -> bool:
-        """Whether a log that ends with this entry is at least as up to date as the own one."""
+        """Return whether a log that ends with this entry is at least as up to date as this replica's log."""
         return (last_term, last_index) >= (self.log.last_term, self.log.last_index)
 
     def _on_prevote(self, sender: str, message: Message) -> None:
@@ -450,13 +480,13 @@ class Raft(ChangesMembers):
         self._send(sender, {"type": "prevoted", "stands": message["stands"], "granted": granted})
 
     def _has_leader(self) -> bool:
-        """Whether this replica leads, or has heard from a leader within the shortest election timeout."""
+        """Return whether this replica is the leader or has heard from a leader within the minimum election timeout."""
         return self.leading or (
             self.heard_leader_at is not None and self.io.now() - self.heard_leader_at < self.options.election_seconds
         )
 
     def _is_meant(self, question: Message) -> bool:
-        """Whether the candidate knows this replica as a member, and not an earlier one of its name, which lost its disk."""
+        """Return whether a vote request is meant for this replica's current disk, and not for a disk that it has lost."""
         return bool(question.get("to_disk", 0) == self.disk)
 
     def _on_vote(self, sender: str, message: Message) -> None:
@@ -500,11 +530,11 @@ class Raft(ChangesMembers):
             self._step_down("no majority answers")
 
     def _resign_after_seconds(self) -> float:
-        """How long a leader goes on without answers from a majority."""
+        """Return how long a leader stays in office without responses from a majority."""
         return self.options.election_seconds
 
     def _step_down(self, reason: str) -> None:
-        """Stop being leader or candidate. Clients whose requests are in the log go on waiting."""
+        """Stop being a leader or candidate. Clients whose requests are already in the log keep waiting for the outcome."""
         if self.leading:
             self.io.log(f"stops leading in term {self.term}: {reason}")
             self.leader = None
@@ -561,7 +591,7 @@ class Raft(ChangesMembers):
         self._send(peer, message)
 
     def _retry(self) -> None:
-        """Send unanswered entries again: links lose messages."""
+        """Retransmit unacknowledged entries, because the network may have lost them."""
         long_ago = self.io.now() - self.options.retry_seconds
         for peer, progress in self.progress.items():
             if progress.in_flight and progress.sent_at <= long_ago and not progress.has_lost_disk:
@@ -570,11 +600,11 @@ class Raft(ChangesMembers):
                 self._replicate_to(peer)
 
     def _on_answer(self, sender: str, message: Message) -> None:
-        """Handle any answer of a follower. It also confirms that this replica leads."""
+        """Handle any response from a follower. Every response also confirms this replica's leadership."""
         if not self.leading or message["term"] < self.term:
             return
         progress = self.progress.get(sender)
-        if progress is None:  # it has left
+        if progress is None:  # the sender has been removed
             return
         if self.change is not None and self._is_newcomer(sender) and message["round"] < self.change.first_round:
             return
@@ -604,7 +634,7 @@ class Raft(ChangesMembers):
         self._replicate_to(sender)
 
     def _commit(self) -> None:
-        """Apply the entries that a majority has, up to the last one of this leader's own term."""
+        """Commit and apply the entries that a majority has, provided that the last of them is from the leader's own term."""
         matches = [progress.match_index for progress in self.voters]
         if self.is_member:
             matches.append(self.log.last_index)
@@ -613,13 +643,13 @@ class Raft(ChangesMembers):
             self._apply_to(index)
 
     def _may_commit(self, index: int) -> bool:
-        """Whether an entry that a majority has is committed: only if it is of this leader's own term."""
+        """Return whether an entry that a majority has may be committed, which requires it to be from the current term."""
         return self.log.term(index) == self.term
 
     # ---- the follower's side of the log
 
     def _follow(self, leader: str) -> None:
-        """Follow the leader of the present term."""
+        """Recognize `leader` as the leader of the current term, and reset the election timeout."""
         if self.leader != leader:
             self.io.log(f"follows {leader} in term {self.term}")
         self.leader = leader
@@ -638,17 +668,21 @@ class Raft(ChangesMembers):
         self._apply_to(min(message["commit"], match))
 
     def _matches(self, index: int, term: int) -> bool:
-        """Whether this entry, and so every entry before it, equals the leader's. Committed entries always do."""
+        """Return whether this replica's log matches the leader's log up to this entry. Committed entries always match."""
         return index <= self.applied or self.log.term(index) == term
 
     def _next_try(self, prev: int) -> int:
-        """The index that the leader should try next: after the end of a short log, or before all entries of a wrong term."""
+        """Return the index from which the leader should retry: just past a short log, or the start of the conflicting
+        term.
+        """
         if prev > self.log.last_index:
             return self.log.last_index + 1
         return max(self.applied + 1, self.log.first_of_its_term(prev))
 
     def _merge_entries(self, first: int, entries: Sequence[Entry]) -> None:
-        """Write the leader's entries from the first one that differs. If none differs, leave the log as it is."""
+        """Write the leader's entries, starting at the first entry that is missing or conflicts. Without one, the log is
+        unchanged.
+        """
         for offset, (term, _) in enumerate(entries):
             index = first + offset
             if index > self.applied and self.log.term(index) != term:
@@ -657,7 +691,7 @@ class Raft(ChangesMembers):
 
     def _on_heartbeat(self, sender: str, message: Message) -> None:
         self._send(sender, {"type": "alive", "round": message["round"]})
-        self._apply_to(min(message["commit"], self.log.last_index))  # the log is shorter only after a disk was lost
+        self._apply_to(min(message["commit"], self.log.last_index))  # the log can be shorter only after a lost disk
 
     # ---- the state
 
@@ -697,7 +731,7 @@ class Raft(ChangesMembers):
         return {**snapshot, "members": dict(members.disks)} if members.named_at else snapshot
 
     def _restore(self, snapshot: Message) -> None:
-        """Replace the state by that of a snapshot. Later entries stay if the log has the last entry of the snapshot."""
+        """Install a snapshot. Entries after the snapshot are kept only if the log contains the snapshot's last entry."""
         index, term = snapshot["index"], snapshot["index_term"]
         self.applied = index
         self.machine.restore(snapshot["machine"])
@@ -711,9 +745,9 @@ class Raft(ChangesMembers):
             self._count_members()
 
     def _compact(self) -> None:
-        """Replace the journal by a snapshot, term and vote, and the entries that are not applied yet.
+        """Replace the journal with a snapshot, the term and vote, and the entries that are not applied yet.
 
-        In memory some older entries stay, for followers that lag.
+        Some applied entries stay in memory, so that they can be sent to lagging followers.
         """
         records = [self._snapshot(), self._term_record()]
         if self.disk:
@@ -733,13 +767,13 @@ class Raft(ChangesMembers):
             self._compact()
             self.pending.answer_committed_up_to(index, ANOTHER_ENTRY)
             self._answer_change()
-        # Everything that is applied here is committed, and so the leader has it too.
+        # Every entry that this replica has applied is committed, so the leader has it too.
         self._send(sender, {"type": "appended", "match": self.applied, "round": message["round"]})
 
     # ---- messages
 
     def _must_ignore(self, candidate: str) -> bool:
-        """Whether this candidate would only disturb: it has left, and the members have a leader."""
+        """Return whether to ignore a candidate because it is not a member and the cluster already has a leader."""
         return candidate not in self.others and self._has_leader()
 
     def _send(self, peer: str, message: Message) -> None:
@@ -758,7 +792,7 @@ class Raft(ChangesMembers):
             self._enter_term(term, None)
         if kind in ("append", "heartbeat", "snapshot"):
             if term < self.term:
-                self._send(sender, {"type": "alive", "round": 0})  # tells the old leader of this term
+                self._send(sender, {"type": "alive", "round": 0})  # informs the old leader of the current term
                 return
             self._follow(sender)
         match kind:
@@ -782,7 +816,7 @@ class Raft(ChangesMembers):
     # ---- observations for the simulator's invariants
 
     def observe(self) -> Iterable[Observation]:
-        """The state, now and then. All else is judged from outside: see `rashomon.harness.invariants.raft`."""
+        """Report state digests at some indexes. `rashomon.harness.invariants.raft` checks everything else externally."""
         if self.applied == self.observed_entry:
             return ()
         self.observed_entry = self.applied

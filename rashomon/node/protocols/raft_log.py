@@ -6,20 +6,20 @@ from collections.abc import Sequence
 from typing import Any
 
 Entry = list[Any]
-"""`[term, command]`: the term of the leader that wrote it, and what it says:
+"""A Raft log entry, `[term, command]`. The term is that of the leader that created it. The command is one of these:
 
     [client, sequence, operation]     a client's request
-    {"members": {"n1": 0, "n2": 0}}   these are the members from here on, see `rashomon.node.protocols.raft_members`
-    null                              nothing: a no-op
+    {"members": {"n1": 0, "n2": 0}}   a new configuration; see `rashomon.node.protocols.raft_members`
+    null                              a no-op
 """
 
 
 class RaftLog:
-    """Entries `last_removed + 1` to `last_index`, in memory. Indices begin at 1; index 0, before everything, has term 0."""
+    """The in-memory Raft log, from index `last_removed + 1` to `last_index`. Indexes start at 1, and index 0 has term 0."""
 
     def __init__(self) -> None:
         self.last_removed = 0
-        """The index of the last entry that was removed, because a snapshot replaces it; 0 if none was."""
+        """The index of the last entry that was discarded because a snapshot covers it, or 0 if there is none."""
         self._last_removed_term = 0
         self._entries: list[Entry] = []
 
@@ -32,7 +32,7 @@ class RaftLog:
         return self._entries[-1][0] if self._entries else self._last_removed_term
 
     def term(self, index: int) -> int | None:
-        """The term of an entry; None if it was removed or doesn't exist."""
+        """Return the term of the entry at `index`, or None if the entry was discarded or does not exist."""
         if index == self.last_removed:
             return self._last_removed_term
         if self.last_removed < index <= self.last_index:
@@ -46,23 +46,25 @@ class RaftLog:
         return self._entries[index - self.last_removed - 1]
 
     def entries(self, first: int, last: int) -> list[Entry]:
-        """The entries from `first` to `last`, or to the end; `first` must not have been removed."""
+        """Return the entries from index `first` to `last` inclusive, or up to the end. Entry `first` must still be in
+        the log.
+        """
         return self._entries[first - self.last_removed - 1 : last - self.last_removed]
 
     def replace_from(self, first: int, entries: Sequence[Entry]) -> None:
-        """Replace everything from `first` on by `entries`. `first` is at most one beyond the end."""
+        """Replace all entries from index `first` on with `entries`. `first` must not exceed `last_index + 1`."""
         del self._entries[first - self.last_removed - 1 :]
         self._entries.extend(entries)
 
     def first_of_its_term(self, index: int) -> int:
-        """The index of the first entry in the run of entries of one term that contains `index`."""
+        """Return the index of the earliest entry in the log that has the same term as the entry at `index`."""
         term = self.term(index)
         while index - 1 > self.last_removed and self.term(index - 1) == term:
             index -= 1
         return index
 
     def remove_up_to(self, index: int) -> None:
-        """Remove the entries up to `index`, if they are still there."""
+        """Discard the entries up to and including `index`, unless they have already been discarded."""
         if index > self.last_removed:
             term = self.term(index)
             assert term is not None, f"entry {index} doesn't exist"
@@ -70,6 +72,6 @@ class RaftLog:
             self.last_removed, self._last_removed_term = index, term
 
     def reset(self, index: int, term: int) -> None:
-        """Remove all entries. The log goes on after the entry `index`, which is of this term."""
+        """Discard all entries, and continue the log after a snapshot whose last entry has this index and term."""
         self._entries.clear()
         self.last_removed, self._last_removed_term = index, term

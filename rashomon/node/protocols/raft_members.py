@@ -1,6 +1,6 @@
-"""The members of a Raft cluster: who they are is in the log, and the leader changes it by one replica at a time.
+"""Raft membership changes. The configuration is stored in the log, and the leader changes it by one replica at a time.
 
-`rashomon.node.protocols.raft` explains the rules, and why they are needed.
+`rashomon.node.protocols.raft` explains the rules and the reasons for them.
 """
 
 from __future__ import annotations
@@ -19,15 +19,15 @@ from rashomon.node.protocols.pending import PendingRequests
 from rashomon.node.protocols.raft_log import Entry, RaftLog
 
 Disks = Mapping[str, int]
-"""By member: the number of its disk.
+"""A configuration, which maps each member to the number of its disk.
 
-A replica that has lost its disk has forgotten its votes and its log, so it isn't the member whose name it has. Its new disk
-gets a random number. The disks with which the replicas began have the number 0.
+A replica that has lost its disk has forgotten its votes and its log, so it must not count as its former self. Its new
+disk gets a random number. The original disks of the initial members have the number 0.
 """
 
 
 class InFlight(NamedTuple):
-    """Entries on their way to a follower, or a snapshot in place of them."""
+    """The index range of a batch of entries, or of a snapshot, that a follower has not acknowledged yet."""
 
     first: int
     last: int
@@ -35,62 +35,64 @@ class InFlight(NamedTuple):
 
 @dataclass
 class Progress:
-    """What the leader knows of one follower, or of a newcomer that isn't a member yet."""
+    """The leader's record of how far replication has progressed to one follower, or to a replica that is joining."""
 
     next_index: int
-    """The entry to be sent next."""
+    """The index of the next entry to send to the follower."""
     heard_at: float
-    """When it last answered in this term."""
+    """The time of the follower's latest response in this term."""
     match_index: int = 0
-    """Its log is known to equal the leader's up to this entry."""
+    """The index up to which the follower's log is known to match the leader's log."""
     round: int = 0
-    """The last round of heartbeats that it answered."""
+    """The last round of heartbeats that the follower has responded to."""
     is_matched: bool = False
-    """Whether its log is known to match the leader's at some entry; until then one batch at a time is tried."""
+    """Whether the leader has found where the follower's log matches its own. Until then it sends one batch at a time."""
     in_flight: deque[InFlight] = field(default_factory=deque)
     sent_at: float = 0.0
     disk: int = 0
-    """The disk that this is about."""
+    """The number of the follower's disk that this record describes."""
     other_disk_at: float = -math.inf
-    """When a replica of this name last answered with another disk."""
+    """The last time at which a replica with this name responded with a different disk number."""
     told_in_round: int = 0
-    """Of a follower that is no member any more: the round of heartbeats that told it so."""
+    """For a removed follower, the round of heartbeats that informed it that its removal is committed. Otherwise 0."""
 
     @property
     def has_lost_disk(self) -> bool:
-        """Whether this replica is gone: another one answers under its name."""
+        """Whether this member has lost its disk, which shows when a replica with a different disk responds under its name."""
         return self.other_disk_at > self.heard_at
 
 
 class MemberList(NamedTuple):
-    """Members, and the index of the entry that names them; 0 for the first ones, which no entry names."""
+    """A configuration and the index of the log entry that contains it. The initial configuration has the index 0."""
 
     named_at: int
     disks: Disks
 
 
 class MembersInLog:
-    """The members that the entries of a log name. The last of these entries counts, committed or not."""
+    """Tracks the configurations in a Raft log. The latest configuration is in effect, whether or not it is committed."""
 
     def __init__(self, first: Iterable[str]) -> None:
         self._lists = [MemberList(0, dict.fromkeys(first, 0))]
 
     @property
     def index(self) -> int:
-        """The last entry that names members; 0 if there is none."""
+        """The index of the latest configuration entry, or 0 if the log has none."""
         return self._lists[-1].named_at
 
     @property
     def disks(self) -> Disks:
-        """The members that count now."""
+        """The configuration that is currently in effect, as a mapping from members to disk numbers."""
         return self._lists[-1].disks
 
     def at(self, index: int) -> MemberList:
-        """The members after this entry, which is not older than the last snapshot."""
+        """Return the configuration in effect after the entry at `index`, which must not precede the last snapshot."""
         return next(members for members in reversed(self._lists) if members.named_at <= index)
 
     def replace_from(self, first: int, entries: Sequence[Entry]) -> bool:
-        """Follow the log, in which these replace everything from `first` on. Returns whether that changes the members."""
+        """Mirror a change that replaces the log from index `first` on. Returns whether any configuration was added or
+        removed.
+        """
         before, self._lists = self._lists, [members for members in self._lists if members.named_at < first]
         for index, (_, command) in enumerate(entries, first):
             if type(command) is dict:
@@ -98,9 +100,9 @@ class MembersInLog:
         return self._lists != before
 
     def begin_after(self, index: int, disks: Disks | None, keeps_rest: bool) -> bool:
-        """Follow the log, which goes on after a snapshot. Returns whether that changes the members.
+        """Mirror the installation of a snapshot that ends at `index`. Returns whether the current members changed.
 
-        Without `disks` the first members have not changed up to there.
+        `disks` is the snapshot's configuration, or None if the initial configuration was still in effect.
         """
         first, before = self._lists[0] if disks is None else MemberList(index, disks), self.disks
         self._lists = [first, *(members for members in self._lists if keeps_rest and members.named_at > index)]
@@ -109,29 +111,29 @@ class MembersInLog:
 
 @dataclass
 class MembershipChange:
-    """A replica that joins or leaves, as the leader sees it."""
+    """The leader's record of a membership change in progress, in which one replica joins or leaves."""
 
     f: str
-    """`join` or `leave`."""
+    """The kind of membership change: `join` or `leave`."""
     replica: str
     requests: list[Request]
     since: float
     round_end: int
-    """While a newcomer catches up: the last entry when the present round began."""
+    """While a joining replica catches up, the index of the leader's last entry when the current catch-up round began."""
     round_since: float
     first_round: int = 0
-    """Of a newcomer count answers to this round of heartbeats and later ones."""
+    """The first round of heartbeats whose responses from the joining replica count. Earlier responses are ignored."""
     index: int | None = None
-    """The index of the entry that names the new members; None while a newcomer catches up."""
+    """The index of the new configuration entry, or None while the joining replica is still catching up."""
     term: int = 0
-    """The term of that entry."""
+    """The term of the new configuration entry."""
 
     def __str__(self) -> str:
         return f"{self.replica} {'joins' if self.f == 'join' else 'leaves'}"
 
 
 class ChangesMembers(Protocol):
-    """The part of a Raft replica that knows who the members are, and changes that while it leads."""
+    """The base class of `Raft` that tracks the current members and, on the leader, carries out membership changes."""
 
     changes_members = True
 
@@ -147,14 +149,14 @@ class ChangesMembers(Protocol):
         super().__init__(io, machine, options)
         self.leader: str | None = None
         self.disk = 0
-        """The number of this replica's disk: see `Disks`."""
+        """The number of this replica's disk: 0 for an original disk, or a random number for a new disk."""
         self.members = MembersInLog(io.first_members)
         self.progress: dict[str, Progress] = {}
-        """Of the leader: what it knows of the replicas that it sends the log."""
+        """On the leader: the replication progress of each replica that receives the log."""
         self.voters: list[Progress] = []
-        """Those of the other members."""
+        """On the leader: the replication progress of the other members, which are the replicas that count in majorities."""
         self.change: MembershipChange | None = None
-        """The change that this replica makes, or made and was deposed."""
+        """The membership change that this replica is carrying out, or started before it was deposed."""
         self._count_members()
 
     @property
@@ -179,14 +181,14 @@ class ChangesMembers(Protocol):
     @abstractmethod
     def _step_down(self, reason: str) -> None: ...
 
-    # ---- who counts
+    # ---- the current configuration
 
     def _count_members(self) -> None:
-        """Go by the members that the log names last."""
+        """Recompute the members and the quorum size from the latest configuration in the log."""
         disks = self.members.disks
         self.is_member = disks.get(self.io.id) == self.disk
         self.others = tuple(peer for peer in self.io.peers if peer in disks)
-        """The other members."""
+        """The members of the current configuration, except for this replica."""
         self.member_names = [replica for replica in self.io.replicas if replica in disks]
         self.quorum = Members(disks).majority
         if self.leading:
@@ -199,9 +201,11 @@ class ChangesMembers(Protocol):
         self.voters = [self.progress[peer] for peer in self.others]
 
     def _send_log(self, newcomer: str, disk: int) -> None:
-        """Begin to send a newcomer the log, with its last entry: the answer says how much of the log is missing.
+        """Start replicating to a joining replica by sending the last entry. The response shows how much of the log it
+        lacks.
 
-        Answers to earlier rounds of heartbeats may be those of a replica of this name that has lost its disk since.
+        Responses to earlier rounds of heartbeats are ignored, because the replica may have lost its disk since it sent
+        them.
         """
         assert self.change is not None
         self.progress[newcomer] = Progress(self.log.last_index, self.io.now(), disk=disk)
@@ -210,18 +214,21 @@ class ChangesMembers(Protocol):
         self._replicate_to(newcomer)
 
     def _may_stand(self) -> bool:
-        """Whether this replica may be elected: it is a member, or doesn't know yet that its leaving is committed.
+        """Return whether this replica may be a candidate: it is a member, or does not yet know that its removal is
+        committed.
 
-        The entry with which it leaves may be in its log alone. Then the others can't elect anybody without it.
+        The entry that removes this replica may exist only in its own log. In that case the others may be unable to
+        elect a leader without it.
         """
-        # Only the last change can be open. After a restart `applied` may be from before this replica has joined.
+        # Only the latest change can be uncommitted. After a restart, `applied` may lie before the entry that added this
+        # replica.
         committed = self.members.at(max(self.applied, self.members.index - 1))
         return self.is_member or committed.disks.get(self.io.id) == self.disk
 
-    # ---- a replica without its data
+    # ---- starting with an empty disk
 
     def _begin_without_data(self) -> None:
-        """Begin as a new replica, in a cluster that has begun. It has no members until its log names some."""
+        """Start with an empty disk in an existing cluster. The replica knows no members until it receives a configuration."""
         self._use_disk(self._draw_disk_number())
         self.io.append(self._disk_record())
 
@@ -235,7 +242,7 @@ class ChangesMembers(Protocol):
         self.disk, self.members = number, MembersInLog(())
         self._count_members()
 
-    # ---- a change begins
+    # ---- starting a membership change
 
     def on_change(self, request: Request) -> None:
         f, replica = request.operation["f"], request.operation["key"]
@@ -250,14 +257,14 @@ class ChangesMembers(Protocol):
         self.change = MembershipChange(f, replica, [request], now, self.log.last_index, now)
         if f == "leave":
             self._write_members({member: disk for member, disk in disks.items() if member != replica})
-        elif replica in disks:  # the entry proves that it is so, and that this replica still leads
+        elif replica in disks:  # already a member; committing an entry confirms that, and this replica's leadership
             self._write_members(disks)
         else:
             self.io.log(f"sends {replica} the log, so that it can join")
             self._send_log(replica, 0)
 
     def _problem_with_change(self, f: str, replica: str) -> str | None:
-        """Say why this replica can't begin the change; None if it can."""
+        """Return the reason why this replica cannot start the membership change, or None if it can."""
         if not self.leading:
             return f"not the {self.leader_role}"
         if not self.is_member:
@@ -277,7 +284,7 @@ class ChangesMembers(Protocol):
         return None
 
     def _problem_with_members(self, members: Sequence[str]) -> str | None:
-        """Say why these can't be the members; None if they can."""
+        """Return the reason why these replicas cannot form the next configuration, or None if they can."""
         if not members:
             return "nobody would be left"
         since = self.io.now() - self._resign_after_seconds()
@@ -292,24 +299,24 @@ class ChangesMembers(Protocol):
         return f"only {answering} would answer of {' '.join(members)}, and that is no majority"
 
     def _may_begin_change(self) -> bool:
-        """Whether an entry of this leader's own term is committed: only then is a change of an earlier leader decided."""
+        """Return whether the leader has committed an entry of its own term, which settles any change by an earlier leader."""
         return self.applied >= self.noop_index
 
     def _is_change_open(self) -> bool:
         return self.change is not None or self.members.index > self.applied
 
     def _write_members(self, disks: Disks) -> None:
-        """Write the entry from which on these are the members."""
+        """Append a configuration entry with these members to the log, and replicate it."""
         assert self.change is not None
         self.change.index, self.change.term = self.log.last_index + 1, self.term
         self.io.log(f"{self.change}: the members are {' '.join(disks)} from entry {self.change.index} on")
         self._write(self.change.index, [[self.term, {"members": dict(disks)}]])
         self._replicate()
 
-    # ---- a newcomer catches up
+    # ---- catching up a joining replica
 
     def _on_newcomer(self, change: MembershipChange, progress: Progress) -> None:
-        """The newcomer has answered. Make it a member, if it has caught up."""
+        """Handle a response from the joining replica, and make it a member if it has caught up."""
         if not self._has_caught_up(change, progress):
             return
         disks = {**self.members.disks, change.replica: progress.disk}
@@ -320,9 +327,10 @@ class ChangesMembers(Protocol):
             self._give_up_change(problem)
 
     def _has_caught_up(self, change: MembershipChange, progress: Progress) -> bool:
-        """Whether the newcomer got all entries that were there when the round began, and in less time than an election takes.
+        """Return whether the joining replica has completed the current catch-up round within `election_seconds`.
 
-        If it took longer, the next round begins: it is shorter, since only the entries that came meanwhile are missing.
+        A round is complete when the replica has all entries that existed at its start. If the round took too long, a
+        new round begins. It should be shorter, because it covers only the entries that were added in the meantime.
         """
         if progress.match_index < change.round_end:
             return False
@@ -333,7 +341,9 @@ class ChangesMembers(Protocol):
         return False
 
     def _on_other_disk(self, peer: str, disk: int) -> None:
-        """An answer comes from another disk than expected: a newcomer tells its number, or a member has lost its own."""
+        """Handle a response with an unexpected disk number, from a joining replica or from a member that has lost its
+        disk.
+        """
         if self._is_newcomer(peer):
             self._send_log(peer, disk)
         else:
@@ -342,10 +352,10 @@ class ChangesMembers(Protocol):
     def _is_newcomer(self, peer: str) -> bool:
         return self.change is not None and self.change.index is None and self.change.replica == peer
 
-    # ---- a change ends
+    # ---- finishing a membership change
 
     def _tend_change(self) -> None:
-        """Now and then: give up a change that takes too long, and let go of replicas that have left."""
+        """Periodically time out a slow membership change, and stop replicating to removed replicas."""
         change, now = self.change, self.io.now()
         if change is not None and change.index is None:
             if self.progress[change.replica].heard_at < now - self._resign_after_seconds():
@@ -361,24 +371,24 @@ class ChangesMembers(Protocol):
             self.pending.expire(0.0, "this replica has left, and does not learn whether it is executed")
 
     def _dismiss_who_left(self) -> None:
-        """Send nothing more to replicas that have left, once they know it or don't answer."""
+        """Stop replicating to each removed replica once it knows of its removal or has stopped responding."""
         silent_since = self.io.now() - self._resign_after_seconds()
         for peer in [peer for peer in self.progress if peer not in self.others and not self._is_newcomer(peer)]:
             progress = self.progress[peer]
             if 0 < progress.told_in_round <= progress.round or progress.heard_at < silent_since:
                 del self.progress[peer]
             elif not progress.told_in_round and min(self.applied, progress.match_index) >= self.members.index:
-                progress.told_in_round = self.round  # the heartbeats of this round say that the entry is committed
+                progress.told_in_round = self.round  # this round's heartbeats report the removal as committed
 
     def _give_up_change(self, reason: str) -> None:
-        """End a change whose entry was never written."""
+        """Abort a membership change whose configuration entry was never appended to the log."""
         assert self.change is not None
         if self.change.f == "join":
             self.progress.pop(self.change.replica, None)
         self._end_change(Outcome.fail(reason, leader=self.leader))
 
     def _answer_change(self) -> None:
-        """Answer who asked for the change, if its index is committed by now."""
+        """Reply to the requests for the membership change once an entry at its log index has been committed."""
         change = self.change
         if change is None or change.index is None or change.index > self.applied:
             return

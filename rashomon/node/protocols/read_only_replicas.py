@@ -1,57 +1,60 @@
-"""Read-only replicas: one origin that is written to, many copies that are read, and a load balancer in front of them.
+"""Read-only replicas: one origin takes all writes, many copies serve reads, and a load balancer sits in front of them.
 
-The idea
-    Content that is only read is easy to replicate: make copies. They share the load, one of them is near, and when one
-    dies there are others. All changes go to one replica, the origin. It alone puts operations into an order, and only its
-    disk counts. The copies show what the origin held some time ago.
+## The idea
 
-How the copies learn of changes
-    `spread: push`. Every `push_seconds` the origin sends each copy the new updates, in order. A copy that missed updates is
-    sent them again, or the whole state if it missed many. Copies keep the state on disk, and can be read while the origin is
-    away. How old an answer is depends on the link: a copy that is cut off doesn't know that it is.
+Read-only content is easy to replicate by making copies. The copies share the load, one of them is close to the client,
+and the failure of one copy does no harm. All writes go to one replica, the origin. Only the origin orders operations,
+and only its disk is authoritative. The copies serve the state that the origin had some time ago.
 
-    `spread: pull`. A copy has no state of its own. It fetches each answer from the origin, and uses it again for
-    `ttl_seconds` (its time to live, counted from when it asked). So no client reads a value that was overwritten longer ago
-    than that, whatever happens to links and replicas; but while the origin is away there are no new answers. With
-    `serve_stale: true` a copy that can't reach the origin uses the answers that it has, however old.
+## Propagating writes
 
-The load balancer
-    Every replica has one, for the clients that come to it. It sends changes to the origin and each read to a copy. A failure
-    detector (heartbeats) tells it which copies are alive. A replica with the part `balancer` is nothing else: it has no
-    copy. The first replica is the origin in any case.
+With `spread: push`, the origin sends its new updates to each copy in order, every `push_seconds`. A copy that has
+missed updates receives them again, or receives the whole state if it has missed many. Copies keep their state on disk
+and serve reads while the origin is down. Staleness is unbounded, because a copy that is cut off keeps serving reads.
 
-    `balancer: hardware` sends each read to the next copy in turn; if that doesn't answer within `retry_seconds`, to
-    another. A dead copy costs its clients one delay. But two reads of one client go to two copies, and the second may be
-    further behind: the client sees time go back.
+With `spread: pull`, a copy is only a cache. It fetches each result from the origin and reuses it for `ttl_seconds`,
+counted from when it sent the request. Under any failure, no client then reads a value that was overwritten more than
+`ttl_seconds` ago. However, no new results are available while the origin is down. With `serve_stale: true`, a copy that
+cannot reach the origin serves its cached results regardless of their age.
 
-    `balancer: dns` tells a client the address of one copy, for `dns_seconds`. Until then the client stays with the copy, even
-    if the copy is dead: names fail over slowly, because answers are cached. A client's reads go back in time only when it
-    moves.
+## Load balancing
 
-    `balancer: nearest` sends each read to the live replica with the shortest round trip, as a content delivery network
-    does; a replica without a copy measures that. The read is fast, and as stale as the way from the origin is long.
+Every replica acts as a load balancer for the clients that contact it. It forwards writes to the origin and each read to
+a copy. A heartbeat failure detector tells it which copies are alive. A replica in the part `balancer` only balances,
+and has no copy. The first replica is always the origin.
 
-    `balancer: none`: the replica that is asked answers from its own copy. If it has none, the origin answers.
+- `balancer: hardware` distributes reads round-robin. If a copy does not respond within `retry_seconds`, the read goes
+  to another copy, so a dead copy causes only a delay. Consecutive reads go to different copies, so a client can see a
+  newer value and then an older value.
+- `balancer: dns` assigns each client one copy for `dns_seconds`. The client stays with that copy even if it is dead,
+  just as cached DNS records make failover slow. A client's reads can go back in time only when it switches copies.
+- `balancer: nearest` sends each read to the live replica with the shortest round-trip time, as a content delivery
+  network does. Replicas without a copy measure these times. Reads are fast, and their staleness depends on the delay
+  from the origin.
+- `balancer: none` serves each read from the replica that received it, or from the origin if that replica has no copy.
 
-Messages
-    heartbeat  number                           I am alive, and have so many updates
-    probe      at                               for `nearest`: sent at this time of my clock; `probed` returns it
-    effects    first, effects                   the origin's updates, the first of which has this number
-    state      number, machine                  all updates up to this number
-    change     id, client, sequence, operation  a client of mine wants this change; sent to the origin
-    read       id, operation                    a client of mine wants to read this; sent to a copy
-    fetch      id, operation                    my answer to this is too old; sent to the origin
-    answer     id, outcome
+## Messages
 
-What it promises, and where it fails
-    Changes are linearizable: one origin executes them in one order, each once, however often it is sent. Reads are
-    not: they are stale, and go back in time from one copy to another. That is the price of answering without asking. The
-    checker `staleness` tells by how many milliseconds. When the origin is down nothing can be changed until it is back;
-    no other replica takes its place.
+| message | fields | meaning |
+|---|---|---|
+| `heartbeat` | number | the sender is alive and has this many updates |
+| `probe`, `probed` | at | a round-trip measurement for `nearest`; the response echoes the timestamp |
+| `effects` | first, effects | the origin's updates, starting at number `first` |
+| `state` | number, machine | the whole state after this update |
+| `change` | id, client, sequence, operation | a client's write, forwarded to the origin |
+| `read` | id, operation | a client's read, forwarded to a copy |
+| `fetch` | id, operation | a copy's request to the origin after a cache miss |
+| `answer` | id, outcome | the response to `change`, `read` or `fetch` |
+
+## Guarantees and limits
+
+Writes are linearizable, because a single origin executes them in one order and deduplicates retries. Reads are not
+linearizable. They can be stale, and can go back in time when a client switches copies. The checker `staleness` measures
+by how many milliseconds. There is no failover, so no writes are possible while the origin is down.
 
 Sources: the lectures on replication ("read-only content": replicated web sites, load balancing by DNS and by hardware,
 push and pull); Mockapetris, RFC 1034, for names with a time to live; Terry et al., "Session guarantees for weakly
-consistent replicated data", 1994, for what a client that moves may see.
+consistent replicated data", 1994, for what a client may see when it switches replicas.
 """
 
 from __future__ import annotations
@@ -78,11 +81,11 @@ NEVER_BACK = "a copy never goes back"
 ONCE = "a request is executed once"
 
 BALANCER = "balancer"
-"""The part of a replica that has no copy."""
+"""The part name, in a campaign's `replicas`, for replicas that only balance load and hold no copy of the data."""
 
 UPDATES_PER_MESSAGE = 200
 UPDATES_KEPT = 2_000
-"""How many updates the origin keeps for copies that lag. A copy that lags more is sent the whole state."""
+"""The number of updates that the origin retains for lagging copies. A copy that lags further gets the whole state."""
 CACHE_LIMIT = 10_000
 OPEN_LIMIT = 10_000
 
@@ -119,7 +122,7 @@ class ReadOnlyReplicasOptions(DetectorOptions):
 
 
 class PeerRequest(NamedTuple):
-    """Another replica that has sent a request, with the id of the request there."""
+    """Identifies a request that another replica has forwarded: that replica, and the id that it gave the request."""
 
     peer: str
     id: int
@@ -127,7 +130,7 @@ class PeerRequest(NamedTuple):
 
 @dataclass
 class ForwardedRequest:
-    """A client's request that was sent on to another replica."""
+    """A client's request that this replica has forwarded to another replica."""
 
     request: Request
     target: str
@@ -137,30 +140,36 @@ class ForwardedRequest:
 
 @dataclass
 class Fetch:
-    """A copy's question to the origin that isn't answered yet."""
+    """A copy's pending request to the origin for the current result of a read."""
 
     operation: Operation
     since: float
     sent_at: float
     askers: list[tuple[Request | PeerRequest, float]] = field(default_factory=list)
-    """The clients and replicas that wait for the answer, and since when."""
+    """The clients and replicas that are waiting for the result, each with the arrival time of its read."""
 
 
 class CachedResponse(NamedTuple):
-    """An answer of the origin, and when the origin was asked."""
+    """A cached result from the origin, with the time at which the copy requested it."""
 
     result: Any
     asked_at: float
 
 
 class Address(NamedTuple):
-    """The copy that a client uses, and until when."""
+    """A cached DNS assignment: the copy that a client reads from, and the time at which the assignment expires."""
 
     replica: str
     until: float
 
 
 class ReadOnlyReplicas(RecordCountingProtocol):
+    """One origin for writes, and read-only copies behind a load balancer, as in a web site or a content delivery
+    network.
+
+    Writes are linearizable, but reads can be stale. There is no failover for the origin.
+    """
+
     name = "read-only-replicas"
     promises = (
         "changes are linearizable, under any failure, and possible while the origin is up; reads of the copies are stale "
@@ -176,7 +185,6 @@ class ReadOnlyReplicas(RecordCountingProtocol):
         cost_variants=(ProtocolVariant({"balancer": "none"}, reads_from="n2"), ProtocolVariant(reads_from="n2")),
         options_for_bugs={"retried-under-new-name": {"spread": "pull"}},
     )
-    """The origin."""
     progresses_with = "all"
     Options = ReadOnlyReplicasOptions
     invariants_class = "rashomon.harness.invariants.read_only_replicas:ReadOnlyReplicasInvariants"
@@ -201,31 +209,31 @@ class ReadOnlyReplicas(RecordCountingProtocol):
         self.has_content = io.id == self.origin or io.id in self.copies
         # Durable.
         self.last_update = 0
-        """The last update that is installed here."""
+        """The number of the last update that this replica has installed."""
         self.clients = ClientTable()
-        """Of the origin."""
+        """On the origin: each client's last request and its result, used to deduplicate retries."""
         # In memory only.
         self.detector = Detector(io, options)
         self.kept: dict[int, Any] = {}
-        """Of the origin, by number: the latest updates, for copies that lag."""
+        """On the origin: the recent updates that are retained for lagging copies, by update number."""
         self.sent: dict[str, int] = {}
-        """Of the origin, by copy: the last update that was sent to it."""
+        """On the origin: the number of the last update that was sent to each copy."""
         self.peer_numbers: dict[str, int] = {}
-        """By peer: the last update that it had at its last heartbeat."""
+        """The number of the last update that each peer had at the time of its latest heartbeat."""
         self.cache: dict[str, CachedResponse] = {}
-        """By operation, as JSON: the origin's last answer."""
+        """The origin's latest result for each read operation, keyed by the operation encoded as JSON."""
         self.fetches: dict[str, Fetch] = {}
-        """By operation, as JSON."""
+        """The pending requests to the origin, keyed by the read operation encoded as JSON."""
         self.fetching: dict[int, str] = {}
-        """By id of a question to the origin: its operation, as JSON."""
+        """The JSON-encoded read operation of each pending `fetch` message, by message id."""
         self.tasks: dict[int, ForwardedRequest] = {}
-        """By id of the message that was sent on."""
+        """The client requests that this replica has forwarded and not yet answered, by message id."""
         self.addresses: dict[str, Address] = {}
-        """By client, if the balancer is `dns`."""
+        """The copy that is assigned to each client when the balancer is `dns`."""
         self.round_trips: dict[str, float] = {io.id: 0.0}
-        """By replica, if the balancer is `nearest`: the seconds that the last probe took."""
+        """The latest measured round-trip time to each replica, in seconds, when the balancer is `nearest`."""
         self.turn = 0
-        """Counts the reads that were distributed, so that copies take turns."""
+        """A counter that selects the next copy in round-robin order."""
         self.next_id = 0
 
     # ---- start, timers and status
@@ -239,8 +247,8 @@ class ReadOnlyReplicas(RecordCountingProtocol):
         self.record_count = len(records)
         self.observations.clear()
         for peer in self.io.peers:
-            self.detector.hear(peer)  # at the start all peers are believed alive
-        # So that late answers to questions of an earlier incarnation are not taken for answers to new ones.
+            self.detector.hear(peer)  # all peers are assumed to be alive at startup
+        # Start at a random number, so that delayed responses to an earlier incarnation do not match new requests.
         self.next_id = self.io.random.getrandbits(40)
         self.turn = self.io.random.getrandbits(16)
         self.io.set_timer("tick", self.options.heartbeat_seconds)
@@ -304,7 +312,7 @@ class ReadOnlyReplicas(RecordCountingProtocol):
             self.io.reply(request, self._change(request.client, request.sequence, request.operation))
 
     def _copy_for(self, client: str, avoid: str | None = None) -> str:
-        """The replica that answers a read of this client; not `avoid`, if there is another one."""
+        """Choose the replica that serves this client's read. `avoid` is not chosen again if there is an alternative."""
         if self.options.balancer == "none":
             return self.io.id if self.has_content else self.origin
         if self.options.balancer == "nearest":
@@ -317,18 +325,18 @@ class ReadOnlyReplicas(RecordCountingProtocol):
         return known.replica
 
     def _next_copy(self, avoid: str | None) -> str:
-        """The next live copy in turn; the origin if there is none."""
+        """Return the next live copy in round-robin order, or the origin if no copy is alive."""
         copies = self._alive(self.copies, avoid)
         self.turn += 1
         return copies[self.turn % len(copies)] if copies else self.origin
 
     def _nearest(self, avoid: str | None) -> str:
-        """The live replica with the shortest round trip; the origin until one is measured."""
+        """Return the live replica with the shortest round-trip time, or the origin if none has been measured yet."""
         alive = self._alive([self.origin, *self.copies], avoid)
         return min(alive, key=lambda replica: self.round_trips.get(replica, math.inf), default=self.origin)
 
     def _alive(self, replicas: Sequence[str], avoid: str | None) -> list[str]:
-        """Those of the replicas that are believed alive; without `avoid`, if there is another one."""
+        """Return the replicas that appear alive. `avoid` is left out unless it is the only live replica."""
         alive = [replica for replica in replicas if replica == self.io.id or self.detector.is_alive(replica)]
         return [replica for replica in alive if replica != avoid] or alive
 
@@ -377,7 +385,7 @@ class ReadOnlyReplicas(RecordCountingProtocol):
     # ---- the origin
 
     def _change(self, client: str, sequence: int, operation: Operation) -> Outcome:
-        """Execute the change, unless it was executed already."""
+        """Execute a write on the origin, or return the stored outcome if the request is a duplicate."""
         remembered = self._remembered(client, sequence)
         if remembered is not None:
             return remembered
@@ -426,7 +434,7 @@ class ReadOnlyReplicas(RecordCountingProtocol):
                 self._install(record)
 
     def _follows(self, number: int) -> bool:
-        """Whether this update is the next one here."""
+        """Return whether the update with this number is the next update that this replica needs."""
         return number == self.last_update + 1
 
     def _on_state(self, message: Message) -> None:
@@ -435,7 +443,9 @@ class ReadOnlyReplicas(RecordCountingProtocol):
             self._compact()
 
     def _read(self, operation: Operation, asker: Request | PeerRequest) -> None:
-        """Answer from the own state or from a fetched answer, if it is fresh; otherwise ask the origin first."""
+        """Serve a read from the local state or from an unexpired cached result. Otherwise fetch the result from the
+        origin.
+        """
         if self.is_origin or self.options.spread == "push":
             self._answer(asker, Outcome.ok(self.machine.execute(operation).result))
             return
@@ -449,7 +459,7 @@ class ReadOnlyReplicas(RecordCountingProtocol):
             self._fetch(key, operation, [(asker, self.io.now())])
 
     def _is_fresh(self, cached: CachedResponse, at: float | None = None) -> bool:
-        """Whether the answer may be used for a read that was asked at this time (now, if `at` is None)."""
+        """Return whether a cached result may be used for a read that arrived at time `at`, which defaults to now."""
         return (self.io.now() if at is None else at) < cached.asked_at + self.options.ttl_seconds
 
     def _fetch(self, key: str, operation: Operation, askers: list[tuple[Request | PeerRequest, float]]) -> None:
@@ -457,7 +467,7 @@ class ReadOnlyReplicas(RecordCountingProtocol):
         self._send_fetch(key)
 
     def _send_fetch(self, key: str) -> None:
-        """Ask the origin, each time with a new id: the age of an answer counts from when its own question was sent."""
+        """Send a `fetch` to the origin. Each attempt gets a new id, because a result's age counts from its own request."""
         fetch = self.fetches[key]
         fetch.sent_at = self.io.now()
         self.next_id += 1
@@ -474,7 +484,7 @@ class ReadOnlyReplicas(RecordCountingProtocol):
         for asker, since in fetch.askers:
             if self._is_fresh(cached, since):
                 self._answer(asker, Outcome.ok(cached.result))
-        # The answer may have been on its way for long: then it is too old for those that have asked only since.
+        # A delayed response may already have expired for the reads that arrived later, so fetch again for those reads.
         late = [(asker, since) for asker, since in fetch.askers if not self._is_fresh(cached, since)]
         if late:
             self._fetch(key, fetch.operation, late)
@@ -537,7 +547,7 @@ class ReadOnlyReplicas(RecordCountingProtocol):
                 self.io.send(sender, {"type": "probed", "at": message["at"]})
             case "probed" if (
                 message["at"] <= self.io.now()
-            ):  # else it answers an earlier incarnation, with another clock
+            ):  # otherwise it responds to an earlier incarnation, whose clock was different
                 self.round_trips[sender] = self.io.now() - message["at"]
             case "effects":
                 self._on_effects(message)

@@ -1,4 +1,4 @@
-"""Counts the records in the journal, for protocols that compact their journal when it has many."""
+"""A base class that counts journal records, for protocols that compact their journal when it grows too long."""
 
 from __future__ import annotations
 
@@ -7,9 +7,11 @@ from rashomon.node.protocol import Io, Protocol, ProtocolOptions, Record
 
 
 class RecordCountingProtocol(Protocol):
-    """A protocol that knows how many records its journal has.
+    """A protocol that tracks the number of records in its journal.
 
-    It counts what is appended through `_append`. Subclasses set `records` when they recover or compact."""
+    Records appended through `_append` are counted. Subclasses must set `record_count` when they recover or compact the
+    journal.
+    """
 
     def __init__(self, io: Io, machine: Machine, options: ProtocolOptions) -> None:
         super().__init__(io, machine, options)

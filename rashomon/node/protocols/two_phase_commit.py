@@ -1,52 +1,61 @@
-"""Two-phase commit: an operation is executed by all replicas or by none.
+"""Two-phase commit: an operation is executed either by all replicas or by none.
 
-The idea
-    One replica, the lowest-numbered, leads for ever. It puts the clients' operations into one order and takes them one by
-    one through two phases. First it sends the operation to all replicas and asks whether they can execute it. A replica that
-    says yes has the operation on disk, and can't refuse it any more. If ALL say yes, the leader decides to commit; if one
-    doesn't answer in time, it decides to abort. It writes the decision to disk and sends it to all. This is atomic
-    multicast, all or nothing, and the first thing one would try to build a replicated state machine.
+## The idea
 
-Transactions
-    Each operation is a transaction with a number of its own, which is never used again. A replica that has said yes and
-    doesn't know the decision is IN DOUBT. It may neither execute the operation nor forget it: others may have committed it,
-    or may have aborted it. Only the leader knows, so the replica asks the leader, again and again.
+The lowest-numbered replica is the permanent leader (the coordinator). It orders the clients' operations and takes them
+through two phases, one operation at a time. First it sends the operation to all replicas and requests their votes. A
+replica that votes yes has the operation on disk and can no longer reject it. If all replicas vote yes, the leader
+decides to commit. If any vote does not arrive in time, it decides to abort. It then writes the decision to disk and
+sends it to all replicas. This is atomic multicast, and it is the obvious first attempt at a replicated state machine.
 
-    A replica takes part in one transaction at a time, and nothing can be committed without it. So it can never miss more
-    than one decision, and needs no log to catch up: each prepare names the last committed transaction, which tells a
-    replica in doubt what became of its own. A replica that is further behind has lost its disk, and is sent the whole state.
+## Transactions
 
-Messages
-    prepare  number, after, request   can you execute this as the next one after the transaction `after`?
-    vote     number                   yes, whatever happens: it is on my disk
-    decide   number, commit           commit, or abort
-    ask      number                   what became of this transaction?
-    behind   last                     I lack the transactions after this one
-    state    number, last, machine, clients   then take the whole state
+Each operation is a transaction with a unique number. A replica that has voted yes but does not know the decision is *in
+doubt*. It can neither execute nor discard the operation, because the others may have committed or aborted it. Only the
+leader knows the decision, so the replica keeps asking the leader.
 
-    There is no vote that says no: a replica that can't say yes keeps silent, and the leader waits for `vote_seconds` only.
-    Decisions are not acknowledged: a replica that missed one is in doubt, and asks. So an operation takes three messages
-    for each of the other replicas.
+A replica takes part in one transaction at a time, and nothing can commit without its vote. It can therefore miss at
+most one decision, and needs no log to catch up. Each `prepare` names the last committed transaction, which tells an
+in-doubt replica the outcome of its previous transaction. A replica that is further behind must have lost its disk, and
+receives the whole state.
 
-Reads
-    Every replica answers reads from its own state, but not while it is in doubt: the operation may have been acknowledged
-    already. A replica that isn't in doubt has every acknowledged operation. So local reads are linearizable; this is the
-    reward for writing to all replicas.
+## Messages
 
-Clients
-    A replica that doesn't lead answers changes with `fail`, and names the leader. An aborted operation fails too, and stays
-    aborted: the same request is not tried again when it comes again, late or repeated. Requests that were waiting in the
-    leader's queue meanwhile fail along with it, since they would fare no better. Each replica remembers the last request of
-    each client and its result, as part of the replicated state.
+| message | fields | meaning |
+|---|---|---|
+| `prepare` | number, after, request | a request to vote on the transaction that follows transaction `after` |
+| `vote` | number | a yes vote; the sender has the transaction on disk |
+| `decide` | number, commit | the decision to commit or abort |
+| `ask` | number | a request for the decision on this transaction |
+| `behind` | last | the sender lacks the transactions after this one |
+| `state` | number, last, machine, clients | the whole state, in response to `behind` |
 
-What it survives, and where it stops
-    Whatever happens to processes and messages, no answer is ever wrong. But one replica that is dead, slow or unreachable is
-    enough for every change to be aborted. And when the leader fails, everything stops: no other replica may decide, and a
-    replica in doubt answers not even reads until the leader is back. That is blocking. It shows as an outage and not as a
-    violation, and is why the lectures go on to consensus.
+There is no explicit no vote. A replica that cannot vote yes stays silent, and the leader aborts after `vote_seconds`.
+Decisions are not acknowledged, because a replica that misses a decision asks for it. An operation therefore takes three
+messages for each replica other than the leader.
 
-Sources: the lectures on state machine replication (the strawman "atomic multicast"); Gray, "Notes on data base operating
-systems", 1978; Skeen, "Nonblocking commit protocols", 1981, for why no rule of two phases can do without blocking.
+## Reads
+
+Every replica serves reads from its own state, except while it is in doubt, when the pending operation may already have
+been acknowledged. A replica that is not in doubt has every acknowledged operation. Local reads are therefore
+linearizable, which is the benefit of writing to all replicas.
+
+## Clients
+
+A replica that is not the leader replies `fail` to writes and names the leader. An aborted operation also fails, and
+stays aborted if the same request arrives again. The requests in the leader's queue fail along with it, because they
+would wait for the same missing vote. Each replica stores the last request of each client and its result, as part of the
+replicated state.
+
+## Guarantees and limits
+
+No failure of processes or messages causes a wrong result. However, a single dead, slow or unreachable replica makes
+every write abort. If the leader fails, no other replica may decide, and an in-doubt replica cannot even serve reads
+until the leader returns. This is the blocking problem of two-phase commit. It appears as an outage and not as a
+violation, and it is the reason why the lectures move on to consensus.
+
+Sources: the lectures on state machine replication (the strawman "atomic multicast"); Gray, "Notes on data base
+operating systems", 1978; Skeen, "Nonblocking commit protocols", 1981, for why every two-phase protocol can block.
 """
 
 from __future__ import annotations
@@ -71,7 +80,7 @@ ALL_PREPARED = "what is committed is on the disk of every replica"
 SAME_STATE = "replicas that have committed as much are equal"
 
 QUEUE_LIMIT = 1_000
-"""How many requests may wait at a replica; others are refused."""
+"""The maximum number of requests that may wait at a replica. Further requests are rejected."""
 
 
 class TwoPhaseCommitOptions(ProtocolOptions):
@@ -95,16 +104,16 @@ class TwoPhaseCommitOptions(ProtocolOptions):
 
 
 class Prepared(NamedTuple):
-    """A transaction that this replica has voted for, and whose outcome it doesn't know."""
+    """A transaction that this replica has voted yes on and whose decision it does not know yet."""
 
     number: int
     request: list[Any]
-    """Client, sequence number and operation."""
+    """The transaction's request, as `[client, sequence, operation]`."""
 
 
 @dataclass
 class TransactionRound:
-    """The leader's present transaction."""
+    """The start time and the collected votes of the transaction that the leader is currently coordinating."""
 
     began: float
     votes: set[str] = field(default_factory=set)
@@ -118,6 +127,11 @@ class BlockedRead(NamedTuple):
 
 
 class TwoPhaseCommit(RecordCountingProtocol):
+    """Two-phase commit of every write across all replicas, with a fixed coordinator.
+
+    The protocol is linearizable, but writes need every replica, and it blocks while the coordinator is down.
+    """
+
     name = "two-phase-commit"
     promises = (
         "linearizable, all replicas or none, under crashes, restarts, pauses, partitions and any delay or loss of "
@@ -148,18 +162,18 @@ class TwoPhaseCommit(RecordCountingProtocol):
         self.leader = io.replicas[0]
         # Durable.
         self.last_prepared = 0
-        """The highest transaction that this replica has prepared."""
+        """The highest transaction number that this replica has prepared."""
         self.last_committed = 0
-        """The last transaction that it has committed."""
+        """The number of the last transaction that this replica has committed."""
         self.prepared: Prepared | None = None
         self.clients = ClientTable()
         self.aborted: dict[str, int] = {}
-        """Of the leader, by client: the sequence number of its last aborted request."""
+        """On the leader: the sequence number of each client's last aborted request."""
         # In memory only.
         self.round: TransactionRound | None = None
         self.queue: deque[Request] = deque()
         self.waiting: dict[tuple[str, int], list[Request]] = {}
-        """By client and sequence number: all deliveries of the queued requests and of the present one."""
+        """Every received copy of the queued requests and of the current request, by client and sequence number."""
         self.reads: deque[BlockedRead] = deque()
 
     # ---- start, timers and status
@@ -233,7 +247,9 @@ class TwoPhaseCommit(RecordCountingProtocol):
             self._enqueue(request)
 
     def _read(self, request: Request) -> None:
-        """Answer, or wait until this replica is not in doubt. The leader never is: it decides."""
+        """Serve a read, or queue it while this replica is in doubt. The leader makes the decisions, so it is never in
+        doubt.
+        """
         if self.leads or self.prepared is None:
             self.io.reply(request, Outcome.ok(self.machine.execute(request.operation).result))
         elif len(self.reads) < QUEUE_LIMIT:
@@ -242,7 +258,9 @@ class TwoPhaseCommit(RecordCountingProtocol):
             self.io.reply(request, Outcome.fail("too many reads wait here", leader=self.leader))
 
     def _remembered(self, request: Request) -> Outcome | None:
-        """The outcome of a request that was committed, aborted, or overtaken by a later one; None if it is new."""
+        """Return the outcome of a request that was committed, aborted or superseded by a later request, or None if it
+        is new.
+        """
         last = self.clients.get(request.client)
         if last is not None and request.sequence == last[0]:
             return Outcome.ok(last[1])
@@ -271,7 +289,7 @@ class TwoPhaseCommit(RecordCountingProtocol):
     # ---- the leader
 
     def _begin_next(self) -> None:
-        """Begin a transaction for the oldest request, unless one is unfinished."""
+        """Start a transaction for the oldest queued request, unless a transaction is still in progress."""
         request = self._next_new() if self.round is None else None
         if request is None:
             return
@@ -281,7 +299,7 @@ class TwoPhaseCommit(RecordCountingProtocol):
         self._decide_if_all_agree()
 
     def _next_new(self) -> Request | None:
-        """The oldest request in the queue without a known outcome. Those with one are answered."""
+        """Dequeue the oldest request whose outcome is not known yet. Duplicates ahead of it get their stored outcome."""
         while self.queue:
             request = self.queue.popleft()
             known = self._remembered(request)
@@ -315,9 +333,10 @@ class TwoPhaseCommit(RecordCountingProtocol):
         return len(votes) == len(self.io.peers)
 
     def _decide(self, commit: bool, refused: Iterable[Request] = ()) -> None:
-        """Decide the present transaction: write the decision to disk, send it to all, and begin the next one.
+        """Decide the current transaction: write the decision to disk, send it to all replicas, and start the next
+        transaction.
 
-        `refused` are queued requests that are aborted along with it.
+        `refused` lists the queued requests that are aborted along with it.
         """
         assert self.prepared is not None
         number, (client, sequence, _) = self.prepared
@@ -339,7 +358,9 @@ class TwoPhaseCommit(RecordCountingProtocol):
             self.aborted[client] = max(sequence, self.aborted.get(client, sequence))
 
     def _abort(self) -> None:
-        """Abort the present transaction for lack of a vote, and all queued requests: they would wait for the same vote."""
+        """Abort the current transaction because a vote is missing, along with the queued requests, which would need it
+        too.
+        """
         assert self.round is not None and self.prepared is not None
         silent = ", ".join(peer for peer in self.io.peers if peer not in self.round.votes)
         self.io.log(f"aborts transaction {self.prepared.number}: no vote of {silent}")
@@ -352,14 +373,14 @@ class TwoPhaseCommit(RecordCountingProtocol):
             self._answer(request.client, request.sequence, outcome)
 
     def _send_decision(self, sender: str, number: int) -> None:
-        """Send the decision on a transaction, unless it is still open."""
+        """Send the decision on a transaction to a replica, unless the transaction is still undecided."""
         if self.prepared is None or number < self.prepared.number:
             self.io.send(sender, {"type": "decide", "number": number, "commit": number == self.last_committed})
 
     # ---- every replica
 
     def _prepare(self, number: int, request: list[Any]) -> None:
-        """Write the request to disk: from now on this replica can't refuse it."""
+        """Write a prepared request to disk. From now on, this replica can no longer abort it on its own."""
         self.last_prepared = number
         self.prepared = Prepared(number, request)
         self._append({"type": "prepared", "number": number, "request": request})
@@ -368,7 +389,7 @@ class TwoPhaseCommit(RecordCountingProtocol):
         number, after = message["number"], message["after"]
         if number > self.last_prepared:
             if self.prepared is not None:
-                # The leader has gone on, so the transaction is decided. It is committed if it is the last committed one.
+                # The leader has moved on, so the previous transaction is decided. It committed if `after` names it.
                 self._learn_decision(self.prepared.number, self.prepared.number == after)
             if self.last_committed != after:
                 self.io.send(sender, {"type": "behind", "last": self.last_committed})
@@ -378,7 +399,7 @@ class TwoPhaseCommit(RecordCountingProtocol):
             self.io.send(sender, {"type": "vote", "number": number})
 
     def _learn_decision(self, number: int, commit: bool) -> None:
-        """Note the leader's decision on a transaction."""
+        """Record and apply the leader's decision, if it concerns the transaction that this replica has prepared."""
         if self.prepared is None or self.prepared.number != number:
             return
         self._append({"type": "decision", "number": number, "commit": commit, "refused": {}})
@@ -386,7 +407,7 @@ class TwoPhaseCommit(RecordCountingProtocol):
         self._answer_reads()
 
     def _wait_for_decision(self, prepared: Prepared) -> None:
-        """Ask the leader for its decision: no other replica knows it."""
+        """Request the decision from the leader, which is the only replica that is certain to know it."""
         self.io.send(self.leader, {"type": "ask", "number": prepared.number})
 
     def _answer_reads(self) -> None:
@@ -394,7 +415,7 @@ class TwoPhaseCommit(RecordCountingProtocol):
             self._read(self.reads.popleft().request)
 
     def _finish(self, number: int, commit: bool) -> None:
-        """Execute the prepared operation, or forget it."""
+        """Execute the prepared operation if it was committed, or discard it if it was aborted."""
         prepared, self.prepared = self.prepared, None
         if prepared is None or not commit:
             return
@@ -406,7 +427,7 @@ class TwoPhaseCommit(RecordCountingProtocol):
                 Agreed(SAME_STATE, f"after transaction {number}", self.machine.digest(), "state-digest")
             )
 
-    # ---- the state as a whole
+    # ---- state transfer and compaction
 
     def _state(self) -> dict[str, Any]:
         return {
@@ -431,9 +452,11 @@ class TwoPhaseCommit(RecordCountingProtocol):
         self.record_count = len(records)
 
     def _on_behind(self, sender: str, message: Message) -> None:
-        """Send the whole state to a replica that has lost its disk: only then it lacks more than one decision."""
+        """Send the whole state to a replica that lacks more than one decision, which happens only after it has lost its
+        disk.
+        """
         if message["last"] < self.last_committed:
-            # The present transaction is not part of the state: the replica prepares it as usual.
+            # The state excludes the current transaction, which the replica prepares as usual.
             self.io.send(sender, {**self._state(), "number": self.last_prepared - (self.prepared is not None)})
 
     def _on_state(self, message: Message) -> None:

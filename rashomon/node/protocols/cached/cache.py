@@ -1,9 +1,10 @@
-"""The cache of one replica: it runs the transactions of its clients, one after the other, on its copies of items.
+"""The cache on one replica, which runs its clients' transactions one at a time on cached copies of the items.
 
-It commits without asking the server if it has a lease, and the transaction
+A cache that holds a lease can commit a transaction without contacting the server in two cases:
 
-    only reads                   and the cache has a copy of every item: the server would have called back an old one
-    writes, with `write-back`    and the cache owns all that is written: the new versions go into the cache's own log
+- The transaction is read-only and all its items are cached. The server would have invalidated any stale copy.
+- With `write-back`, the cache owns every item that the transaction writes. The new versions go into the cache's own
+  log.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ from rashomon.node.protocols.cached.options import CachedOptions
 from rashomon.node.protocols.cached.server import READ, WRITE
 from rashomon.node.protocols.group import GroupHost
 
-_MOST_BACKLOG = 200  # messages and commits that wait for an answer: with more, transactions wait until they fail
+_MOST_BACKLOG = 200  # unacknowledged messages and commits; above this, transactions wait until they time out
 
 
 class Cache:
@@ -39,11 +40,13 @@ class Cache:
         self.queue: deque[Transaction] = deque()
         self.running: Transaction | None = None
         self.result: Any = None
-        """That of the running transaction, if the server commits it."""
+        """The result of the running transaction, held until the server confirms the commit."""
         self.unanswered: dict[int, Transaction] = {}
-        """By token of the request."""
+        """The transactions whose clients have not received a reply yet, by request token."""
         self.callbacks: dict[str, str | None] = {}
-        """By key of an item that is called back and locked: the mode in which the cache will keep it."""
+        """The callbacks that are waiting for a lock to be released. Maps each key to the access mode that the cache may
+        keep.
+        """
 
     def has_lease(self) -> bool:
         return not self.log.own.is_sealed and (self.io.now() < self.lease_ends or not self.options.has_leases)
@@ -57,7 +60,7 @@ class Cache:
         self._run()
 
     def _run(self) -> None:
-        """Run transactions until one has to wait."""
+        """Run queued transactions until the queue is empty or a transaction has to wait."""
         while self.channel and (self.running or self.queue):
             if not self.running and self.channel.backlog + self.log.backlog > _MOST_BACKLOG:
                 return
@@ -76,12 +79,17 @@ class Cache:
                 return
 
     def _next_in_queue(self) -> Transaction:
-        """Take the oldest transaction; under overload the newest, or each would run after its client has given up."""
+        """Dequeue the oldest transaction, or the newest if the cache is overloaded.
+
+        Under overload, first-in first-out order would run every transaction only after its client had timed out.
+        """
         waited = self.io.now() + self.options.answer_seconds - self.queue[0].deadline
         return self.queue.pop() if waited > self.options.retry_seconds else self.queue.popleft()
 
     def _execute(self, transaction: Transaction) -> tuple[Any, Changes]:
-        """Return the result of a transaction that has read all its items, and their next versions."""
+        """Execute a transaction that has read all its items. Returns its result and the new versions of the items it
+        wrote.
+        """
         machine = self.host.machine
         machine.restore({key: value for key, (_, value) in transaction.read.items()})
         result = machine.apply(transaction.request.operation)
@@ -93,7 +101,9 @@ class Cache:
         return version + 1
 
     def _ask_to_commit(self, transaction: Transaction, result: Any, changes: Changes) -> None:
-        """With `write-back` the server only hears which items change, and answers with a `grant` to write them."""
+        """Send a `commit` request. With `write-back` it lists only the written keys, and the server replies with a
+        `grant`.
+        """
         versions = {key: version for key, (version, _) in transaction.read.items()}
         message = {"type": "commit", "read": versions, "written": list(changes)}
         transaction.is_validated = True
@@ -141,12 +151,12 @@ class Cache:
         self._send({**message, "request": self.requests})
 
     def _send(self, message: Message) -> None:
-        """Send a message when all commits so far are stored: it may tell of them."""
+        """Send a message to the server once all earlier commits are durable, because the message may reveal them."""
         if channel := self.channel:
             self.log.when_stored(lambda: channel.send(message))
 
     def on_poll(self, server: str, term: int, life: int) -> None:
-        """Begin a session with a server, and tell it what this cache holds."""
+        """Start a session with a server that has polled this cache, and report which items the cache holds."""
         before = self.channel
         if life < self.log.own.life or (before and [term, life] <= before.session[:2]):
             return
@@ -159,12 +169,15 @@ class Cache:
             self._lose_items()
         self.log.begin(life)
         holds = {key: WRITE if state in WRITABLE else READ for key, state in self.items.states.items()}
-        # The whole log: an earlier server may have died with an item that this cache had given back.
+        # Send the whole log, because an earlier server may have crashed before it stored an item that this cache had
+        # released.
         self._send({"type": "holds", "items": holds, "changes": dict(self.log.own.changes)})
         self._run()
 
     def _give_up_commit(self, transaction: Transaction) -> None:
-        """The session has ended without an answer to the commit, so the copies of what it writes may be old."""
+        """Handle a session that ended during a commit. The outcome is unknown, so the copies of the written items may
+        be stale.
+        """
         self._answer(transaction, Outcome.info("the session with the server has ended during the commit"))
         self._finish(transaction)
         for key, mode in transaction.steps:
@@ -185,7 +198,7 @@ class Cache:
                 self._on_callback(received["items"])
             else:
                 self._on_answer(received)
-            self._run()  # before the next message, which may call back what this one has brought
+            self._run()  # before the next message, which may call back the items that this message granted
 
     def _on_answer(self, message: Message) -> None:
         transaction = self.running if self.running and self.running.asked == message["request"] else None
@@ -210,7 +223,7 @@ class Cache:
     def _take(self, items: Mapping[str, list[Any]]) -> None:
         for key, (mode, *copy) in items.items():
             state = self.items.state(key)
-            if not (self.options.writes_back and state in WRITABLE):  # else the server's copy may be the older one
+            if not (self.options.writes_back and state in WRITABLE):  # otherwise the server's copy may be older
                 self.items.copies[key] = copy
             if mode == WRITE and state not in WRITABLE:
                 self.items.move(key, WRITE_LOCK if state == READ_LOCK else WRITE_ONLY)
@@ -240,7 +253,8 @@ class Cache:
 
     def tick(self) -> None:
         now = self.io.now()
-        if self.channel and not self.log.own.is_sealed:  # else it is silent, until the server gives it a new life
+        # A sealed cache stays silent until the server starts its next incarnation.
+        if self.channel and not self.log.own.is_sealed:
             self.channel.send_once({"type": "renew", "at": now})
             self.channel.repeat(self.options.retry_seconds)
         while self.unanswered and (transaction := next(iter(self.unanswered.values()))).deadline <= now:

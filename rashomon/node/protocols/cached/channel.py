@@ -1,9 +1,9 @@
-"""One end of a session between a cache and the server: messages arrive once and in order, as over TCP.
+"""One end of a session between a cache and the server. Like TCP, it delivers messages exactly once and in order.
 
-The order matters. A callback that overtook the copy which it calls back would leave that copy in the cache for ever.
+The order matters. If a callback overtook the copy that it invalidates, the stale copy would stay in the cache forever.
 
-A session is `[term of the server, life of the cache, start of the cache]`. If any of them changes, a new session begins, and
-what was under way in the old one is lost.
+A session is identified by `[server's term, cache's incarnation, cache's start count]`. If any of them changes, a new
+session begins and the messages in flight in the old session are lost.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from collections.abc import Iterator
 from rashomon.node.protocol import Message
 from rashomon.node.protocols.group import GroupHost
 
-_MOST_REPEATED = 16  # messages at a time
+_MOST_REPEATED = 16  # messages per call of `retransmit`
 
 
 class Channel:
@@ -39,11 +39,11 @@ class Channel:
         self.send_once(numbered)
 
     def send_once(self, message: Message) -> None:
-        """Send a message that may be lost, repeated or late. Every message acknowledges those that have arrived."""
+        """Send a message without retransmitting it. Like every message, it carries an acknowledgment of those received."""
         self._host.deliver(self.peer, {**message, "session": self.session, "ack": self._received})
 
     def receive(self, message: Message) -> Iterator[Message]:
-        """Return the messages that are to be handled now that this one has arrived."""
+        """Process an incoming message, and yield the messages that can now be delivered in order."""
         while self._unacknowledged and self._unacknowledged[0][1]["n"] <= message["ack"]:
             self._unacknowledged.popleft()
         if "n" not in message:
@@ -55,7 +55,7 @@ class Channel:
                 yield self._early.pop(self._received)
 
     def repeat(self, seconds: float) -> None:
-        """Send again what has had no acknowledgement for so long."""
+        """Resend the messages that have been unacknowledged for at least `seconds`."""
         latest = self._host.io.now() - seconds
         for sent_at, message in itertools.islice(self._unacknowledged, _MOST_REPEATED):
             if sent_at <= latest:

@@ -1,25 +1,28 @@
-"""The logs of caches that commit alone: each cache's own log, and copies of other caches' logs.
+"""The commit logs of write-back caches: each cache's own log, and its copies of the logs of other caches.
 
-A cache that owns an item commits new versions of it to its own log, and the server doesn't have them. A log has one writer, its
-owner, so it needs no elections:
+A cache that owns an item commits new versions to its own log, without sending them to the server. Only the owner writes
+to a log, so no election is needed:
 
-    owner n2              log      all that has changed since the position that n3 has         -> n3, n4
-    n3, n4                logged   n3 has the log up to position 7                             -> n2
+    owner n2 -> n3, n4    log       the changes since the position that the receiver has
+    n3, n4 -> n2          logged    the sender has the log up to this position
 
-An entry is stored when a majority of the log's replicas has it on disk: all replicas of the owner's part, or the owner
-alone if logs aren't replicated. Nothing that an entry has changed may leave its cache before that: no answer to a client, also
-to one that only reads, and no item that another cache wants. `when_stored` waits for it.
+An entry is durable ("stored") when a majority of the log's replicas has it on disk. The log's replicas are all replicas
+in the owner's part of the cluster, or only the owner if logs are not replicated. Until an entry is durable, the cache
+must not reveal its changes in a reply to a client, even for a read, or in an item that it releases to another cache.
+`when_stored` waits for that.
 
-When the lease of an owner is over, the server takes back its items:
+When an owner's lease expires, the server seals its log and takes back its items:
 
-    server                seal     the log of n2 ends here                                     -> n2, n3, n4
-    n3, n4                sealed   n3 takes no more entries; it has these changes              -> server
+    server -> n2, n3, n4    seal      accept no more entries for the log of n2
+    n3, n4 -> server        sealed    the sender accepts no more entries, and has these changes
 
-A majority of replicas is enough: any entry that was ever stored is at one of them, and no further entry can be stored. A copy
-is always a prefix of the log, so the longest one of them has every stored entry, and each transaction as a whole.
+Sealing a majority of the replicas is enough. Every durable entry is on at least one of them, and no further entry can
+become durable. Each copy is a prefix of the log, so the longest copy contains every durable entry and no partial
+transaction.
 
-An owner whose log was sealed has lost all its items. The server then begins a new life of this cache, with an empty log. Lives
-are numbered by the server's hard state, so that late messages of an old life do no harm.
+An owner whose log was sealed has lost all its items. The server then starts a new incarnation of that cache (called
+`life` in messages) with an empty log. Incarnation numbers are part of the server's durable state, so delayed messages
+from an earlier incarnation are harmless.
 """
 
 from __future__ import annotations
@@ -32,7 +35,7 @@ from typing import Any
 from rashomon.node.protocol import Io, Message, Record
 
 Changes = dict[str, list[Any]]
-"""By key: version and value."""
+"""Changed items. Maps each key to `[version, value]`."""
 
 _FIRST_COMPACTION = 200  # records
 
@@ -50,13 +53,13 @@ MESSAGE_TEMPLATES = {
 
 @dataclass
 class LogCopy:
-    """What one replica has of a log: the newest version of each item up to a position."""
+    """One replica's copy of a cache's log, reduced to the newest version of each item up to `position`."""
 
     life: int = 0
     position: int = 0
     changes: Changes = field(default_factory=dict)
     changed_at: dict[str, int] = field(default_factory=dict)
-    """By key: the position of its last change, or a later one."""
+    """For each key, a log position at or after its last change."""
     is_sealed: bool = False
 
     def add(self, position: int, changes: Changes) -> None:
@@ -70,19 +73,19 @@ class LogCopy:
 
 @dataclass
 class Seal:
-    """The end of a log that this replica asks for."""
+    """A request of this replica to seal a cache's log, with the responses received so far."""
 
     life: int
     on_changes: Callable[[Changes], None]
     answers: dict[str, tuple[int, Changes]] = field(default_factory=dict)
-    """By replica: position and changes of its copy."""
+    """The log position and the changes that each replica has reported from its copy."""
     asked_at: float = 0.0
 
 
 class ClientLog:
-    """This replica's own log, and its copies of others'.
+    """Manages this replica's own commit log and its copies of the logs of other caches.
 
-    `life` must be the life that the server has given to this cache before anything is appended.
+    Before appending anything, call `begin` with the incarnation number (`life`) that the server assigned to this cache.
     """
 
     def __init__(self, io: Io, is_replicated: bool, retry_seconds: float = 0.25) -> None:
@@ -90,53 +93,57 @@ class ClientLog:
         self._is_replicated = is_replicated
         self._retry_seconds = retry_seconds
         self.copies: dict[str, LogCopy] = {io.id: LogCopy()}
-        """By owner."""
+        """This replica's copy of each log, by the cache that owns the log."""
         self._others = self.replicas_of(io.id)[1:]
         self._stored_at: dict[str, int | None] = dict.fromkeys(self._others, 0)
-        """By other replica of the own log: the position up to which it certainly has it; None: it hasn't said."""
+        """The position up to which each other replica has confirmed this cache's log, or None if unknown after a restart."""
         self._sent_at = 0.0
         self._waiting: deque[tuple[int, Callable[[], None]]] = deque()
         self._seals: dict[str, Seal] = {}
-        """By owner."""
+        """The seal requests in progress, by the cache that owns the log."""
         self._record_count = 0
         self._compacts_at = _FIRST_COMPACTION
 
     def replicas_of(self, owner: str) -> Sequence[str]:
-        """All replicas that have the log of a cache, the owner first."""
+        """Return all replicas that store the log of the cache `owner`, starting with the owner itself."""
         if not self._is_replicated:
             return (owner,)
         parts = self._io.parts
         return (owner, *(replica for replica in parts if replica != owner and parts[replica] == parts[owner]))
 
-    # ---- the own log
+    # ---- this cache's own log
 
     @property
     def own(self) -> LogCopy:
-        """The own log. If it `is_sealed`, this cache owns nothing any more, and must tell the server so."""
+        """This cache's own log. Once it is sealed, the cache no longer owns any items and must not renew its lease."""
         return self.copies[self._io.id]
 
     @property
     def stored(self) -> int:
-        """The last position that a majority of the log's replicas has."""
+        """The last position of this cache's log that a majority of the log's replicas has on disk."""
         known = sorted((position or 0 for position in self._stored_at.values()), reverse=True)
         others = (len(known) + 1) // 2
         return min(self.own.position, known[others - 1]) if others else self.own.position
 
     @property
     def backlog(self) -> int:
-        """How many callers wait until the log is stored."""
+        """The number of callbacks that are waiting for log entries to become durable."""
         return len(self._waiting)
 
     def begin(self, life: int) -> None:
-        """Begin a new life with an empty log, if this one is older. What waited to be stored never will be."""
+        """Start incarnation `life` with an empty log, if it is newer than the current incarnation. Drops all waiting
+        callbacks.
+        """
         if life > self.own.life:
             self.copies[self._io.id] = LogCopy(life)
             self._stored_at = dict.fromkeys(self._others, 0)
             self._waiting.clear()
 
     def append(self, changes: Changes, on_stored: Callable[[], None]) -> None:
-        """Commit these changes, all or none of them. `on_stored` is called when they can't be lost any more; never, if the log
-        is sealed before that."""
+        """Commit the changes atomically, and call `on_stored` when they are durable.
+
+        If the log is sealed before that, `on_stored` is never called.
+        """
         own = self.own
         if own.is_sealed:
             return
@@ -147,19 +154,19 @@ class ClientLog:
         self.when_stored(on_stored)
 
     def when_stored(self, on_stored: Callable[[], None]) -> None:
-        """Call this when all that was appended so far is stored: at once, if it is."""
+        """Call `on_stored` when all entries appended so far are durable, or immediately if they already are."""
         if not self._waiting and self.stored >= self.own.position:
             on_stored()
         else:
             self._waiting.append((self.own.position, on_stored))
 
     def _send(self) -> None:
-        """Send the others what they lack."""
+        """Send each other replica of this cache's log the changes that it has not confirmed."""
         own = self.own
         self._sent_at = self._io.now()
         for replica, stored in self._stored_at.items():
             if stored is None or stored < own.position:
-                after = own.position if stored is None else stored  # None: it will tell what it has
+                after = own.position if stored is None else stored  # if unknown, the response reports the position
                 message = {"type": "log", "life": own.life, "after": after, "position": own.position}
                 self._io.send(replica, {**message, "changes": own.since(after)})
 
@@ -173,7 +180,9 @@ class ClientLog:
     # ---- copies of logs
 
     def _copy(self, owner: str, life: int) -> LogCopy:
-        """The copy of a log. An older life of its owner is forgotten."""
+        """Return this replica's copy of a log. A copy from an earlier incarnation of the owner is replaced by an empty
+        copy.
+        """
         copy = self.copies.get(owner)
         if copy is None or copy.life < life:
             copy = self.copies[owner] = LogCopy(life)
@@ -191,7 +200,7 @@ class ClientLog:
         self._io.send(owner, {"type": "logged", "life": life, "position": copy.position})
 
     def _seal_copy(self, owner: str, life: int) -> LogCopy | None:
-        """Take no more entries of a log. Returns its copy; None if a newer life has begun."""
+        """Stop accepting entries for a log. Returns the sealed copy, or None if the owner already has a newer incarnation."""
         copy = self._copy(owner, life)
         if copy.life > life:
             return None
@@ -200,16 +209,18 @@ class ClientLog:
             self._record({"type": "seal", "owner": owner, "life": life})
         return copy
 
-    # ---- the server ends a log
+    # ---- sealing a log, on the server
 
     def seal(self, owner: str, life: int, on_changes: Callable[[Changes], None]) -> None:
-        """End a log, for as long as it takes to reach a majority of its replicas. `on_changes` is called once, with the newest
-        version of every item that the log has."""
+        """Seal a cache's log, retrying until a majority of its replicas has responded.
+
+        `on_changes` is then called once, with the newest version of every item in the log.
+        """
         self._seals[owner] = Seal(life, on_changes)
         self._ask_to_seal(owner)
 
     def stop_sealing(self) -> None:
-        """Forget what `seal` was asked for: this replica isn't the server any more."""
+        """Cancel all seal requests, because this replica is no longer the server."""
         self._seals.clear()
 
     def _ask_to_seal(self, owner: str) -> None:
@@ -237,7 +248,7 @@ class ClientLog:
     # ---- messages and time
 
     def on_message(self, sender: str, message: Message) -> bool:
-        """Handle a message. Returns whether it was one of the logs'."""
+        """Handle a message about the commit logs. Returns False if the message has some other type."""
         match message["type"]:
             case "log":
                 self._on_log(sender, message)
@@ -257,7 +268,7 @@ class ClientLog:
         return True
 
     def tick(self) -> None:
-        """Repeat what has no answer."""
+        """Retransmit log entries and seal requests that have not been acknowledged."""
         latest = self._io.now() - self._retry_seconds
         if self._sent_at <= latest and not self.own.is_sealed:
             self._send()
@@ -268,7 +279,7 @@ class ClientLog:
     # ---- the disk
 
     def recover(self, records: Iterable[Record]) -> None:
-        """Rebuild own log and copies from the records that this object has appended."""
+        """Rebuild this cache's own log and the copies of other logs from their journal records."""
         for record in records:
             self._record_count += 1
             copy = self._copy(record["owner"], record["life"])

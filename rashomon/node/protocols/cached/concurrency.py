@@ -1,4 +1,4 @@
-"""How a transaction gets its items from the cache, and when it may commit: optimistically, or with locks."""
+"""Concurrency control for transactions in a cache: optimistic validation or two-phase locking."""
 
 from __future__ import annotations
 
@@ -17,17 +17,17 @@ class Transaction:
     request: Request
     deadline: float
     read: Changes = field(default_factory=dict)
-    """By key: version and value as this attempt has read them. It reads also what it is going to write."""
+    """The `[version, value]` that the current attempt has read for each key, including the keys that it will write."""
     restarts: int = 0
     asked: int = 0
-    """The number of its open request to the server; 0 if it has none."""
+    """The number of the transaction's pending request to the server, or 0 if there is none."""
     is_validated: bool = False
-    """Whether that request is a `commit`, so that the server decides if what it has read still counts."""
+    """Whether the pending request is a `commit`, in which case the server decides if the versions read are still current."""
     may_be_committed: bool = False
 
     @property
     def steps(self) -> list[tuple[str, str]]:
-        """Key and mode of each step."""
+        """The key and the access mode, read or write, of each step of the transaction."""
         return [(key, READ if f == "r" else WRITE) for f, key, _ in self.request.operation["value"]]
 
 
@@ -38,28 +38,30 @@ class Concurrency(ABC):
 
     @abstractmethod
     def read(self, transaction: Transaction) -> dict[str, str]:
-        """Let a transaction read as far as the cache has its items. Returns by key the mode in which it needs more of them."""
+        """Read as many of the transaction's items as the cache allows. Returns the keys to request, with their access
+        modes.
+        """
 
     def is_locked(self, key: str) -> bool:
         """Return whether a callback for this item has to wait."""
         return False
 
     def is_aborted(self, transaction: Transaction, key: str) -> bool:
-        """Return whether the running transaction has to start again, now that this item is invalid."""
+        """Return whether the invalidation of `key` forces the running transaction to restart."""
         return False
 
     def end(self, transaction: Transaction) -> None:
-        """The transaction has committed, or its attempt is over."""
+        """Clean up after a transaction has committed or its current attempt has been aborted."""
         transaction.read = {}
 
 
 class Optimistic(Concurrency):
-    """A transaction works on copies and holds nobody up. It starts again if one of them changes before it has committed."""
+    """Optimistic concurrency control. A transaction takes no locks, and restarts if an item changes before the commit."""
 
     def read(self, transaction: Transaction) -> dict[str, str]:
         keys, copies = [key for key, _ in transaction.steps], self.items.copies
         if transaction.restarts and not transaction.read and not all(key in copies for key in keys):
-            return dict.fromkeys(keys, READ)  # all at once: nothing can change in between again
+            return dict.fromkeys(keys, READ)  # on a retry, fetch all items at once so that none changes in between
         for key in keys:
             if key in copies:
                 transaction.read.setdefault(key, copies[key])
@@ -82,10 +84,11 @@ class Locking(Concurrency):
         return {}
 
     def locks_of(self, transaction: Transaction) -> list[tuple[str, str]]:
-        """Return key and mode of the locks, in the order in which they are taken."""
+        """Return the key and mode of each lock that the transaction needs, in the order in which it takes them."""
         if not self.options.lock_order:
             return transaction.steps
-        # The strongest lock at once: two transactions that upgrade the same read-lock wait for each other in any order.
+        # Take the strongest lock immediately. Two transactions that upgrade the same read lock would deadlock in any
+        # key order.
         return list(dict(sorted(transaction.steps, key=lambda step: (step[0], step[1] == WRITE))).items())
 
     def allows(self, state: str, mode: str) -> bool:

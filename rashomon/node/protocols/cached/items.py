@@ -1,4 +1,4 @@
-"""The items in a cache, and their five states. Each step from one state to another has a name in `TRANSITIONS`.
+"""The items in a cache and their five states. `TRANSITIONS` names each transition between two states.
 
                         fetch                   read
          invalid  -------------->  read-only  --------->  read-lock
@@ -10,8 +10,9 @@
            +-------------------->              <---------
                                          write, end of write
 
-The two locks are what the running transaction has taken: a callback for such an item waits until the transaction ends.
-Optimistic transactions take none. A transaction that reads a write-only item takes the write-lock.
+An item is in one of the two lock states while the running transaction has locked it. A callback for a locked item waits
+until the transaction ends. Optimistic transactions take no locks. A transaction that reads a write-only item takes the
+write lock.
 """
 
 from __future__ import annotations
@@ -40,13 +41,13 @@ TRANSITIONS = {
 class Items:
     def __init__(self) -> None:
         self.states: dict[str, str] = {}
-        """By key, unless it is invalid."""
+        """The state of each cached item, by key. Invalid items are omitted."""
         self.copies: dict[str, list[Any]] = {}
-        """By the same keys: version and value."""
+        """The `[version, value]` of each cached item, by key."""
         self.changed: set[str] = set()
-        """The keys whose newest version this cache has committed alone, and not given to the server."""
+        """The dirty keys: this cache has committed their newest version locally and has not sent it to the server."""
         self.transitions: Counter[str] = Counter()
-        """How often each has happened."""
+        """The number of times that each named state transition has occurred."""
 
     def state(self, key: str) -> str:
         return self.states.get(key, INVALID)

@@ -1,54 +1,72 @@
-"""Cached data: a server has all items, and every replica has a cache, in which the transactions of its clients run.
+"""Client caching: a server stores all items, and every replica has a cache in which its clients' transactions run.
 
-The idea
-    A cache that is certain to have the newest version of an item needn't ask anybody. It is certain because the server
-    remembers who holds what, and calls a copy back before another cache may change the item (a callback). One cache may
-    hold an item to write it, or any number to read it.
+## The idea
 
-Parts
-    `replicas: {server: 3, cache: 3}`: one of the first three is the server at any time; its role is `primary`. Without parts,
-    any replica may be. All replicas have a cache. It runs one transaction at a time, so give each client its own.
+A cache that knows it has the newest version of an item does not need to contact the server. It can know this because
+the server tracks which cache holds which item. Before another cache may change an item, the server sends a callback
+that invalidates the copies. An item is held either by one cache for writing or by any number of caches for reading.
 
-Concurrency
-    optimistic    a transaction reads copies, and sends their versions with its commit. The server calls back what it writes,
-                  and commits it if none of the versions is old. Else, or if a copy is called back before, it starts again
-    locking       a transaction locks its items in the cache, and callbacks wait for its end: `items` has the five states. The
-                  server finds transactions that wait for each other, and one starts again. `lock_order` prevents that
+## Replicas
 
-Caches
-    none             nothing is kept: each transaction fetches its items
-    write-through    copies are kept, and a transaction that only reads them sends no message. Changes go to the server
-    write-back       the server only hears which items a cache is going to change. The cache then owns them, commits to its own
-                     log, and tells nobody. Another cache gets them from the owner, through the server's callback
+With `replicas: {server: 3, cache: 3}`, one of the first three replicas is the server at any time, and has the role
+`primary`. If the campaign names no parts, any replica can be the server. Every replica has a cache. A cache runs one
+transaction at a time, so give each client its own replica.
 
-Messages
-    want, grant             a cache needs items to read or to write, and gets them
-    callback, released      the server takes them back; with `write-back` the answer has their newest versions
-    locked                  not before the transaction has ended
-    commit, committed       or `conflict`, `deadlock`, `timeout`
-    poll, holds             a new server asks each cache what it holds
-    renew, lease            in the background
+## Concurrency control
 
-When somebody dies
-    With `server: single` everybody waits: for the server, and for a cache that doesn't answer a callback. Transactions fail
-    meanwhile, after `wait_seconds`. No clock has to be right.
+- `optimistic`: a transaction reads cached copies and sends their versions with its commit request. The server
+  invalidates other copies of the written items, and commits if none of the versions is stale. The transaction restarts
+  if a version is stale, or if one of its copies is invalidated before the commit.
+- `locking`: a transaction locks its items in the cache, and callbacks wait until it ends. The module `items` shows the
+  five states of an item. The server detects deadlocks and restarts one of the transactions. `lock_order` prevents
+  deadlocks.
 
-    With `server: leased`, Multi-Paxos among the servers names one of them for `lease_seconds`, and replicates the items: the
-    hard state. Who holds what is soft state. A new server asks all caches for it, and serves nobody until each has answered or
-    its lease is over. A cache uses its items only while it has a lease, which ends no later than that of its server. A cache
-    that lets its lease end loses all items.
+## Caching policies
 
-    With `write-back` a cache's log is hard state, too. If it is `local`, the items of a dead owner wait for its return, and a
-    new server can't serve at all. If it is `replicated`, the server reads it from the other replicas: see `client_log`.
+- `none`: nothing is cached, and every transaction fetches its items.
+- `write-through`: copies are cached, and a read-only transaction on cached items sends no message. Writes go to the
+  server.
+- `write-back`: a cache tells the server only which items it will write. It then owns those items, and commits to its
+  own log without contacting the server. When another cache needs the items, the server retrieves them from the owner
+  with a callback.
 
-What it survives, and where it stops
-    It stays strictly serializable under crashes, restarts, pauses, partitions, lost, repeated, late and reordered messages.
-    Leases need clocks that drift no more than `max_drift`, and never jump: else a cache answers from copies that it has lost.
-    A request is not recognized if it is sent again, since a cache that commits alone can't know what other caches were asked.
+## Messages
 
-Sources: Kung and Robinson, "On optimistic methods for concurrency control", 1981; Franklin, Carey and Livny, "Transactional
-client-server cache consistency", 1997; Howard and others, "Scale and performance in a distributed file system", 1988; Gray and
-Cheriton, "Leases", 1989; Thekkath, Mann and Lee, "Frangipani", 1997.
+| message | meaning |
+|---|---|
+| `want`, `grant` | a cache requests items for reading or writing, and the server grants them |
+| `callback`, `released` | the server takes items back; with `write-back`, the response has their newest versions |
+| `locked` | the cache cannot release the items until its transaction ends |
+| `commit`, `committed` | a commit request and its response, which can also be `conflict`, `deadlock` or `timeout` |
+| `poll`, `holds` | a new server asks each cache which items it holds |
+| `renew`, `lease` | a cache renews its lease in the background |
+
+## Failures
+
+With `server: single` there is no failover. Caches wait for a crashed server, and the server waits for a cache that does
+not respond to a callback. In the meantime, transactions that wait at the server fail after `wait_seconds`. This mode
+does not depend on clocks.
+
+With `server: leased`, the servers use Multi-Paxos to elect one of them for `lease_seconds` and to replicate the items.
+The items are hard state, which is durable. The table of which cache holds which item is soft state, which a new server
+rebuilds by polling all caches. It serves no requests until every cache has responded or that cache's lease has expired.
+A cache uses its items only while it has a lease, which ends no later than the server's lease. A cache that does not
+renew its lease in time loses all its items.
+
+With `write-back`, each cache's log is hard state too. If the log is `local`, the items of a crashed owner are
+unavailable until it returns, and a new server cannot serve at all. If the log is `replicated`, the server recovers it
+from other replicas, as described in the module `client_log`.
+
+## Guarantees and limits
+
+The protocol is strictly serializable under crashes, restarts, pauses, partitions, and lost, duplicated, delayed or
+reordered messages. Leases require clocks that never jump and drift by at most `max_drift`. Otherwise a cache can serve
+reads from copies that it has already lost. Retried requests are not deduplicated, because a cache that commits locally
+cannot know which requests other caches have received.
+
+Sources: Kung and Robinson, "On optimistic methods for concurrency control", 1981; Franklin, Carey and Livny,
+"Transactional client-server cache consistency", 1997; Howard and others, "Scale and performance in a distributed file
+system", 1988; Gray and Cheriton, "Leases", 1989; Thekkath, Mann and Lee, "Frangipani", 1997.
 """
 
 from __future__ import annotations
@@ -74,9 +92,9 @@ from rashomon.node.protocols.multi_paxos import MultiPaxos
 from rashomon.node.traits import ProtocolTraits
 
 CACHE = "cache"
-"""The part of replicas that are never the server."""
+"""The part name, in a campaign's `replicas`, for replicas that have a cache but never become the server."""
 SERVERS, LOGS = "servers", "logs"
-"""The groups: Multi-Paxos, and the logs of all caches."""
+"""The group names that tag messages and records: the servers' Multi-Paxos group, and the commit logs of all caches."""
 
 _FROM_CACHES = frozenset({"renew", "holds", "want", "commit", "locked", "released"})
 
@@ -105,6 +123,12 @@ _TEMPLATES: MessageTemplates = {
 
 
 class Cached(GroupHost):
+    """Transactions that run in client caches, which a server keeps coherent with callbacks and leases.
+
+    Options select optimistic or locking concurrency control, write-through or write-back caching, and a single or a
+    replicated server.
+    """
+
     name = "cached"
     promises = (
         "strictly serializable transactions under crashes, restarts, pauses, partitions and any delay or loss of messages, as "
@@ -151,11 +175,13 @@ class Cached(GroupHost):
             self.paxos = Group(self, SERVERS, servers, MultiPaxos, self.store_class(), options.for_paxos())
         self.server: CacheServer | None = None
         self.term = 0
-        """The latest term whose server has polled this cache."""
+        """The latest term in which a server has polled this cache."""
         self.is_being_named = False
         self.renewals = 0
         self.renewed_at = -math.inf
-        """When this replica has noticed the latest renewal of a server's lease. The lease began before that."""
+        """The time at which this replica applied the latest renewal of a server's lease. That lease began no later than
+        this.
+        """
 
     @classmethod
     def needs_all(cls, options: Any) -> bool:
@@ -202,11 +228,14 @@ class Cached(GroupHost):
         elif self.server and not self.server.has_resigned:
             self.server.on_message(sender, message)
 
-    # ---- who is the server
+    # ---- electing the server
 
     def _on_poll(self, server: str, term: int, life: int) -> None:
-        """A new server serves as soon as all caches have answered, while the old one may still have a lease to give. So a
-        cache never returns to an earlier term, also after a restart."""
+        """Handle a server's poll, unless this cache has already been polled in a later term.
+
+        A new server starts serving as soon as all caches have responded, when the old server may still be able to grant
+        leases. A cache must therefore never return to an earlier term, even after a restart.
+        """
         if term > self.term:
             self.term, self.journals[CACHE] = term, []
             self.record(CACHE, {"type": "term", "term": term, "group": CACHE})
@@ -233,7 +262,7 @@ class Cached(GroupHost):
             self.log.stop_sealing()
         return False
 
-    # ---- for people and the simulator
+    # ---- status and observations
 
     def status(self) -> Status:
         items, channel = self.cache.items, self.cache.channel

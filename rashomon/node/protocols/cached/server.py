@@ -1,13 +1,16 @@
-"""The server of one term. It knows which cache holds which item, and calls items back before it gives them to others.
+"""The cache server for one term. It tracks which cache holds which item, and calls items back before granting them to
+others.
 
-All of this is soft state: a server begins with nothing, and asks the caches (`poll`). Its hard state is the `Store`.
+This bookkeeping is soft state. A new server starts without it, and rebuilds it by sending `poll` to the caches. The
+server's durable state is in the `Store`.
 
-Requests wait in one line. A request goes on when no earlier one has any of its keys, when nothing that changes them is on its
-way into the store, and when no other cache holds them in a way that conflicts:
+Requests wait in a single queue. A request proceeds when no earlier request needs any of its keys, no write to those
+keys is being replicated, and no other cache holds them in a conflicting mode:
 
-                      another cache may read    another cache may write
-    wants to read     goes on                   callback: it may only read
-    wants to write    callback: invalid         callback: invalid
+| request | another cache may read | another cache may write |
+|---|---|---|
+| read | proceeds | callback: downgrade to read |
+| write | callback: invalidate | callback: invalidate |
 """
 
 from __future__ import annotations
@@ -26,36 +29,36 @@ from rashomon.node.protocols.cached.store import Store
 from rashomon.node.protocols.group import Group, GroupHost
 
 READ, WRITE = "read", "write"
-"""What a cache may do with an item that it holds."""
+"""The access modes in which a cache can hold an item."""
 
-_RENEWED_AFTER = 0.2  # of the server's lease
+_RENEWED_AFTER = 0.2  # the fraction of the server's lease after which it is renewed
 
 
 @dataclass
 class Holder:
-    """What the server knows of one life of a cache."""
+    """The server's record of one incarnation of a cache: its lease, its session, and the items that it holds."""
 
     name: str
     life: int
     lease_ends: float
-    """By the server's clock: from then on the cache certainly uses none of its items."""
+    """The time on the server's clock after which the cache has definitely stopped using its items."""
     is_known: bool = False
-    """Whether `holds` has all that the cache may hold."""
+    """Whether `holds` lists every item that the cache might hold."""
     channel: Channel | None = None
     has_answered: bool = False
-    """Whether it has told what it holds, in the session of this channel."""
+    """Whether the cache has reported its items during the current session."""
     heard_at: float = -math.inf
     is_being_evicted: bool = False
     holds: dict[str, str] = field(default_factory=dict)
     callbacks: dict[str, float] = field(default_factory=dict)
-    """By key: since when a callback is unanswered."""
+    """The time at which each unanswered callback was sent, by key."""
     locked: set[str] = field(default_factory=set)
-    """The keys of those callbacks that wait for the end of the cache's transaction."""
+    """The keys whose callbacks are blocked until the cache's running transaction ends."""
 
 
 @dataclass
 class WaitingRequest:
-    """The `want` or `commit` of a cache's transaction."""
+    """A `want` or `commit` request from a cache that is waiting in the server's queue."""
 
     holder: Holder
     channel: Channel
@@ -72,7 +75,7 @@ class CacheServer:
     def __init__(
         self, host: GroupHost, paxos: Group, log: ClientLog, options: CachedOptions, renewed_at: float
     ) -> None:
-        """`renewed_at`: by this replica's clock, no earlier server has asked for its lease later."""
+        """`renewed_at` is a time on this replica's clock after which no earlier server has requested a lease."""
         self.host = host
         self.io = host.io
         self.paxos = paxos
@@ -87,14 +90,19 @@ class CacheServer:
         self.holders = {name: Holder(name, self.store.life(name), earlier_leases_end) for name in self.io.replicas}
         self.is_serving = False
         self.line: dict[str, WaitingRequest] = {}
-        """By cache, the earliest first. A cache runs one transaction at a time, so its request replaces its last one."""
+        """The waiting requests by cache, oldest first. A cache runs one transaction at a time, so it has at most one
+        request.
+        """
         self.changing: Counter[str] = Counter()
-        """The keys of commands that are on their way into the store."""
+        """The keys written by commands that have been submitted to the store but not yet executed."""
 
     # ---- the store
 
     def _submit(self, f: str, value: Mapping[str, Any], on_done: Callable[[], None] = lambda: None) -> None:
-        """Have the store execute a command. If it doesn't, or that isn't known, the soft state may be wrong: the term ends."""
+        """Submit a command to the replicated store.
+
+        If the command fails or its outcome is unknown, the server resigns, because its soft state may now be wrong.
+        """
         keys = self._reserved_by(value)
         self.changing.update(keys)
 
@@ -109,7 +117,7 @@ class CacheServer:
         self.paxos.submit(f, {**value, "term": self.term}, on_outcome)
 
     def _reserved_by(self, command: Mapping[str, Any]) -> list[str]:
-        """Return the keys that nobody gets until the store has executed the command."""
+        """Return the keys that must not be granted to any cache until the store has executed this command."""
         return list(command.get("changes", ()))
 
     def _store(self, changes: Changes) -> None:
@@ -119,12 +127,14 @@ class CacheServer:
     # ---- leases
 
     def _longest_lease_seconds(self) -> float:
-        """Return how long a lease may last by this replica's clock, if another clock measures it."""
+        """Return the longest time, on this replica's clock, that a lease can last when it is measured on another clock."""
         drift = self.options.max_drift
         return self.options.lease_seconds * (1 + drift) / (1 - drift)
 
     def _earlier_leases_end(self, renewed_at: float) -> float:
-        """Return when all leases of earlier servers are over, and the caches have had time to answer."""
+        """Return the time by which all leases granted by earlier servers have expired and the caches have had time to
+        respond.
+        """
         return max(renewed_at + self._longest_lease_seconds(), self.io.now() + self.options.failure_timeout_seconds)
 
     def _renew_own_lease(self) -> None:
@@ -139,9 +149,11 @@ class CacheServer:
         self._submit("renew", {}, on_done)
 
     def _on_renew(self, holder: Holder, channel: Channel, message: Message) -> None:
-        """Give a cache what is left of the server's own lease: a successor then has to wait for one lease only."""
+        """Grant a cache the remainder of the server's own lease, so that a successor has to wait for only one lease
+        period.
+        """
         now = self.io.now()
-        # A cache that is heard and answers no callback would else keep its items for ever.
+        # Without this check, a cache that renews its lease but ignores callbacks would keep its items forever.
         is_late = now - min(holder.callbacks.values(), default=now) > self.options.lease_seconds
         seconds = max(0.0, self.lease_ends - now) if holder.has_answered and not is_late else 0.0
         if seconds:
@@ -155,7 +167,9 @@ class CacheServer:
         return self.io.now() >= holder.lease_ends
 
     def _evict(self, holder: Holder) -> None:
-        """Take all items from a cache whose lease is over. Their newest versions may be in its log alone."""
+        """Take back all items from a cache whose lease has expired. Their newest versions may exist only in that
+        cache's log.
+        """
         holder.is_being_evicted, holder.channel = True, None
         self.line.pop(holder.name, None)
         self.io.log(f"the lease of {holder.name} is over")
@@ -184,7 +198,8 @@ class CacheServer:
             if options.has_leases and self._is_lease_over(holder):
                 self._evict(holder)
                 continue
-            if now - holder.heard_at > options.heartbeat_seconds + options.retry_seconds:  # also after its restart
+            # The cache may have restarted.
+            if now - holder.heard_at > options.heartbeat_seconds + options.retry_seconds:
                 self.host.deliver(holder.name, {"type": "poll", "term": self.term, "life": holder.life})
             if holder.channel:
                 holder.channel.repeat(options.retry_seconds)
@@ -202,7 +217,7 @@ class CacheServer:
             return f"{holder.name} holds {key}, and hasn't answered the callback"
         return "earlier transactions with the same keys are still waiting at the server"
 
-    # ---- messages of caches
+    # ---- messages from caches
 
     def on_message(self, sender: str, message: Message) -> None:
         holder, session = self.holders[sender], message["session"]
@@ -239,7 +254,7 @@ class CacheServer:
     def _on_locked(self, holder: Holder, message: Message) -> None:
         holder.locked.update(message["keys"])
         waiting = self.line.get(holder.name)
-        if waiting and waiting.message["request"] != message["request"]:  # of a transaction that has given up
+        if waiting and waiting.message["request"] != message["request"]:  # its transaction has given up
             del self.line[holder.name]
 
     def _on_released(self, holder: Holder, message: Message) -> None:
@@ -260,10 +275,10 @@ class CacheServer:
             needs = dict.fromkeys(message["read"], READ) | dict.fromkeys(message["written"], WRITE)
         self.line[holder.name] = WaitingRequest(holder, channel, message, needs, self.io.now())
 
-    # ---- the line
+    # ---- the request queue
 
     def _may_serve(self) -> bool:
-        """Whether every cache has told what it holds, or has lost it."""
+        """Return whether every cache has either reported its items or been evicted."""
         return all(holder.is_known for holder in self.holders.values())
 
     def _serve(self) -> None:
@@ -279,7 +294,7 @@ class CacheServer:
             for name, waiting in list(self.line.items()):
                 if waiting.message["type"] == "commit" and self.options.concurrency == "locking":
                     del self.line[name]
-                    self._install(waiting, WRITE)  # it has its locks, and earlier requests may wait for them
+                    self._install(waiting, WRITE)  # it already has its locks, which earlier requests may need
                 elif earlier.isdisjoint(waiting.needs) and self._is_free(waiting):
                     del self.line[name]
                     self._go_on(waiting)
@@ -289,25 +304,26 @@ class CacheServer:
                 return
 
     def _conflicts(self, waiting: WaitingRequest) -> Iterator[tuple[Holder, str]]:
-        """Return the caches whose answer to a callback a request needs, each with a key."""
+        """Yield each cache and key for which a callback must be answered before this request can proceed."""
         for holder in self.holders.values():
             for key, mode in waiting.needs.items():
                 if holder is waiting.holder:
-                    if key in holder.callbacks:  # its answer would cross the grant
+                    if key in holder.callbacks:  # the cache's release would cross with the new grant
                         yield holder, key
                 elif key in holder.holds and WRITE in (mode, holder.holds[key]):
                     yield holder, key
 
     def _is_free(self, waiting: WaitingRequest) -> bool:
-        """Return whether a request can go on. Calls back what is in its way."""
+        """Send callbacks for any conflicting items, and return whether the request can proceed now."""
         return self._call_back(waiting) and self.changing.keys().isdisjoint(waiting.needs)
 
     def _call_back(self, waiting: WaitingRequest) -> bool:
-        """Call back what other caches hold of a request's items. Returns whether they hold nothing in its way."""
+        """Send callbacks for the items that conflict with a request. Returns True if there are no conflicts."""
         callbacks: dict[str, dict[str, str | None]] = {}
         conflicts = list(self._conflicts(waiting))
         for holder, key in conflicts:
-            # Not while its own commit is under way: the answer to that brings it a new copy.
+            # Send no callback while a commit of the key is in progress, because the response to the commit gives the
+            # cache a new copy.
             if key not in holder.callbacks and key not in self.changing and holder.has_answered:
                 holder.callbacks[key] = self.io.now()
                 callbacks.setdefault(holder.name, {})[key] = READ if waiting.needs[key] == READ else None
@@ -326,18 +342,18 @@ class CacheServer:
             waiting.answer("grant", items=self._give(waiting.holder, waiting.needs))
 
     def _first_changed(self, commit: Message) -> str | None:
-        """Validate a transaction: return a key that has a newer version than the one that it has read."""
+        """Validate a commit request. Returns a key that has changed since the transaction read it, or None."""
         return next((key for key, version in commit["read"].items() if self.store.item(key)[0] > version), None)
 
     def _give(self, holder: Holder, needs: Mapping[str, str]) -> dict[str, list[Any]]:
-        """Return by key what the cache may do, version and value, and remember that it holds them."""
+        """Record that the cache holds these items, and return `[mode, version, value]` for each key."""
         modes = {key: WRITE if holder.holds.get(key) == WRITE else mode for key, mode in needs.items()}
         if self.options.cache != "none":
             holder.holds.update(modes)
         return {key: [mode, *self.store.item(key)] for key, mode in modes.items()}
 
     def _install(self, waiting: WaitingRequest, mode: str) -> None:
-        """Commit a transaction. Its cache then holds what it has written, in this mode."""
+        """Commit a transaction to the store. Its cache then holds the written items in the given mode."""
         changes = waiting.message["changes"]
         items = {key: [mode, *change] for key, change in changes.items()}
         self._give(waiting.holder, dict.fromkeys(changes, mode))
@@ -346,7 +362,9 @@ class CacheServer:
     # ---- deadlocks
 
     def _break_deadlock(self) -> bool:
-        """If transactions wait for each other in a circle, tell the latest of them to start again. Returns whether they do."""
+        """Look for a cycle of waiting transactions, and restart the newest transaction in it. Returns whether there was
+        one.
+        """
         if not any(holder.locked for holder in self.holders.values()):
             return False
         waits_for: dict[str, list[str]] = {}
@@ -364,7 +382,9 @@ class CacheServer:
 
 
 def _path(waits_for: Mapping[str, Iterable[str]], path: list[str], seen: set[str]) -> list[str] | None:
-    """Return the path, continued until it is back at its first cache; None if it never is."""
+    """Extend `path` through the wait-for graph until it returns to its first cache. Returns None if there is no such
+    cycle.
+    """
     for following in waits_for.get(path[-1], ()):
         if following == path[0]:
             return [*path, following]

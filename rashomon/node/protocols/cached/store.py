@@ -1,12 +1,16 @@
-"""The hard state of the server: what can't be asked from the caches again. Multi-Paxos replicates it among the servers.
+"""The cache server's durable state, which cannot be rebuilt from the caches. Multi-Paxos replicates it among the
+servers.
 
-    name      the next term begins, with this replica as the server. Returns the term
-    renew     the server's lease goes on
-    commit    the new versions of one transaction
-    store     versions that a cache has committed alone, as far as they are newer than those here
-    evict     the same, and the cache has lost all its items: its next life begins
+The state machine has these commands:
 
-All commands but `name` carry the term of their server. Those of an earlier term do nothing, and return false (fencing).
+- `name`: start the next term with the submitting replica as the server, and return the term.
+- `renew`: extend the server's lease.
+- `commit`: store the new versions written by one transaction.
+- `store`: store versions that a cache has committed locally, if they are newer than the stored versions.
+- `evict`: like `store`, and also start the cache's next incarnation, in which it holds no items.
+
+Every command except `name` carries the term of its server. A command from an earlier term has no effect and returns
+false (fencing).
 """
 
 from __future__ import annotations
@@ -28,11 +32,11 @@ class Store(Machine):
         self.restore(None)
 
     def item(self, key: str) -> list[Any]:
-        """Return version and value."""
+        """Return the `[version, value]` of an item."""
         return self.items.get(key, NEVER_WRITTEN)
 
     def newer(self, changes: Changes) -> Changes:
-        """Return those of the changes that the store doesn't have yet."""
+        """Return the changes whose versions are newer than the stored versions."""
         return {key: change for key, change in changes.items() if change[0] > self.item(key)[0]}
 
     def problem(self, operation: Operation) -> str | None:

@@ -1,4 +1,4 @@
-"""Commands that this replica sends to groups: to the leader if it is known, again and again until there is an answer."""
+"""Sends commands to replication groups, finding each group's leader and retrying until there is a response."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ from rashomon.node.protocols.partitioned.group_state import Result
 from rashomon.node.protocols.partitioned.placement import Groups
 
 OnResult = Callable[[Result | None], None]
-"""Called with the result of a command; with None if there was no answer in time, so that nobody knows what became of it."""
+"""A callback that receives a command's result, or None if the command timed out and its outcome is unknown."""
 
-_HINTS_FOLLOWED = 3  # at once; after that the replicas disagree about their leader, and it is better to wait
+_HINTS_FOLLOWED = 3  # in a row; more suggest that the replicas disagree about the leader, so it is better to wait
 
 
 @dataclass
@@ -23,27 +23,27 @@ class Ask:
     on_result: OnResult
     ends_at: float | None
     asked: str
-    """The replica that it was sent to last."""
+    """The replica to which the command was last sent."""
     sent_at: float
     hints: int = 0
 
 
 class Asks:
     def __init__(self, io: Io, groups: Groups, retry_seconds: float, send: Callable[[str, Message], None]) -> None:
-        """`send` also delivers messages to this replica itself."""
+        """`send` must be able to deliver messages to this replica itself as well as to peers."""
         self._io = io
         self._groups = groups
         self._retry_seconds = retry_seconds
         self._send = send
         self._open: dict[int, Ask] = {}
         self._leaders = {group: io.id if io.id in members else members[0] for group, members in groups.items()}
-        """By group: the replica that leads it, or is worth asking."""
+        """The replica to try first for each group: its known leader, or the best guess."""
         self.last_number = 0
 
     def ask(
         self, group: str, f: str, value: Mapping[str, Any], on_result: OnResult, seconds: float | None = None
     ) -> int:
-        """Have a group execute a command. Returns a number for `cancel`."""
+        """Send a command to a group, with an optional timeout in `seconds`. Returns an id that can be passed to `cancel`."""
         self.last_number += 1
         now = self._io.now()
         message = {"type": f, "for": group, "ask": self.last_number, "value": value}
@@ -65,7 +65,7 @@ class Asks:
             ask.on_result(message["result"])
             return
         leader = message["leader"]
-        if leader == sender:  # it is on its way
+        if leader == sender:  # the leader is still working on the command
             self._leaders[ask.group] = sender
         elif sender == ask.asked and leader in self._groups[ask.group]:
             self._leaders[ask.group] = leader
@@ -74,7 +74,7 @@ class Asks:
                 self._repeat(ask, leader)
 
     def tick(self) -> None:
-        """Repeat what has no answer, at another member of the group, and give up what has none in time."""
+        """Resend unanswered commands to another member of their group, and give up on commands that have timed out."""
         now = self._io.now()
         for number, ask in list(self._open.items()):
             if ask.ends_at is not None and now >= ask.ends_at:

@@ -1,7 +1,8 @@
-"""Commands that reached this replica for one of its groups, until they have a result.
+"""Holds the commands that this replica has received for one of its groups until they have a result.
 
-The leader looks at the state before it puts anything into the log. So a command that was executed before is answered at once,
-and one that meets a lock waits in memory until the lock is gone. The entry in the log decides nevertheless.
+The leader tries each command against its current state before appending it to the log. A command that was already
+executed gets an immediate response, and a command that is blocked by a lock waits in memory until the lock is released.
+This is only an optimization: the result of a logged command is determined when its log entry is executed.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from rashomon.node.protocols.group import Group
 from rashomon.node.protocols.partitioned.group_state import Result
 
 REFUSALS = frozenset({"run", "begin"})
-"""Commands that get an entry which refuses them for ever, if they wait too long."""
+"""The commands that are rejected permanently, through a `refuse` log entry, if they wait too long for a lock."""
 
 
 @dataclass
@@ -33,19 +34,19 @@ class Commands:
         self._lock_seconds = lock_seconds
         self._send = send
         self._open: dict[tuple[str, int], Command] = {}
-        """By sender and number; those that came first are looked at first."""
+        """The pending commands by sender and command id, in order of arrival."""
 
     def add(self, sender: str, message: Message) -> None:
         id = (sender, message["ask"])
         if id in self._open:
-            if self._group.is_leader:  # the sender needn't ask others
+            if self._group.is_leader:  # tell the sender that it need not try other members
                 self._send(sender, {**_answer(message, None), "leader": self._io.id})
             return
         command = self._open[id] = Command(sender, message, self._io.now())
         self._try(command)
 
     def update(self) -> None:
-        """Look again at all that waits: the state has changed, or time has passed."""
+        """Retry all waiting commands. Called when the group's state has changed or time has passed."""
         for command in list(self._open.values()):
             if not command.is_submitted:
                 self._try(command)
@@ -53,7 +54,7 @@ class Commands:
     def _try(self, command: Command) -> None:
         f, value = command.message["type"], command.message["value"]
         if not self._group.is_leader:
-            self._submit(command, f, value)  # is refused, with a hint who leads
+            self._submit(command, f, value)  # this fails with a redirect to the leader
             return
         state = self._group.state
         result, changes = state.execute({"f": f, "key": "", "value": value})
@@ -65,7 +66,7 @@ class Commands:
             self._answer(command, result)
 
     def _wait(self, command: Command, blocker: str) -> None:
-        """Leave the command where it is, unless it has waited too long."""
+        """Keep a blocked command waiting, or reject it if it has waited for longer than `lock_seconds`."""
         if self._io.now() < command.since + self._lock_seconds:
             return
         f, value = command.message["type"], command.message["value"]

@@ -1,12 +1,13 @@
-"""What the leader of a group brings to an end: transactions that its group decides, and ranges that move.
+"""Coordinates two-phase commits and range moves on the leader of a group.
 
-Everything that counts is in the groups' logs. A course is only the way from one entry to the next, so any member that becomes
-the leader can begin it again at any point.
+All durable state is in the groups' replicated logs. A coordinator only drives a transaction from one log entry to the
+next, so a new leader can resume it at any step.
 
     begin (home)   ->   lock (each other group, in order)   ->   decide (home)   ->   finish (the others)   ->   forget (home)
     move (map)     ->   give (old group)                    ->   take (new group)                           ->   moved (map)
 
-Locks are taken in the order of the groups, and in one group all at once. So transactions never wait for each other in a circle.
+A transaction takes its locks in the order of the groups, and takes all locks within a group at once. Transactions
+therefore cannot deadlock.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ from rashomon.node.protocols.partitioned.group_state import Result
 
 
 class Course:
-    """A transaction on its way through the groups, at the leader of its home group, which decides it."""
+    """Runs two-phase commit for one transaction. Lives on the leader of the transaction's home group."""
 
     def __init__(self, home: Group, asks: Asks, transaction: str, vote_seconds: float) -> None:
         self.home = home
@@ -34,12 +35,14 @@ class Course:
         self.parts: dict[str, Sequence[int]] = begun["parts"]
         self.others = [group for group in self.parts if group != home.name]
         self.votes: dict[str, Sequence[Any]] = {}
-        """By group: the results of its steps."""
+        """The results of the steps that each group has executed, for the groups that have voted yes."""
         self.untold: set[str] = set(self.others)
-        """The groups that haven't confirmed the decision."""
+        """The participating groups that have not yet acknowledged the decision."""
         self.open: list[int] = []
         self.is_stuck = False
-        """Whether the home group hasn't taken an entry: then the course must begin again."""
+        """Whether the home group failed to commit a log entry, so that this coordinator must be replaced by a new
+        instance.
+        """
         if begun["decision"] is None:
             self.lock_next()
         else:
@@ -52,9 +55,9 @@ class Course:
     # ---- phase 1
 
     def lock_next(self) -> None:
-        """Ask the next group for its vote, or decide if all have said yes."""
+        """Request the next group's vote, or decide to commit if all groups have voted yes."""
         begun = self.home.state.begun.get(self.transaction)
-        if begun is None or begun["decision"] is not None:  # another member leads, and has decided
+        if begun is None or begun["decision"] is not None:  # another leader has already decided
             self.is_stuck = True
             return
         group = next((group for group in self.others if group not in self.votes), None)
@@ -76,7 +79,7 @@ class Course:
                 self.decide(False, ["fail", f"{group} gave no vote within {self.vote_seconds:g} s"])
 
     def result(self) -> list[Any]:
-        """The steps of the whole transaction with what was read."""
+        """Assemble the result of the whole transaction: its steps in their original order, with the values that were read."""
         votes, steps = dict(self.votes), list(self.steps)
         if self.home.name in self.parts:
             votes[self.home.name] = self.home.state.locked[self.transaction]["result"]
@@ -98,7 +101,7 @@ class Course:
             self.is_stuck = True
 
     def tell(self, commit: bool, outcome: Result) -> None:
-        """Tell all others the decision, for as long as it takes them to confirm it."""
+        """Send the decision to all other participating groups, retrying until each has acknowledged it."""
         value = {"transaction": self.transaction, **self.request, "commit": commit, "outcome": outcome}
         self.open = [
             self.asks.ask(group, "finish", value, lambda _, group=group: self.on_told(group))  # type: ignore[misc]
@@ -115,7 +118,7 @@ class Course:
 
 
 class Courses:
-    """The courses of all transactions that a group decides, as long as this replica leads it."""
+    """Keeps a coordinator running for each unfinished transaction of a home group, while this replica leads that group."""
 
     def __init__(self, home: Group, asks: Asks, vote_seconds: float, course: type[Course] = Course) -> None:
         self.home = home
@@ -136,13 +139,13 @@ class Courses:
 
 
 class Move:
-    """The move of a range, at the leader of the map."""
+    """Moves a range of keys from one group to another. Runs on the leader of the `map` group."""
 
     def __init__(self, map: Group, asks: Asks) -> None:
         self.map = map
         self.asks = asks
         self.number = 0
-        """The move that is on its way; 0 if there is none."""
+        """The number of the range move in progress, or 0 if there is none."""
         self.open = 0
 
     def update(self) -> None:
@@ -166,4 +169,4 @@ class Move:
 
     def on_moved(self, outcome: Outcome) -> None:
         if outcome.type != "ok":
-            self.number = 0  # the next update begins again
+            self.number = 0  # the next call of `update` restarts the move

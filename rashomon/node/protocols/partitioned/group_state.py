@@ -1,21 +1,22 @@
-"""The state machine of a group that has data: values, locks, transactions in doubt, decisions, and results of clients.
+"""The state machine of a data group: values, locks, in-doubt transactions, decisions, and the results of clients'
+requests.
 
-All of it is replicated by the group's own log, so a new leader has it as soon as it leads. Each command is an entry of that
-log:
+The group's own log replicates all of this state, so a new leader has it immediately. The log contains these commands:
 
-    read                       a transaction that only reads, and only here
-    run                        any transaction with keys of this group alone
-    refuse                     it has waited for locks too long
-    begin, decide, forget      of the group that decides a transaction over several groups
-    lock, finish               of each other group that takes part in it
-    give, take                 a range of keys moves to another group
+- `read`: execute a read-only transaction whose keys are all in this group.
+- `run`: execute any transaction whose keys are all in this group.
+- `refuse`: permanently reject a transaction that has waited too long for locks.
+- `begin`, `decide`, `forget`: the steps of two-phase commit in the home group, which decides a multi-group transaction.
+- `lock`, `finish`: the steps of two-phase commit in each other participating group.
+- `give`, `take`: move a range of keys to another group.
 
-Every command may come again, late or repeated, and then has no effect and the same result. For that the group remembers the
-last request of each client and its outcome. The table of clients goes with the keys when a range moves, and all groups that
-took part in a transaction remember its outcome.
+Every command is idempotent: a delayed or duplicated command has no further effect and returns the same result. For this
+purpose the group stores each client's last request and its outcome. The client table moves along with a range of keys,
+and every group that took part in a transaction stores its outcome.
 
-The first word of a result says what happened: `ok`, `fail` and `info` are outcomes for the client; `moved` means that another
-group has the keys, `blocked` that another transaction has a lock, and `begun` that the decision isn't there yet.
+The first element of a result is its status. `ok`, `fail` and `info` are outcomes for the client. `moved` means that
+another group owns the keys, `blocked` that another transaction holds a lock, and `begun` that the transaction is not
+decided yet.
 """
 
 from __future__ import annotations
@@ -29,15 +30,18 @@ from rashomon.node.protocols.partitioned.placement import share_of
 Step = list[Any]
 """A step of a transaction: function, key and value."""
 Result = list[Any]
-"""A word, and what belongs to it."""
+"""The result of a command: a status such as `ok` or `blocked`, followed by its details."""
 Change = list[Any]
-"""The name of a method `_apply_...` and its arguments."""
+"""One state change: the suffix of an `_apply_...` method's name, followed by the method's arguments."""
 
 _FINALITY = {"moved": 0, "fail": 1, "ok": 2, "info": 3}
-"""By outcome of a request: one of a higher number replaces it. `info` stands for a later request, which is never replaced."""
+"""The rank of each outcome of a request. A stored outcome is replaced only by an outcome of a higher rank.
+
+`info` means that the client has already sent a later request, whose outcome must never be replaced.
+"""
 
 TRANSACTION = "transaction"
-"""The function of the service that executes steps."""
+"""The name of the state machine operation that executes the steps of a transaction."""
 
 
 class GroupState(Machine):
@@ -53,7 +57,7 @@ class GroupState(Machine):
 
     def __init__(self) -> None:
         self.changes = 0
-        """Grows with every change, so that a replica notices it. No part of the state."""
+        """A counter of state changes, which lets the replica detect them. It is not part of the replicated state."""
         self.restore(None)
 
     def problem(self, operation: Operation) -> str | None:
@@ -86,34 +90,38 @@ class GroupState(Machine):
         self.data = self.service()
         self.data.restore(state.get("values"))
         self.shares: list[int] = list(state.get("shares", self.first_shares))
-        """The shares of all keys that this group has."""
+        """The shares (hash slots) of the key space that this group owns."""
         self.clients: dict[str, list[Any]] = dict(state.get("clients", {}))
-        """By client: the number of its last request, and the outcome."""
+        """The sequence number and the outcome of each client's last request."""
         self.locked: dict[str, dict[str, Any]] = dict(state.get("locked", {}))
-        """By transaction: what this group has said yes to, and for which it keeps locks."""
+        """The transactions that this group has voted yes on, each with its locks, its result and its pending effect."""
         self.begun: dict[str, dict[str, Any]] = dict(state.get("begun", {}))
-        """By transaction: those that this group decides, until all others know the decision."""
+        """The transactions that this group coordinates. Each is kept until all participants have acknowledged the
+        decision.
+        """
         self.leaving: list[int] = state.get("leaving", [])
-        """Shares that move away as soon as no transaction locks them; new ones wait."""
+        """The shares (hash slots) that will move to another group once their locks are released. New transactions on
+        them wait.
+        """
         self.given: dict[str, Any] = state.get("given", {"number": 0})
-        """The last range that went to another group, in case that its data must be sent again."""
+        """The last range of keys that this group gave to another group, kept in case its data must be sent again."""
         self.taken: int = state.get("taken", 0)
-        """The number of the last move that brought a range here."""
+        """The number of the last range move that transferred keys to this group."""
 
-    # ---- questions
+    # ---- queries
 
     def known(self, client: str, sequence: int) -> Result | None:
-        """The outcome of a request that has one here; None for a new one."""
+        """Return the stored outcome of a request, or None if this group has no outcome for it yet."""
         last, outcome = self.clients.get(client, (-1, []))
         if sequence < last:
-            # Not `fail`: it may have been executed when it was new.
+            # The outcome is not `fail`, because the request may have been executed when it first arrived.
             return ["info", "an earlier request than the last one of this client: its result is forgotten"]
         return outcome if sequence == last else None
 
     def blocker(self, steps: Iterable[Step]) -> str | None:
-        """What has a lock that these steps need: a transaction, or the move of a range."""
+        """Return the transaction or range move that blocks these steps with a lock, or None if they can proceed."""
         keys, writes = _keys(steps)
-        for transaction in sorted(self.locked):  # not in the order of a dict, which a snapshot may change
+        for transaction in sorted(self.locked):  # sorted, because restoring a snapshot may change the dict's order
             held = self.locked[transaction]
             if not keys.isdisjoint(held["writes"]) or not writes.isdisjoint(held["keys"]):
                 return transaction
@@ -122,20 +130,20 @@ class GroupState(Machine):
         return None
 
     def elsewhere(self, steps: Iterable[Step]) -> str | None:
-        """Why these steps can't be executed here; None if this group has all their keys."""
+        """Return an error message if a key in these steps belongs to another group, or None if this group owns all keys."""
         for _, key, _ in steps:
             if share_of(key) not in self.shares:
                 return f"{key} belongs to another group than {self.group}"
         return None
 
     def is_in_doubt(self, shares: Collection[int]) -> bool:
-        """Whether a transaction without a decision has locks in this range."""
+        """Return whether an undecided transaction holds a lock on a key in these shares (hash slots)."""
         return any(share_of(key) in shares for held in self.locked.values() for key in held["keys"])
 
     def _execute(self, steps: Sequence[Step]) -> Executed:
         return self.data.execute({"f": TRANSACTION, "key": "", "value": list(steps)})
 
-    # ---- transactions in this group alone
+    # ---- single-group transactions
 
     def _read(self, steps: Sequence[Step]) -> tuple[Result, list[Change]]:
         if reason := self.elsewhere(steps):
@@ -161,12 +169,12 @@ class GroupState(Machine):
         outcome = ["fail", reason]
         return outcome, [["remember", client, sequence, outcome]]
 
-    # ---- transactions over groups: the group that decides
+    # ---- multi-group transactions: the home group
 
     def _begin(
         self, client: str, sequence: int, steps: Sequence[Step], parts: Mapping[str, Sequence[int]]
     ) -> tuple[Result, list[Change]]:
-        """Begin a transaction, and take the locks of this group's part of it: `parts` has the places of each group's steps."""
+        """Begin a multi-group transaction and lock this group's keys. `parts` maps each group to the indexes of its steps."""
         transaction = name_of(client, sequence, self.group)
         if transaction in self.begun:
             decision = self.begun[transaction]["decision"]
@@ -185,13 +193,13 @@ class GroupState(Machine):
         return ["begun"], changes
 
     def _decide(self, transaction: str, commit: bool, outcome: Result) -> tuple[Result, list[Change]]:
-        """Decide a transaction. The first decision in the log is the one that counts."""
+        """Record the decision on a transaction. If the log contains several decisions, the first decision wins."""
         begun = self.begun.get(transaction)
         if begun is None:
             return ["forgotten"], []
         if begun["decision"] is not None:
             return ["decided", *begun["decision"]], []
-        if not commit:  # perhaps the same request was executed elsewhere meanwhile
+        if not commit:  # another group may have executed the same request in the meantime
             known = self.known(begun["client"], begun["sequence"])
             outcome = known if known and known[0] == "ok" else outcome
         decision = [commit, outcome]
@@ -201,10 +209,10 @@ class GroupState(Machine):
     def _forget(self, transactions: Sequence[str]) -> tuple[Result, list[Change]]:
         return ["forgotten"], [["forget", name] for name in transactions if name in self.begun]
 
-    # ---- transactions over groups: all that take part
+    # ---- multi-group transactions: all participants
 
     def _lock(self, transaction: str, client: str, sequence: int, steps: Sequence[Step]) -> tuple[Result, list[Change]]:
-        """Vote. After a yes the locks stay until the decision comes, however long that takes."""
+        """Vote on a transaction. After a yes vote, the locks are held until the decision arrives, however long that takes."""
         if transaction in self.locked:
             return ["yes", self.locked[transaction]["result"]], []
         known = self.known(client, sequence)
@@ -232,13 +240,13 @@ class GroupState(Machine):
             changes.append(["unlock", transaction])
         elif (self.known(client, sequence) or ["moved"])[0] != "moved":
             return ["finished"], []
-        # Also after an abort: a late `lock` of this transaction must not lock anything any more.
+        # Store the outcome after an abort too, so that a delayed `lock` command for this transaction takes no locks.
         return ["finished"], [*changes, ["remember", client, sequence, outcome]]
 
-    # ---- ranges that move
+    # ---- range moves
 
     def _give(self, number: int, shares: Sequence[int]) -> tuple[Result, list[Change]]:
-        """Give up a range. The result has all that the next group needs: values, and what clients were answered."""
+        """Hand over a range of keys. The result contains the values and the client table, which the new owner needs."""
         if number <= self.given["number"]:
             return (["given", self.given] if number == self.given["number"] else ["old"]), []
         if self.is_in_doubt(shares):
@@ -293,24 +301,26 @@ class GroupState(Machine):
         self.shares = sorted({*self.shares, *shares})
         self.data.restore({**self.data.snapshot(), **values})
         for client, (sequence, outcome) in clients.items():
-            if outcome[0] != "moved":  # the old group has refused it, and this one need not
+            if outcome[0] != "moved":  # only the old group had to reject this request
                 self._apply_remember(client, sequence, outcome)
 
 
 def name_of(client: str, sequence: int, group: str) -> str:
-    """The name of a transaction: a request has one in each group that ever begins it."""
+    """Return the id of the transaction for a request. It includes the home group, since a retry may start in another
+    group.
+    """
     return f"{client}/{sequence} of {group}"
 
 
 def make_group_state(
     group: str, service: type[Machine], shares: Collection[int], base: type[GroupState] = GroupState
 ) -> type[GroupState]:
-    """Return the state machine of a group, which has these shares when the cluster begins."""
+    """Return the state machine class for a group that initially owns these shares (hash slots)."""
     fields = {"group": group, "service": service, "first_shares": tuple(shares), "__module__": __name__}
     return type(base.__name__, (base,), fields)
 
 
 def _keys(steps: Iterable[Step]) -> tuple[set[str], set[str]]:
-    """All keys of the steps, and those that are written."""
+    """Return the set of all keys in the steps, and the set of keys that the steps write."""
     steps = list(steps)
     return {key for _, key, _ in steps}, {key for f, key, _ in steps if f != "r"}

@@ -1,9 +1,11 @@
-"""The state machine of the group that holds the map: which group has which share of the keys, and which range moves now.
+"""The state machine of the `map` group, which records the owner of each share (hash slot) and the range move in
+progress.
 
-A move is open from `move` to `moved`. Meanwhile the map still names the old group, and the leader of the map brings the data
-over: `give` of the old group, `take` of the new one. There is at most one open move, and moves have growing numbers.
+A move starts with the command `move` and ends with `moved`. In between, the map still lists the old owner while the
+map's leader transfers the data, with `give` on the old group and `take` on the new group. At most one move is in
+progress, and moves are numbered in increasing order.
 
-For groups with `groups: primary-backup` the map also has their views: see `named_primary`.
+With `groups: primary-backup`, the map also stores the view of each data group. See `named_primary`.
 """
 
 from __future__ import annotations
@@ -25,14 +27,14 @@ class MapState(Machine):
 
     def __init__(self) -> None:
         self.changes = 0
-        """Grows with every change, so that a replica notices it. No part of the state."""
+        """A counter of state changes, which lets the replica detect them. It is not part of the replicated state."""
         self.version = 0
-        """The number of the last finished move."""
+        """The version of the map, which is the number of the last completed range move."""
         self.owners: list[str | None] = list(self.first_owners)
-        """By share: the group that has it."""
+        """The group that owns each share (hash slot) of the key space."""
         self.move: dict[str, Any] | None = None
         self.views: dict[str, Any] = dict(self.first_views)
-        """By group with a named primary: number, primary and members of its view."""
+        """The current view of each primary-backup group: its number, its primary and its members."""
 
     def problem(self, operation: Operation) -> str | None:
         return None if operation["f"] in self.functions else f"the map has no command {operation['f']!r}"
@@ -59,7 +61,7 @@ class MapState(Machine):
         return Executed(["ok", move], ["move", move])
 
     def _name(self, group: str, number: int, primary: str, members: Sequence[str]) -> Executed:
-        """Begin the view after `number`, unless somebody else has done so."""
+        """Start the view that follows view `number`, unless that view has already been replaced."""
         if self.views[group]["number"] != number:
             return Executed(["view", self.views[group]], None)
         view = {"number": number + 1, "primary": primary, "members": list(members)}
@@ -95,7 +97,7 @@ class MapState(Machine):
 
 
 def make_map_state(owners: Sequence[str | None], groups: Mapping[str, Sequence[str]]) -> type[MapState]:
-    """Return the state machine of the map, which begins like this. The first member of each group is its first primary."""
+    """Return the map's state machine class with these initial owners. Each group's first member is its initial primary."""
     views = {
         name: {"number": 1, "primary": members[0], "members": list(members)}
         for name, members in groups.items()

@@ -1,29 +1,38 @@
-"""Primary-backup for one group of partitioned data, whose primary the map's group names for a time.
+"""Primary-backup for one group of `partitioned`, where the `map` group appoints the primary and grants it a lease.
 
-The idea
-    The members of a group can't agree on a primary by themselves: two of them may not hear each other, and each believe that
-    the other is dead. So a few replicas that run a consensus protocol, those of the map, do it for all groups. They keep a
-    view of each group: its number, its primary, and its members, who all have everything that was ever acknowledged.
+## The idea
 
-A view changes
-    The primary asks for a view without a member that doesn't answer, or with one that has caught up. When the primary itself
-    is silent, the map's leader names another member, but not before the old primary's lease is over.
+The members of a primary-backup group cannot safely choose a primary by themselves, because two disconnected members may
+each suspect the other. The few replicas of the `map` group, which run a consensus protocol, therefore choose for all
+groups. The map stores a view of each group: a view number, the primary, and the members. Every member has all
+acknowledged commands.
 
-The lease
-    The primary renews its lease by asking the map for the view. For `lease_seconds` after it has asked, by its own clock, it
-    may answer reads from its own state. The map's leader counts from its answer; one that has just begun to lead counts from
-    there, since it doesn't know what the last one has promised. Both allow for clocks that drift by `max_drift`. A replica that
-    gets no answers says so when it asks, and gets no lease: it may be heard by all and hear nobody.
+## View changes
 
-Messages
-    state     view, index, machine,    you are in this view, or shall be: begin with this state, and the commands after it
-              commands
-    entries   view, first, commands    all commands that you may lack
-    stored    view, index              I have everything up to there on my disk
-    hello     view, hears              I am alive, and hear these
+The primary requests a new view to remove an unresponsive member or to add a replica that has caught up. If the primary
+itself is silent, the map's leader appoints another member after the old primary's lease has expired.
 
-    A command is executed when ALL members have stored it. A member that knows a later view refuses, so a primary that was
-    replaced gets nothing acknowledged any more.
+## The lease
+
+The primary renews its lease by requesting the current view from the map. It may serve reads locally for `lease_seconds`
+after sending that request, measured on its own clock. The map's leader measures the lease from its response. A new
+leader of the map measures from the time it took over, because it does not know which leases its predecessor granted.
+Both sides allow for a clock drift of `max_drift`.
+
+A replica may be able to send messages but not receive any. A replica that gets no responses from the map says so in its
+requests, and gets no lease.
+
+## Messages
+
+| message | fields | meaning |
+|---|---|---|
+| `state` | view, index, machine, commands | start this view from this state, followed by these commands |
+| `entries` | view, first, commands | all commands that the receiver has not acknowledged |
+| `stored` | view, index | the sender has all commands up to this index on disk |
+| `hello` | view, hears | a heartbeat, with the peers that the sender hears |
+
+A command is executed when all members have stored it. A member that knows of a later view ignores the command, so a
+replaced primary cannot get any more commands acknowledged.
 
 Source: Lamport, Malkhi and Zhou, "Vertical Paxos and primary-backup replication", 2009.
 """
@@ -82,45 +91,47 @@ class NamedPrimary(Protocol):
 
     options: NamedPrimaryOptions
     ask_map: AskMap
-    """Has the map execute a command. Set by the replica."""
+    """Sends a command to the `map` group. The `Partitioned` protocol that hosts this group sets this attribute."""
 
     def __init__(self, io: Io, machine: Machine, options: NamedPrimaryOptions) -> None:
         super().__init__(io, machine, options)
         # Durable.
         self.number = 0
-        """The last view of whose primary this replica has taken anything. It refuses earlier ones."""
+        """The number of the latest view that this replica has joined. It ignores messages from earlier views."""
         self.index = 0
-        """The last entry on disk."""
+        """The index of the last log entry on this replica's disk."""
         # In memory.
         self.applied = 0
         self.view: dict[str, Any] = {"number": 0, "primary": None, "members": []}
-        """The last view that the map has told."""
+        """The latest view that this replica has received from the `map` group."""
         self.heard_at: dict[str, float] = {}
-        """By replica: when it was last heard, and heard this one."""
+        """The time of each peer's latest message that showed that the link works in both directions."""
         self.received_at: dict[str, float] = {}
-        """By replica: when it was last heard."""
+        """The time at which the latest message of any kind arrived from each peer."""
         self.map_answered_at = -math.inf
         self.lease_until = -math.inf
         self.written = 0
-        """Entries since the last snapshot on disk."""
-        # Of the primary.
+        """The number of entries written since the last snapshot on disk."""
+        # Used by the primary only.
         self.led = 0
-        """The view that this replica leads, or begins to lead; 0 if it leads none."""
+        """The number of the view in which this replica is the primary or is taking over, or 0 if there is none."""
         self.entries: dict[int, Operation] = {}
-        """By index: those that some member may lack."""
+        """The commands that some member may still lack, by log index."""
         self.stored: dict[str, int] = {}
-        """By replica: the last entry that it has in this view. Others need the state first."""
+        """The last entry that each replica has acknowledged in this view. Replicas that are missing here need the state
+        first.
+        """
         self.joining: str | None = None
-        """A replica that has caught up, and is in the next view that was asked for."""
+        """A replica that has caught up and is included in the next view that this primary has requested."""
         self.asked_for = 0
-        """The view for which this primary has asked the map for a successor."""
+        """The number of the view that this primary has asked the map to replace, or 0 if no such request is pending."""
         self.waiting: dict[int, Request] = {}
-        """By index."""
+        """The requests that are waiting for their log entries to be committed, by log index."""
         self.reads: list[Request] = []
         self.began_at = 0.0
-        """When it began to lead its view."""
+        """The time at which this replica became the primary of the current view."""
         self.is_synced = False
-        """Whether all members have begun this view with the primary's state."""
+        """Whether all members have installed the primary's state in this view."""
 
     # ---- start, timers and status
 
@@ -184,7 +195,8 @@ class NamedPrimary(Protocol):
         if number > self.number:
             self._begin_view(number)
         elif not self.led and self.asked_for < number:
-            # It led this view before it was restarted. Nobody may take the messages of two lives for those of one.
+            # This replica led this view before it restarted. Start a new view, so that backups cannot confuse the
+            # messages of the two incarnations.
             self._ask_for(self.view["members"])
         if self.led == number:
             lease_seconds = self.options.lease_seconds * (1 - self.options.max_drift)
@@ -192,7 +204,7 @@ class NamedPrimary(Protocol):
             self._answer_reads()
 
     def _ask_for(self, members: Sequence[str]) -> None:
-        """Ask the map for the next view, with this replica as its primary."""
+        """Request the next view from the map, with these members and this replica as the primary."""
         self.asked_for = self.view["number"]
         value = {"number": self.view["number"], "primary": self.io.id, "members": list(members)}
 
@@ -203,7 +215,9 @@ class NamedPrimary(Protocol):
         self.ask_map("name", value, on_result, self.options.lease_seconds)
 
     def _begin_view(self, number: int) -> None:
-        """Begin with all that is on disk here: every member has every entry that was acknowledged."""
+        """Start a view as its primary, from the log on this replica's disk. Like every member, it has all acknowledged
+        entries.
+        """
         self.io.log(f"is the primary of view {number}, with {', '.join(self.view['members'])}")
         self.led = self.number = number
         self.is_synced, self.joining = False, None
@@ -220,9 +234,9 @@ class NamedPrimary(Protocol):
         self.waiting, self.reads = {}, []
 
     def _change_members(self) -> None:
-        """Ask for a view without a member that is silent, or with a replica that has caught up."""
+        """Request a new view that removes a silent member or adds a replica that has caught up."""
         if self.asked_for or self.map_answered_at < self.io.now() - self.options.failure_timeout_seconds / 2:
-            return  # if nobody is heard, not even the map, the fault is probably here
+            return  # if the map is silent too, this replica is probably the one that is cut off
         members, limit = self.view["members"], self.io.now() - self.options.failure_timeout_seconds
         needed = {*members, *([self.joining] if self.joining else [])} - {self.io.id}
         silent = [name for name in needed if max(self.heard_at.get(name, 0), self.began_at) < limit]
@@ -231,7 +245,8 @@ class NamedPrimary(Protocol):
         elif self.is_synced:
             ready = [name for name in self.io.peers if name not in members and self.stored.get(name) == self.index]
             if ready:
-                # From now on nothing is acknowledged without it, since the map may name it at once.
+                # Wait for this replica's acknowledgments from now on, because the map may make it the primary at any
+                # time.
                 self.joining = ready[0]
                 self._ask_for([*members, ready[0]])
 
@@ -278,7 +293,7 @@ class NamedPrimary(Protocol):
             self.io.reply(self.waiting.pop(index), Outcome.ok(result))
 
     def _commit(self) -> None:
-        """Execute what all members have stored."""
+        """Execute the entries that all members have stored."""
         needed = {*self.view["members"], *([self.joining] if self.joining else [])} - {self.io.id}
         if not needed <= self.stored.keys():
             return
@@ -293,7 +308,7 @@ class NamedPrimary(Protocol):
             del self.entries[index]
 
     def _send_entries(self, peer: str) -> None:
-        """Send all that the replica hasn't confirmed: a message may be lost, or overtake another one."""
+        """Send a peer the entries that it has not acknowledged, since earlier messages may have been lost or reordered."""
         first = self.stored[peer] + 1
         commands = [self.entries[index] for index in range(first, min(self.index + 1, first + ENTRIES_PER_MESSAGE))]
         self.io.send(peer, {"type": "entries", "view": self.led, "first": first, "commands": commands})
@@ -302,14 +317,15 @@ class NamedPrimary(Protocol):
         return index == self.index or index + 1 in self.entries
 
     def _repeat(self) -> None:
-        """Send each replica that is alive what it lacks."""
+        """Send each live peer the state or the entries that it lacks."""
         limit = self.io.now() - self.options.failure_timeout_seconds
         for peer in self.io.peers:
             if self.heard_at.get(peer, -math.inf) < limit:
-                self.stored.pop(peer, None)  # it gets the state when it is back
+                self.stored.pop(peer, None)  # it gets a state transfer when it returns
             elif peer not in self.stored or not self._has_entries_after(self.stored[peer]):
                 state = {"type": "state", "view": self.led, "index": self.applied, "machine": self.machine.snapshot()}
-                # With these commands: what all members have stored must not be lost on the way to the next view.
+                # Include the unexecuted commands. All members may already have stored them, so they must survive the
+                # view change.
                 commands = [self.entries[index] for index in range(self.applied + 1, self.index + 1)]
                 self.io.send(peer, {**state, "commands": commands})
             elif self.stored[peer] < self.index:
@@ -351,5 +367,5 @@ class NamedPrimary(Protocol):
             if self.written >= self.options.snapshot_every:
                 self._write_snapshot()
         elif view > self.number:
-            return  # the state comes first
+            return  # a new view must start with a state transfer
         self.io.send(sender, {"type": "stored", "view": view, "index": self.index})

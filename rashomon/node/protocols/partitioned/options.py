@@ -56,14 +56,14 @@ class PartitionedOptions(ProtocolOptions):
         return self
 
     def protocol_of(self, group: str) -> str:
-        """The name of the protocol that a group runs."""
+        """Return the name of the replication protocol that a group runs."""
         return "raft" if self.groups == "primary-backup" and group in (MAP, COORDINATOR) else self.groups
 
     def protocol_class_of(self, group: str) -> type[Protocol]:
-        """The protocol that a group runs."""
+        """Return the class of the replication protocol that a group runs."""
         return GROUP_PROTOCOLS[self.protocol_of(group)]
 
     def for_group(self, group: str) -> ProtocolOptions:
-        """The options of a group's protocol."""
+        """Return the validated options for the replication protocol that a group runs."""
         name = self.protocol_of(group)
         return GROUP_PROTOCOLS[name].Options.model_validate(self.group_options if name == self.groups else {})

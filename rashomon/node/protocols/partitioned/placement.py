@@ -1,6 +1,7 @@
-"""Which replicas make which group, and which group has which keys at first.
+"""Assigns replicas to groups, and assigns the initial ranges of keys to those groups.
 
-A key belongs to one of `SHARES` equal shares of all keys, by a checksum. A range of shares has one group.
+The key space is divided into `SHARES` equal hash slots, called shares, by a checksum of the key. Each group owns a
+range of shares.
 """
 
 from __future__ import annotations
@@ -11,16 +12,16 @@ from collections.abc import Mapping, Sequence
 from rashomon.node.protocol import SERVER, SPARE, Io
 
 MAP = "map"
-"""The group that holds the map of shares to groups."""
+"""The name of the group that stores the map from shares (hash slots) to groups."""
 COORDINATOR = "coordinator"
-"""With `coordinator: single`: the group of one replica that decides all transactions over groups."""
+"""The name of the one-replica group that decides all multi-group transactions when `coordinator: single` is set."""
 
 SHARES = 60
-"""How many shares there are. It can be divided by 2, 3, 4, 5 and 6."""
+"""The number of hash slots ("shares") in the key space. It divides evenly among 2, 3, 4, 5 or 6 groups."""
 _GROUP_SIZE = 3
 
 Groups = Mapping[str, Sequence[str]]
-"""By name: the members of each group. The map comes first; all agree on the order."""
+"""The members of each group, by group name. The `map` group comes first, and the order is the same on all replicas."""
 
 
 def share_of(key: str) -> int:
@@ -28,13 +29,16 @@ def share_of(key: str) -> int:
 
 
 def groups_of(io: Io) -> Groups:
-    """Return the groups of a cluster: its parts if the campaign names some, else a division by number.
+    """Return the groups of a cluster.
+
+    If the campaign divides the replicas into named parts, each part is a group. Otherwise the groups depend on the
+    number of replicas:
 
         9 replicas       map: n1 n2 n3, group 1: n4 n5 n6, group 2: n7 n8 n9
         12 replicas      the same, and group 3: n10 n11 n12
         8 or fewer       every replica is a member of the map, of group 1 and of group 2
 
-    Raises ValueError if the parts make no partitioned cluster.
+    Raises ValueError unless the named parts are `map` and at least one other group.
     """
     parts: dict[str, list[str]] = {}
     for replica in io.replicas:
@@ -54,9 +58,10 @@ def groups_of(io: Io) -> Groups:
 
 
 def first_owners(groups: Groups, ranges: Mapping[str, tuple[int, int]]) -> list[str | None]:
-    """Return the group of each share when the cluster begins. `ranges` has first and last share of each group, or nothing.
+    """Return the initial owner of each share (hash slot).
 
-    Raises ValueError if a range has no group, or a share has two.
+    `ranges` maps each group to its first and last share. If it is empty, the shares are divided equally. Raises
+    ValueError for an unknown group, an invalid range, or overlapping ranges.
     """
     names = [name for name in groups if name != MAP]
     if not ranges:

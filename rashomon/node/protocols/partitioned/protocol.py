@@ -1,66 +1,83 @@
-"""Partitioned data: each group of replicas has a part of the keys, and transactions may need several groups.
+"""Partitioned (sharded) data: each group of replicas owns part of the keys, and a transaction may span several groups.
 
-The idea
-    One replicated log puts all requests into one order, and so does all work in one place. If the keys are divided among
-    groups, each with a log of its own, groups that have nothing to do with each other don't wait for each other. Each group
-    runs a protocol that knows nothing of the others: Raft or Multi-Paxos (`groups`), which elects its own leader. Only a
-    transaction with keys of several groups needs more: two-phase commit.
+## The idea
 
-The groups
-    map         knows which group has which keys, and can move a range of them to another group
-    group 1..   data, locks, transactions in doubt and decisions, all replicated by the group's log
+A single replicated log puts all requests in one order, so all work goes through one leader. If the keys are divided
+among groups that each have their own log, unrelated transactions do not wait for each other. Each group independently
+runs Raft or Multi-Paxos (option `groups`) and elects its own leader. Only a transaction that spans several groups needs
+two-phase commit.
 
-    A campaign names them: `replicas: {map: 3, group 1: 3, group 2: 3}`. If it doesn't, nine replicas are divided like this, and
-    of fewer each is a member of every group.
+## Groups
 
-    With `groups: primary-backup` the groups elect nobody. The map's group, which runs Raft then, names the primary of each
-    other group for a time, as a few replicas of a data center do for all its clusters: see `named_primary`.
+- The `map` group records which group owns which keys, and can move a range of keys to another group.
+- Each data group (`group 1`, `group 2`, ...) replicates its values, locks, in-doubt transactions and decisions in its
+  log.
 
-A transaction in one group
-    The replica that a client asks, which may be any, looks into the map and sends the transaction to the leader of the group.
-    It becomes one entry of that group's log (`run`), and is executed when the entry is committed. There is no second phase. If
-    it only reads, the group answers it as its protocol answers reads (`read`).
+A campaign can define the groups with `replicas: {map: 3, group 1: 3, group 2: 3}`. Otherwise nine replicas are divided
+in that way. With fewer than nine, every replica is a member of every group.
 
-A transaction over groups
-    The first of its groups is its home. The home's log has everything that the transaction needs to be finished:
+With `groups: primary-backup`, the data groups hold no elections. The `map` group then runs Raft and appoints each
+group's primary with a lease, like a data center's coordination service. See the module `named_primary`.
 
-        begin    home              the transaction, and the locks of its first part      entry in the home's log
-        lock     each other group  can you commit your part? A yes keeps its locks       entry in that group's log
-        decide   home              all have said yes: commit; else abort                 entry in the home's log
-        finish   each other group  the decision: change the values, release the locks    entry in that group's log
+## Single-group transactions
 
-    The client gets its answer after `decide`. Nobody can read anything older then: the locks stay until `finish`.
+A client can send a transaction to any replica. That replica looks up the keys in the map and forwards the transaction
+to the group's leader. The transaction becomes one entry in the group's log (`run`) and is executed when that entry is
+committed. There is no second phase. A read-only transaction (`read`) is served like any read in the group's protocol.
 
-When somebody dies
-    Two-phase commit is known to block: a group that has said yes can do nothing before it knows the decision, and if the only
-    one who can decide is dead, it waits. Here nobody is the only one. Votes and decisions are entries of logs, so any member
-    of the home group that becomes its leader reads in its own state which transactions are open, and goes on where the last
-    leader stopped. All commands may come again, and the first decision in the log counts. `coordinator: single` shows the
-    other way: one replica decides all transactions over groups. While it is dead they wait, and their locks stay.
+## Multi-group transactions
 
-Conflicts
-    Transactions that only read a key share its lock. A transaction that meets another one's lock waits at the group's leader,
-    at most for `lock_seconds`; then it fails for good. Locks are taken in the order of the groups, and in one group all at
-    once. So there is no circle of transactions that wait for each other.
+The first of a transaction's groups is its home group, which acts as the coordinator. The home group's log contains
+everything that is needed to finish the transaction. Each step is an entry in the log of the group that executes it:
 
-Ranges that move
-    The leader of the map brings a range from one group to another (`move_seconds`): the old group gives up its keys when no
-    transaction in doubt has a lock on them, the new group takes them, and only then the map changes. A group knows what it
-    has. So a replica with an old map does no harm: the group refuses, and the replica asks for the new map. A transaction over
-    groups that meets such a move fails.
+| step | group | effect |
+|---|---|---|
+| `begin` | home | records the transaction, and locks the home group's keys |
+| `lock` | each other group | votes; a group that votes yes keeps its locks |
+| `decide` | home | commits if all groups voted yes, and aborts otherwise |
+| `finish` | each other group | applies the decision and releases the locks |
 
-Clients
-    Each group remembers the last request of each client and its outcome, and passes that on with the keys. So a request that
-    comes again gets its first outcome, at whichever replica. An aborted transaction stays aborted.
+The client gets its reply after `decide`. No later transaction can read the old values, because the locks are held until
+`finish`.
 
-What it survives, and where it stops
-    With Raft or Multi-Paxos it stays strictly serializable under any crashes, restarts, pauses, partitions, lost, repeated,
-    late and reordered messages, and wrong clocks. A transaction needs a majority of each of its groups, and none of the
-    others. It doesn't survive a replica that loses its disk. Named primaries have leases, so with them clocks may drift by
-    `max_drift`, and not jump.
+## Failures
 
-Sources: Gray and Lamport, "Consensus on transaction commit", 2006; Baker and others, "Megastore", 2011; Corbett and others,
-"Spanner: Google's globally-distributed database", 2012, whose commit this one resembles, without its clocks.
+Classic two-phase commit blocks: a participant that has voted yes must wait for the decision, even if the coordinator
+has crashed. Here the coordinator is replicated, because votes and decisions are log entries. A new leader of the home
+group finds the unfinished transactions in its own state and resumes them. All commands are idempotent, and the first
+decision in the log wins.
+
+`coordinator: single` demonstrates the blocking variant, in which one replica decides all multi-group transactions.
+While that replica is down, these transactions wait and keep their locks.
+
+## Conflicts
+
+Transactions that only read a key share its lock. A transaction that is blocked by a lock waits at the group's leader
+for at most `lock_seconds`, and then fails permanently. A transaction takes its locks in the order of the groups, and
+takes all locks within a group at once, so there are no deadlocks.
+
+## Moving ranges
+
+The map's leader periodically moves a range of keys between groups (option `move_seconds`). The old group gives up the
+keys once no in-doubt transaction has a lock on them. The new group then takes them, and finally the map is updated.
+Each group knows which keys it owns, so an outdated map is harmless: the group rejects the request, and the replica
+fetches the new map. A multi-group transaction that runs into a move fails.
+
+## Clients
+
+Each group stores the last request of each client and its outcome, and transfers this table along with a range of keys.
+A retried request therefore gets its original outcome from any replica. An aborted transaction stays aborted.
+
+## Guarantees and limits
+
+With Raft or Multi-Paxos, the protocol is strictly serializable under any crashes, restarts, pauses, partitions, clock
+errors, and lost, duplicated, delayed or reordered messages. A transaction needs a majority in each group that it uses,
+and does not depend on the other data groups. The protocol does not tolerate the loss of a disk. With
+`groups: primary-backup` it relies on leases, so clocks must not jump or drift by more than `max_drift`.
+
+Sources: Gray and Lamport, "Consensus on transaction commit", 2006; Baker and others, "Megastore", 2011; Corbett and
+others, "Spanner: Google's globally-distributed database", 2012. The commit protocol resembles Spanner's, without its
+clocks.
 """
 
 from __future__ import annotations
@@ -110,7 +127,9 @@ _OWN_TEMPLATES = {
 
 
 def _templates() -> dict[str, Sequence[str]]:
-    """The protocol's own templates, and those of the groups' protocols with the name of the group before them."""
+    """Combine this protocol's message templates with those of the groups' protocols, which get the group's name as a
+    prefix.
+    """
     templates: dict[str, list[str]] = {}
     for protocol in GROUP_PROTOCOLS.values():
         for type, texts in protocol.message_templates.items():
@@ -122,6 +141,12 @@ def _templates() -> dict[str, Sequence[str]]:
 
 
 class Partitioned(GroupHost):
+    """Sharded data with two-phase commit across replicated groups, in the style of Spanner.
+
+    Each group runs Raft, Multi-Paxos or primary-backup. Transactions are strictly serializable, and ranges of keys can
+    move between groups.
+    """
+
     name = "partitioned"
     promises = (
         "strictly serializable transactions under crashes, restarts, pauses, partitions and any delay or loss of messages; "
@@ -169,15 +194,15 @@ class Partitioned(GroupHost):
         }
         self.move = Move(self.groups[MAP], self.asks) if MAP in self.groups else None
         self.seen: dict[str, int] = {}
-        """By group: how many changes its state had when that was last looked at."""
+        """The value of each group's change counter when `_notice_changes` last examined that group."""
         self.led: set[str] = set()
-        """The groups that this replica led then."""
+        """The groups that this replica was leading when `_notice_changes` last examined them."""
 
     @classmethod
     def state_class(
         cls, group: str, service: type[Machine], owners: Sequence[str | None], groups: Groups
     ) -> type[Machine]:
-        """Return the state machine of a group, in a cluster whose map begins with these owners."""
+        """Return the state machine class of a group, given the initial owner of each share (hash slot)."""
         if group == MAP:
             return make_map_state(owners, groups)
         return make_group_state(group, service, shares_of(owners, group), cls.group_state)
@@ -259,7 +284,9 @@ class Partitioned(GroupHost):
                 self.commands[message["for"]].add(sender, message)
 
     def _notice_changes(self) -> bool:
-        """Go on with transactions and moves of groups whose state or leader has changed. Returns whether there were any."""
+        """Advance the transactions and moves of each group whose state or leader has changed. Returns whether any had
+        changed.
+        """
         noticed = False
         for name, group in self.groups.items():
             changes, leads = group.state.changes, group.is_leader
@@ -279,7 +306,9 @@ class Partitioned(GroupHost):
         return noticed
 
     def begin_to_lead(self, group: Group) -> None:
-        """This replica leads the group from now on. All that it has to go on with is in the group's state."""
+        """Called when this replica becomes a group's leader. All unfinished work that it must resume is in the group's
+        state.
+        """
         commands = self.commands[group.name]
         if isinstance(commands, MapCommands):
             commands.begin_to_lead()
@@ -287,7 +316,7 @@ class Partitioned(GroupHost):
             self.io.log(f"leads {group.name}, which has said yes to {len(group.state.locked)} transactions in doubt")
 
     def _begin_move(self) -> None:
-        """If this replica leads the map: move a range from the group that has most to the next one."""
+        """On the map's leader, start moving a range of keys from the group that owns the most keys to the next group."""
         map = self.groups[MAP]
         names = [name for name in self.cluster if name not in (MAP, COORDINATOR)]
         if not map.is_leader or map.state.move or len(names) < 2:

@@ -1,5 +1,6 @@
-"""Clients' transactions at the replica that they were sent to, which may be any: it finds the group, and passes on the
-answer."""
+"""Routes clients' transactions. Any replica can receive a transaction, forward it to the right group, and relay the
+result.
+"""
 
 from __future__ import annotations
 
@@ -14,15 +15,17 @@ from rashomon.node.protocols.partitioned.placement import COORDINATOR, MAP, Grou
 
 @dataclass
 class Open:
-    """A transaction that has no outcome yet."""
+    """A client's transaction that this replica is routing and that has no outcome yet."""
 
     request: Request
     is_query: bool
     ends_at: float
     map_version: int = -1
-    """The map with which its group was found."""
+    """The version of the map that was used to choose the transaction's group."""
     refused_by: dict[str, str] = field(default_factory=dict)
-    """The groups that didn't have its keys when it came there, each with its sentence. They go on refusing it."""
+    """The error message of each group that rejected the transaction for not owning its keys. Such a rejection is
+    permanent.
+    """
 
 
 class ClientRequests:
@@ -34,7 +37,7 @@ class ClientRequests:
         answer_seconds: float,
         send: Callable[[str, Message], None],
     ) -> None:
-        """`send` also delivers messages to this replica itself."""
+        """`send` must be able to deliver messages to this replica itself as well as to peers."""
         self._io = io
         self._asks = asks
         self._order = [group for group in groups if group != MAP]
@@ -43,10 +46,12 @@ class ClientRequests:
         self._answer_seconds = answer_seconds
         self._send = send
         self._owners: Sequence[str | None] | None = None
-        """The map, as far as this replica knows it. An old one does no harm: each group knows what it has."""
+        """This replica's copy of the map from shares to groups. It may be outdated, since each group checks key
+        ownership itself.
+        """
         self._version = -1
         self._waiting: list[Open] = []
-        """Transactions that need a map, or a newer one."""
+        """The transactions that are waiting for the first map or for a newer map."""
 
     def add(self, request: Request, is_query: bool) -> None:
         self._start(Open(request, is_query, self._io.now() + self._answer_seconds))
@@ -88,7 +93,7 @@ class ClientRequests:
                 outcome = Outcome.ok(steps)
             case ["fail", reason]:
                 outcome = Outcome.fail(reason)
-                self._ask_for_map()  # perhaps the keys of another group have moved: the next transaction has to know
+                self._ask_for_map()  # the cause may be a range move, so refresh the map for the next transaction
             case ["info", reason]:
                 outcome = Outcome.info(reason)
             case ["moved", reason]:
@@ -110,7 +115,7 @@ class ClientRequests:
             self._ask_for_map()
 
     def _ask_for_map(self) -> None:
-        """Ask all members: some may be dead, or not know the last move yet."""
+        """Request the map from all members of the `map` group, because some may be down or out of date."""
         for member in self._map_members:
             self._send(member, {"type": "ask-map"})
 

@@ -1,4 +1,4 @@
-"""Commands for the map, and the leases of the primaries that it names: see `named_primary`."""
+"""Handles the commands of the `map` group, and tracks the leases of the primaries that it appoints (see `named_primary`)."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ from rashomon.node.protocols.partitioned.named_primary import NamedPrimaryOption
 
 class MapCommands(Commands):
     lease: NamedPrimaryOptions | None = None
-    """The options of groups with named primaries; None if groups elect their own leaders."""
+    """The options of the primary-backup groups, including the lease length, or None if groups elect their own leaders."""
     led_since = math.inf
-    """When this replica began to lead the map. Another one may have given leases until then."""
+    """The time at which this replica became the map's leader. Its predecessor may have granted leases until then."""
 
     def begin_to_lead(self) -> None:
         self.led_since = self._io.now()
         self._heard_at: dict[tuple[str, str], float] = {}
-        """By group and replica: when this replica last answered it, if it gets answers."""
+        """The time of this leader's last response to each `(group, replica)` that reported that it receives the responses."""
 
     def _answer(self, command: Command, result: Result | None, leader: str | None = None) -> None:
         if command.message["type"] == "view" and result is not None and self._group.is_leader:
@@ -30,7 +30,7 @@ class MapCommands(Commands):
         super()._answer(command, result, leader)
 
     def name_primaries(self) -> None:
-        """If this replica leads the map: name another member where the primary's lease is over."""
+        """On the map's leader, appoint a new primary for each group whose primary has let its lease expire."""
         if self.lease is None or not self._group.is_leader:
             return
         for group, view in self._group.state.views.items():
@@ -43,7 +43,7 @@ class MapCommands(Commands):
                     self._name(group, view, alive[0], others)
 
     def seconds_to_wait(self, lease: NamedPrimaryOptions) -> float:
-        """How long after its last answer to a primary the map's leader may name another one."""
+        """Return how long the map's leader must wait after its last response to a primary before it appoints another."""
         return lease.lease_seconds * (1 + lease.max_drift)
 
     def _is_silent(self, group: str, replica: str, seconds: float) -> bool:
