@@ -220,7 +220,7 @@ class Causal(RecordCountingProtocol):
     def describe(cls, message: Mapping[str, Any]) -> str:
         match message.get("type"):
             case "updates":
-                return f"updates: {', '.join(_describe(Update.from_json(one)) for one in message['updates'])}"
+                return f"updates: {', '.join(_describe(Update.from_json(update)) for update in message['updates'])}"
             case "update":
                 return f"update {_describe(Update.from_json(message['update']))}"
             case _:

@@ -18,7 +18,7 @@ from typing import Any
 
 from rashomon.node.protocol import Io, Outcome, Request
 
-_as_text = json.JSONEncoder(sort_keys=True).encode
+_to_json = json.JSONEncoder(sort_keys=True).encode
 
 
 class ClientTable(dict[str, list[Any]]):
@@ -62,4 +62,4 @@ class ClientTable(dict[str, list[Any]]):
 
     def digest(self) -> int:
         """Return a checksum of the table's contents. Equal tables have equal checksums."""
-        return zlib.crc32(_as_text(self).encode())
+        return zlib.crc32(_to_json(self).encode())

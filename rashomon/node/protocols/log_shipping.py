@@ -184,8 +184,8 @@ class LogShipping(PrimaryBackup):
                 self._send(peer, self._state_for(peer))
 
     def _on_state(self, sender: str, view: View, message: Message) -> None:
-        carried_out = self.applied - len(self.unapplied)
-        if self.role == "backup" and view.same_epoch(self.view) and carried_out < message["applied"] <= self.applied:
+        executed = self.applied - len(self.unapplied)
+        if self.role == "backup" and view.same_epoch(self.view) and executed < message["applied"] <= self.applied:
             self._take_checkpoint(message)
         super()._on_state(sender, view, message)
 

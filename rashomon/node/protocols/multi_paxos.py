@@ -536,7 +536,7 @@ class MultiPaxos(Protocol):
         self.leading = True
         self.rejections = 0
         entries = self._decrees_to_propose(candidacy.promises.values())
-        self.awaits_members = bool(entries) and _names_members(entries[-1][1])
+        self.awaits_members = bool(entries) and _is_membership_change(entries[-1][1])
         self.last_inherited = self.applied + len(entries)
         self.next_slot = self.last_inherited + 1
         self.io.log(f"leads with ballot {self.ballot[0]}.{self.ballot[1]}; {len(entries)} slots to resolve")
@@ -549,14 +549,16 @@ class MultiPaxos(Protocol):
         highest: dict[int, AcceptedDecree] = {}
         for promise in promises:
             for slot, ballot, decree in promise["accepted"]:
-                found = AcceptedDecree(_ballot(ballot), decree)
-                if slot not in highest or found.ballot > highest[slot].ballot:
-                    highest[slot] = found
-        decrees = {slot: found.decree for slot, found in highest.items()} | self.chosen
+                accepted = AcceptedDecree(_ballot(ballot), decree)
+                if slot not in highest or accepted.ballot > highest[slot].ballot:
+                    highest[slot] = accepted
+        decrees = {slot: accepted.decree for slot, accepted in highest.items()} | self.chosen
         last = max(decrees, default=self.applied)
         entries = [(slot, decrees.get(slot, [])) for slot in range(self.applied + 1, last + 1)]
         # Stop at the first membership change, because the slots after it are decided by different members.
-        change = next((number for number, (_, decree) in enumerate(entries) if _names_members(decree)), len(entries))
+        change = next(
+            (number for number, (_, decree) in enumerate(entries) if _is_membership_change(decree)), len(entries)
+        )
         return entries[: change + 1]
 
     # ---- proposer: phase 2
@@ -1001,10 +1003,10 @@ class MultiPaxos(Protocol):
         self.observed_slot = self.applied
         if not is_state_compared(self.applied):
             return ()
-        place = f"after slot {self.applied}"
+        position = f"after slot {self.applied}"
         return (
-            Agreed(SAME_STATE, place, self.machine.digest(), "state-digest"),
-            Agreed(SAME_CLIENTS, place, self.clients.digest(), "clients-digest"),
+            Agreed(SAME_STATE, position, self.machine.digest(), "state-digest"),
+            Agreed(SAME_CLIENTS, position, self.clients.digest(), "clients-digest"),
         )
 
 
@@ -1012,7 +1014,7 @@ def _majority(members: Collection[str]) -> int:
     return len(members) // 2 + 1
 
 
-def _names_members(decree: Decree) -> bool:
+def _is_membership_change(decree: Decree) -> bool:
     return bool(decree) and decree[0][0] is None
 
 

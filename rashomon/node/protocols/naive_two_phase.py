@@ -269,10 +269,10 @@ class NaiveTwoPhase(RecordCountingProtocol):
             self._propose(self.round)
             self._commit_if_enough()
 
-    def _propose(self, present: SlotRound) -> None:
-        message = {"type": "value", "slot": present.slot, "request": present.entry}
+    def _propose(self, current: SlotRound) -> None:
+        message = {"type": "value", "slot": current.slot, "request": current.entry}
         for peer in self.io.peers:
-            if peer not in present.acks:
+            if peer not in current.acks:
                 self.io.send(peer, message)
 
     def _on_ack(self, sender: str, slot: int) -> None:
@@ -281,14 +281,14 @@ class NaiveTwoPhase(RecordCountingProtocol):
             self._commit_if_enough()
 
     def _commit_if_enough(self) -> None:
-        present = self.round
-        if present is None or len(present.acks) + 1 < self.io.majority:
+        current = self.round
+        if current is None or len(current.acks) + 1 < self.io.majority:
             return
-        self._commit(present.slot, present.entry)
+        self._commit(current.slot, current.entry)
         self.round = None
         for peer in self.io.peers:
-            self.io.send(peer, {"type": "commit", "slot": present.slot})
-        self._answer(present.key, Outcome.ok(self.clients[present.key[0]][1]))
+            self.io.send(peer, {"type": "commit", "slot": current.slot})
+        self._answer(current.key, Outcome.ok(self.clients[current.key[0]][1]))
         self._begin_next()
 
     # ---- every replica

@@ -466,7 +466,7 @@ class PrimaryBackup(RecordCountingProtocol):
         if joins == (replica in self.admitted):
             return
         wanted = set(self.admitted) ^ {replica}
-        update = [None, 0, [each for each in self.io.replicas if each in wanted]]
+        update = [None, 0, [name for name in self.io.replicas if name in wanted]]
         self._append({"type": "entry", "entry": update})
         self._install(update)
         self.kept[self.applied] = update
@@ -828,8 +828,8 @@ class PrimaryBackup(RecordCountingProtocol):
         if (self.view.epoch, self.applied) != last.stored:
             last.stored = (self.view.epoch, self.applied)
             if is_state_compared(self.applied) and self._has_executed_all():
-                place = f"after update {self.applied} of {self.view.epoch_name}"
-                yield Agreed(SAME_STATE, place, [self.machine.digest(), self.clients.digest()], "state-digest")
+                position = f"after update {self.applied} of {self.view.epoch_name}"
+                yield Agreed(SAME_STATE, position, [self.machine.digest(), self.clients.digest()], "state-digest")
 
     def _has_executed_all(self) -> bool:
         """Whether all updates up to `applied` are executed, so that states can be compared."""

@@ -444,12 +444,12 @@ class Raft(ChangesMembers):
         self.io.log(f"starts an election in term {self.term}")
         self._stand(self.term, {"type": "vote", **self._last_entry()})
 
-    def _stand(self, term: int, question: Message) -> None:
+    def _stand(self, term: int, request: Message) -> None:
         """Send a vote or pre-vote request to all other members."""
-        self.candidacy = Candidacy(term, question["type"] == "prevote", {self.io.id} if self.is_member else set())
+        self.candidacy = Candidacy(term, request["type"] == "prevote", {self.io.id} if self.is_member else set())
         for peer in self.others:
             disk = self.members.disks[peer]
-            self._send(peer, {**question, "to_disk": disk} if disk else question)
+            self._send(peer, {**request, "to_disk": disk} if disk else request)
         self._count_votes()
 
     def _last_entry(self) -> dict[str, int]:
@@ -485,9 +485,9 @@ class Raft(ChangesMembers):
             self.heard_leader_at is not None and self.io.now() - self.heard_leader_at < self.options.election_seconds
         )
 
-    def _is_meant(self, question: Message) -> bool:
+    def _is_meant(self, request: Message) -> bool:
         """Return whether a vote request is meant for this replica's current disk, and not for a disk that it has lost."""
-        return bool(question.get("to_disk", 0) == self.disk)
+        return bool(request.get("to_disk", 0) == self.disk)
 
     def _on_vote(self, sender: str, message: Message) -> None:
         up_to_date = self._is_up_to_date(message["last_index"], message["last_term"])

@@ -375,12 +375,12 @@ class ReadOnlyReplicas(RecordCountingProtocol):
         if task is not None:
             self.io.reply(task.request, Outcome(message["outcome"], message["result"], message["error"]))
 
-    def _answer(self, asker: Request | PeerRequest, outcome: Outcome) -> None:
-        if isinstance(asker, Request):
-            self.io.reply(asker, outcome)
+    def _answer(self, requester: Request | PeerRequest, outcome: Outcome) -> None:
+        if isinstance(requester, Request):
+            self.io.reply(requester, outcome)
             return
-        message = {"type": "answer", "id": asker.id, "outcome": outcome.type, "result": outcome.result}
-        self.io.send(asker.peer, {**message, "error": outcome.error})
+        message = {"type": "answer", "id": requester.id, "outcome": outcome.type, "result": outcome.result}
+        self.io.send(requester.peer, {**message, "error": outcome.error})
 
     # ---- the origin
 
@@ -442,28 +442,28 @@ class ReadOnlyReplicas(RecordCountingProtocol):
             self._restore(message)
             self._compact()
 
-    def _read(self, operation: Operation, asker: Request | PeerRequest) -> None:
+    def _read(self, operation: Operation, requester: Request | PeerRequest) -> None:
         """Serve a read from the local state or from an unexpired cached result. Otherwise fetch the result from the
         origin.
         """
         if self.is_origin or self.options.spread == "push":
-            self._answer(asker, Outcome.ok(self.machine.execute(operation).result))
+            self._answer(requester, Outcome.ok(self.machine.execute(operation).result))
             return
         key = json.dumps([operation["f"], operation["key"], operation["value"]], sort_keys=True)
         cached = self.cache.get(key)
         if cached is not None and self._is_fresh(cached):
-            self._answer(asker, Outcome.ok(cached.result))
+            self._answer(requester, Outcome.ok(cached.result))
         elif key in self.fetches:
-            self.fetches[key].askers.append((asker, self.io.now()))
+            self.fetches[key].askers.append((requester, self.io.now()))
         else:
-            self._fetch(key, operation, [(asker, self.io.now())])
+            self._fetch(key, operation, [(requester, self.io.now())])
 
     def _is_fresh(self, cached: CachedResponse, at: float | None = None) -> bool:
         """Return whether a cached result may be used for a read that arrived at time `at`, which defaults to now."""
         return (self.io.now() if at is None else at) < cached.asked_at + self.options.ttl_seconds
 
-    def _fetch(self, key: str, operation: Operation, askers: list[tuple[Request | PeerRequest, float]]) -> None:
-        self.fetches[key] = Fetch(operation, self.io.now(), self.io.now(), askers)
+    def _fetch(self, key: str, operation: Operation, waiters: list[tuple[Request | PeerRequest, float]]) -> None:
+        self.fetches[key] = Fetch(operation, self.io.now(), self.io.now(), waiters)
         self._send_fetch(key)
 
     def _send_fetch(self, key: str) -> None:
@@ -481,11 +481,11 @@ class ReadOnlyReplicas(RecordCountingProtocol):
         self.cache[key] = cached = CachedResponse(message["result"], fetch.sent_at)
         if len(self.cache) > CACHE_LIMIT:
             del self.cache[next(iter(self.cache))]
-        for asker, since in fetch.askers:
+        for requester, since in fetch.askers:
             if self._is_fresh(cached, since):
-                self._answer(asker, Outcome.ok(cached.result))
+                self._answer(requester, Outcome.ok(cached.result))
         # A delayed response may already have expired for the reads that arrived later, so fetch again for those reads.
-        late = [(asker, since) for asker, since in fetch.askers if not self._is_fresh(cached, since)]
+        late = [(requester, since) for requester, since in fetch.askers if not self._is_fresh(cached, since)]
         if late:
             self._fetch(key, fetch.operation, late)
 
@@ -503,8 +503,8 @@ class ReadOnlyReplicas(RecordCountingProtocol):
 
     def _give_up_fetch(self, key: str, outcome: Outcome) -> None:
         self.fetching = {id: other for id, other in self.fetching.items() if other != key}
-        for asker, _ in self.fetches.pop(key).askers:
-            self._answer(asker, outcome)
+        for requester, _ in self.fetches.pop(key).askers:
+            self._answer(requester, outcome)
 
     # ---- the state
 

@@ -308,13 +308,13 @@ class TwoPhaseCommit(RecordCountingProtocol):
             self._answer(request.client, request.sequence, known)
         return None
 
-    def _send_prepare(self, present: TransactionRound) -> None:
+    def _send_prepare(self, current: TransactionRound) -> None:
         """Send the prepare to all replicas that haven't voted."""
         assert self.prepared is not None
         number, request = self.prepared
         message = {"type": "prepare", "number": number, "after": self.last_committed, "request": request}
         for peer in self.io.peers:
-            if peer not in present.votes:
+            if peer not in current.votes:
                 self.io.send(peer, message)
 
     def _on_vote(self, sender: str, message: Message) -> None:

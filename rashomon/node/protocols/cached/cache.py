@@ -23,7 +23,7 @@ from rashomon.node.protocols.cached.options import CachedOptions
 from rashomon.node.protocols.cached.server import READ, WRITE
 from rashomon.node.protocols.group import GroupHost
 
-_MOST_BACKLOG = 200  # unacknowledged messages and commits; above this, transactions wait until they time out
+_MAX_BACKLOG = 200  # unacknowledged messages and commits; above this, transactions wait until they time out
 
 
 class Cache:
@@ -62,7 +62,7 @@ class Cache:
     def _run(self) -> None:
         """Run queued transactions until the queue is empty or a transaction has to wait."""
         while self.channel and (self.running or self.queue):
-            if not self.running and self.channel.backlog + self.log.backlog > _MOST_BACKLOG:
+            if not self.running and self.channel.backlog + self.log.backlog > _MAX_BACKLOG:
                 return
             transaction = self.running = self.running or self._next_in_queue()
             if transaction.asked:
@@ -134,12 +134,12 @@ class Cache:
         self._end_attempt(transaction)
         self.running = None
 
-    def _restart(self, transaction: Transaction, why: str) -> None:
+    def _restart(self, transaction: Transaction, reason: str) -> None:
         self._end_attempt(transaction)
         transaction.restarts += 1
         transaction.may_be_committed = False
         if transaction.request.token in self.unanswered:
-            self.io.log(f"the transaction of {transaction.request.client} starts again: {why}")
+            self.io.log(f"the transaction of {transaction.request.client} starts again: {reason}")
         else:
             self.running = None
 
@@ -263,16 +263,16 @@ class Cache:
 
     def _expire(self, transaction: Transaction) -> None:
         if transaction.may_be_committed:
-            place = "the log of the cache" if self.options.writes_back else "the server"
-            self._answer(transaction, Outcome.info(f"{place} hasn't confirmed the commit"))
+            committer = "the log of the cache" if self.options.writes_back else "the server"
+            self._answer(transaction, Outcome.info(f"{committer} hasn't confirmed the commit"))
             return
         if self.channel is None:
-            why = "no server has asked this cache what it holds"
+            reason = "no server has asked this cache what it holds"
         elif not self.has_lease():
-            why = "the cache has no lease"
+            reason = "the cache has no lease"
         else:
-            why = f"the cache is still waiting for {'its log' if self.log.backlog else self.channel.peer}"
-        self._answer(transaction, Outcome.fail(why))
+            reason = f"the cache is still waiting for {'its log' if self.log.backlog else self.channel.peer}"
+        self._answer(transaction, Outcome.fail(reason))
         if transaction is self.running:
             self._finish(transaction)
         elif self.queue and self.queue[0] is transaction:

@@ -15,7 +15,7 @@ from collections.abc import Iterator
 from rashomon.node.protocol import Message
 from rashomon.node.protocols.group import GroupHost
 
-_MOST_REPEATED = 16  # messages per call of `retransmit`
+_MAX_RETRANSMISSIONS = 16  # messages per call of `retransmit`
 
 
 class Channel:
@@ -57,6 +57,6 @@ class Channel:
     def repeat(self, seconds: float) -> None:
         """Resend the messages that have been unacknowledged for at least `seconds`."""
         latest = self._host.io.now() - seconds
-        for sent_at, message in itertools.islice(self._unacknowledged, _MOST_REPEATED):
+        for sent_at, message in itertools.islice(self._unacknowledged, _MAX_RETRANSMISSIONS):
             if sent_at <= latest:
                 self.send_once(message)

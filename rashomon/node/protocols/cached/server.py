@@ -287,7 +287,7 @@ class CacheServer:
                 return
             self.is_serving = True
             self.io.log(
-                f"serves in term {self.term}; caches hold {sum(len(one.holds) for one in self.holders.values())} items"
+                f"serves in term {self.term}; caches hold {sum(len(holder.holds) for holder in self.holders.values())} items"
             )
         while self.line:
             earlier: set[str] = set()
@@ -374,9 +374,9 @@ class CacheServer:
                 holder.name for holder, key in self._conflicts(waiting) if key in holder.locked
             ]
         for name in reversed(waits_for):
-            if circle := _path(waits_for, [name], set()):
-                self.io.log(f"deadlock: {' waits for '.join(circle)}; the transaction of {name} starts again")
-                self.line.pop(name).answer("deadlock", circle=circle)
+            if cycle := _path(waits_for, [name], set()):
+                self.io.log(f"deadlock: {' waits for '.join(cycle)}; the transaction of {name} starts again")
+                self.line.pop(name).answer("deadlock", circle=cycle)
                 return True
         return False
 
@@ -385,11 +385,11 @@ def _path(waits_for: Mapping[str, Iterable[str]], path: list[str], seen: set[str
     """Extend `path` through the wait-for graph until it returns to its first cache. Returns None if there is no such
     cycle.
     """
-    for following in waits_for.get(path[-1], ()):
-        if following == path[0]:
-            return [*path, following]
-        if following not in seen:
-            seen.add(following)
-            if circle := _path(waits_for, [*path, following], seen):
-                return circle
+    for successor in waits_for.get(path[-1], ()):
+        if successor == path[0]:
+            return [*path, successor]
+        if successor not in seen:
+            seen.add(successor)
+            if cycle := _path(waits_for, [*path, successor], seen):
+                return cycle
     return None

@@ -13,7 +13,7 @@ from rashomon.node.protocols.partitioned.placement import Groups
 OnResult = Callable[[Result | None], None]
 """A callback that receives a command's result, or None if the command timed out and its outcome is unknown."""
 
-_HINTS_FOLLOWED = 3  # in a row; more suggest that the replicas disagree about the leader, so it is better to wait
+_MAX_REDIRECTS = 3  # in a row; more suggest that the replicas disagree about the leader, so it is better to wait
 
 
 @dataclass
@@ -48,45 +48,45 @@ class Asks:
         now = self._io.now()
         message = {"type": f, "for": group, "ask": self.last_number, "value": value}
         ends_at = None if seconds is None else now + seconds
-        ask = self._open[self.last_number] = Ask(group, message, on_result, ends_at, self._leaders[group], now)
-        self._send(ask.asked, message)
+        command = self._open[self.last_number] = Ask(group, message, on_result, ends_at, self._leaders[group], now)
+        self._send(command.asked, message)
         return self.last_number
 
     def cancel(self, number: int) -> None:
         self._open.pop(number, None)
 
     def on_answer(self, sender: str, message: Message) -> None:
-        ask = self._open.get(message["ask"])
-        if ask is None:
+        command = self._open.get(message["ask"])
+        if command is None:
             return
         if message["result"] is not None:
-            self._leaders[ask.group] = sender
+            self._leaders[command.group] = sender
             del self._open[message["ask"]]
-            ask.on_result(message["result"])
+            command.on_result(message["result"])
             return
         leader = message["leader"]
         if leader == sender:  # the leader is still working on the command
-            self._leaders[ask.group] = sender
-        elif sender == ask.asked and leader in self._groups[ask.group]:
-            self._leaders[ask.group] = leader
-            if ask.hints < _HINTS_FOLLOWED:
-                ask.hints += 1
-                self._repeat(ask, leader)
+            self._leaders[command.group] = sender
+        elif sender == command.asked and leader in self._groups[command.group]:
+            self._leaders[command.group] = leader
+            if command.hints < _MAX_REDIRECTS:
+                command.hints += 1
+                self._repeat(command, leader)
 
     def tick(self) -> None:
         """Resend unanswered commands to another member of their group, and give up on commands that have timed out."""
         now = self._io.now()
-        for number, ask in list(self._open.items()):
-            if ask.ends_at is not None and now >= ask.ends_at:
+        for number, command in list(self._open.items()):
+            if command.ends_at is not None and now >= command.ends_at:
                 del self._open[number]
-                ask.on_result(None)
-            elif now >= ask.sent_at + self._retry_seconds:
-                ask.hints = 0
-                members, known = self._groups[ask.group], self._leaders[ask.group]
-                if known == ask.asked:
-                    known = self._leaders[ask.group] = members[(members.index(known) + 1) % len(members)]
-                self._repeat(ask, known)
+                command.on_result(None)
+            elif now >= command.sent_at + self._retry_seconds:
+                command.hints = 0
+                members, known = self._groups[command.group], self._leaders[command.group]
+                if known == command.asked:
+                    known = self._leaders[command.group] = members[(members.index(known) + 1) % len(members)]
+                self._repeat(command, known)
 
-    def _repeat(self, ask: Ask, replica: str) -> None:
-        ask.asked, ask.sent_at = replica, self._io.now()
-        self._send(replica, ask.message)
+    def _repeat(self, command: Ask, replica: str) -> None:
+        command.asked, command.sent_at = replica, self._io.now()
+        self._send(replica, command.message)

@@ -64,7 +64,7 @@ class Course:
         if group is None:
             self.decide(True, ["ok", self.result()])
             return
-        part = [self.steps[place] for place in self.parts[group]]
+        part = [self.steps[index] for index in self.parts[group]]
         value = {"transaction": self.transaction, **self.request, "steps": part}
         self.open = [self.asks.ask(group, "lock", value, lambda vote: self.on_vote(group, vote), self.vote_seconds)]
 
@@ -83,9 +83,9 @@ class Course:
         votes, steps = dict(self.votes), list(self.steps)
         if self.home.name in self.parts:
             votes[self.home.name] = self.home.state.locked[self.transaction]["result"]
-        for group, places in self.parts.items():
-            for place, step in zip(places, votes[group], strict=True):
-                steps[place] = step
+        for group, indexes in self.parts.items():
+            for index, step in zip(indexes, votes[group], strict=True):
+                steps[index] = step
         return steps
 
     # ---- the decision, and phase 2
@@ -129,9 +129,9 @@ class Courses:
 
     def update(self) -> None:
         begun = self.home.state.begun if self.home.is_leader else {}
-        for transaction, course in list(self.open.items()):
-            if course.is_stuck or transaction not in begun:
-                course.cancel()
+        for transaction, coordinator in list(self.open.items()):
+            if coordinator.is_stuck or transaction not in begun:
+                coordinator.cancel()
                 del self.open[transaction]
         for transaction in begun:
             if transaction not in self.open:

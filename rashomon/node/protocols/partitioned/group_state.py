@@ -181,7 +181,7 @@ class GroupState(Machine):
             return decision[1] if decision else ["begun"], []
         if known := self.known(client, sequence):
             return known, []
-        own = [steps[place] for place in parts.get(self.group, ())]
+        own = [steps[index] for index in parts.get(self.group, ())]
         if reason := self.elsewhere(own):
             return ["moved", reason], [["remember", client, sequence, ["moved", reason]]]
         if blocker := self.blocker(own):

@@ -56,38 +56,38 @@ class ClientRequests:
     def add(self, request: Request, is_query: bool) -> None:
         self._start(Open(request, is_query, self._io.now() + self._answer_seconds))
 
-    def _start(self, open: Open) -> None:
+    def _start(self, transaction: Open) -> None:
         if self._owners is None:
-            self._wait_for_map(open)
+            self._wait_for_map(transaction)
             return
-        steps = open.request.operation["value"]
+        steps = transaction.request.operation["value"]
         parts: dict[str, list[int]] = {}
-        for place, (_, key, _) in enumerate(steps):
+        for index, (_, key, _) in enumerate(steps):
             owner = self._owners[share_of(key)]
             if owner is None:
-                self._io.reply(open.request, Outcome.fail(f"{key} belongs to no group"))
+                self._io.reply(transaction.request, Outcome.fail(f"{key} belongs to no group"))
                 return
-            parts.setdefault(owner, []).append(place)
+            parts.setdefault(owner, []).append(index)
         parts = {group: parts[group] for group in self._order if group in parts}
         home = COORDINATOR if self._single and len(parts) > 1 else next(iter(parts))
-        if home in open.refused_by:
-            self._io.reply(open.request, Outcome.fail(open.refused_by[home]))
+        if home in transaction.refused_by:
+            self._io.reply(transaction.request, Outcome.fail(transaction.refused_by[home]))
             return
-        open.map_version = self._version
-        request = {"client": open.request.client, "sequence": open.request.sequence, "steps": steps}
-        seconds = open.ends_at - self._io.now()
+        transaction.map_version = self._version
+        request = {"client": transaction.request.client, "sequence": transaction.request.sequence, "steps": steps}
+        seconds = transaction.ends_at - self._io.now()
 
         def on_result(result: Result | None) -> None:
-            self._on_result(open, home, result)
+            self._on_result(transaction, home, result)
 
         if len(parts) > 1:
             self._asks.ask(home, "begin", {**request, "parts": parts}, on_result, seconds)
-        elif open.is_query:
+        elif transaction.is_query:
             self._asks.ask(home, "read", {"steps": steps}, on_result, seconds)
         else:
             self._asks.ask(home, "run", request, on_result, seconds)
 
-    def _on_result(self, open: Open, group: str, result: Result | None) -> None:
+    def _on_result(self, transaction: Open, group: str, result: Result | None) -> None:
         match result:
             case ["ok", steps]:
                 outcome = Outcome.ok(steps)
@@ -97,20 +97,20 @@ class ClientRequests:
             case ["info", reason]:
                 outcome = Outcome.info(reason)
             case ["moved", reason]:
-                open.refused_by[group] = reason
-                if self._version > open.map_version:
-                    self._start(open)
+                transaction.refused_by[group] = reason
+                if self._version > transaction.map_version:
+                    self._start(transaction)
                 else:
-                    self._wait_for_map(open)
+                    self._wait_for_map(transaction)
                 return
             case _:
                 outcome = Outcome.info(f"{group} gave no answer within {self._answer_seconds:g} s")
-        self._io.reply(open.request, outcome)
+        self._io.reply(transaction.request, outcome)
 
     # ---- the map
 
-    def _wait_for_map(self, open: Open) -> None:
-        self._waiting.append(open)
+    def _wait_for_map(self, transaction: Open) -> None:
+        self._waiting.append(transaction)
         if len(self._waiting) == 1:
             self._ask_for_map()
 
@@ -123,14 +123,14 @@ class ClientRequests:
         if message["version"] > self._version:
             self._version, self._owners = message["version"], message["owners"]
             waiting, self._waiting = self._waiting, []
-            for open in waiting:
-                self._start(open)
+            for transaction in waiting:
+                self._start(transaction)
 
     def tick(self) -> None:
         now = self._io.now()
-        for open in [open for open in self._waiting if now >= open.ends_at]:
-            self._waiting.remove(open)
-            reason = next(reversed(open.refused_by.values()), "no replica could be asked for the map")
-            self._io.reply(open.request, Outcome.fail(reason))
+        for transaction in [transaction for transaction in self._waiting if now >= transaction.ends_at]:
+            self._waiting.remove(transaction)
+            reason = next(reversed(transaction.refused_by.values()), "no replica could be asked for the map")
+            self._io.reply(transaction.request, Outcome.fail(reason))
         if self._waiting:
             self._ask_for_map()
