@@ -1,4 +1,4 @@
-"""Passes the actions of replicas to the invariants of their protocol, and checks what holds for every protocol."""
+"""Passes the replicas' actions to their protocol's invariants, and checks the invariants that apply to every protocol."""
 
 from __future__ import annotations
 
@@ -22,12 +22,14 @@ from rashomon.node.observations import Agreed
 from rashomon.node.protocol import ADMINISTRATOR, Message, Outcome, Protocol, Record, Request, Status
 
 Act = tuple[str, str, Any, Any]
-"""What a replica does that can be judged. Texts are JSON; the value that a text stands for will do as well.
+"""One action of a replica, as a tuple in one of these forms:
 
-    ("append", "", text of the record, None)
-    ("compact", "", texts of all records, None)
-    ("send", peer, text of the message, its type)
-    ("reply", "", request, (outcome, the last position of the log that was applied))
+    ("append", "", record, None)
+    ("compact", "", list of all records, None)
+    ("send", peer, message, message type)
+    ("reply", "", request, (outcome, last applied log position))
+
+Records and messages may be given either as JSON or as decoded values.
 """
 
 ONE_RESULT = "a request has one result for ever"
@@ -35,11 +37,11 @@ REFUSED = "a request that was refused is never executed"
 RECOVERED = "after a restart the state is what it was"
 
 OF_ANOTHER_FORM = (KeyError, TypeError, ValueError, IndexError, AttributeError)
-"""Raised for a message or a record that a protocol has changed, so that built-in invariants can't read it."""
+"""The exceptions that built-in invariants raise when a protocol subclass has changed the format of a message or record."""
 
 
 class InvariantMonitor:
-    """Judges what the replicas of one cluster do."""
+    """Checks the actions of one cluster's replicas against the protocol's invariants and the generic invariants."""
 
     def __init__(
         self,
@@ -51,9 +53,10 @@ class InvariantMonitor:
         model: Model | None = None,
         first_members: Sequence[str] | None = None,
     ) -> None:
-        """`model` says what the state machine must answer. Without one its copies are only compared with each other.
+        """`model` specifies the results that the state machine must return. Without it, replicas are only compared with
+        each other.
 
-        `first_members` are the replicas that count when the cluster begins; None: all of them.
+        `first_members` are the initial members of the cluster. None means all replicas.
         """
         self.checker = checker
         self.clocks = ReplicaClocks()
@@ -76,13 +79,17 @@ class InvariantMonitor:
         if model is None:
             checker.remark = f"{machine.name} has no model, so replicas were only compared with each other"
         self.judges_records = declared is not Invariants
-        """Whether the protocol has invariants of its own, so that records and messages must be judged."""
+        """Whether the protocol declares its own invariants, so that its records and messages must be passed to this
+        monitor.
+        """
         self.messages = frozenset(declared.messages)
         self.received_messages = frozenset(declared.received_messages)
         self._broadcasts = frozenset(declared.broadcasts)
         self.catches_up = declared.catches_up
         self.executions: Executions | None = None
-        """Watches what the copies of the state machine execute, unless the invariants know it from the log."""
+        """Detects requests that are executed twice. It is None if the protocol's own invariants or consistency make
+        this moot.
+        """
         level = ConsistencyLevel.parse(protocol.consistency)
         if not issubclass(declared, LogInvariants) and level in (
             ConsistencyLevel.LINEARIZABLE,
@@ -90,16 +97,18 @@ class InvariantMonitor:
         ):
             self.executions = Executions(machine, self._add_violation)
         self.unreadable = 0
-        """How many records and messages had another form than those of the protocol."""
+        """The number of records and messages that the invariants could not read because of an unexpected format."""
         self._is_query = machine.is_query
         self._answers: dict[tuple[str, int], tuple[Any, str]] = {}
-        """By request: its result, and the first replica that told it."""
+        """The result of each write request, with the first replica that returned it, by `(client, sequence)`."""
         self._open: Counter[tuple[str, int]] = Counter()
-        """By request: how many times it was sent and has no outcome yet."""
+        """The number of attempts of each request that have been sent and have no outcome yet."""
         self._undecided: set[tuple[str, int]] = set()
-        """Requests that were sent and not refused, at least once."""
+        """The requests for which at least one attempt ended with `ok` or an unknown outcome, so they may have been
+        executed.
+        """
         self._refused: dict[tuple[str, int], tuple[str, str]] = {}
-        """By request: the replica that refused it, and its reason."""
+        """The replica that rejected each request with `fail`, and the error that it gave."""
         self._stopped: dict[str, tuple[Status, Any]] = {}
         """By replica that is down: its last status and what it knew of its clients, if all was on its disk, and applied."""
 
@@ -109,7 +118,7 @@ class InvariantMonitor:
         self.clocks.answers_alone = answers_alone
 
     def clock_changed(self, replica: str, jumps: bool, rate: float) -> None:
-        """The replica's clock jumps, or runs at this rate from now on."""
+        """Record that a replica's clock has jumped, or runs at the given rate from now on."""
         if self._max_drift is not None and (jumps or abs(rate - 1.0) > self._max_drift + 1e-9):
             self.clocks.are_faulty = True
 
@@ -119,7 +128,7 @@ class InvariantMonitor:
             raise self._guard.bug
 
     def start(self, time_ns: int, replica: str, records: Sequence[Record]) -> None:
-        """A replica starts with these records."""
+        """Notify the invariants that a replica is starting with these records in its journal."""
         self._time_ns = time_ns
         try:
             self.invariants.on_start(replica, records)
@@ -127,9 +136,10 @@ class InvariantMonitor:
             self.unreadable += 1
 
     def judge(self, time_ns: int, replica: str, acts: Iterable[Act], acted_at: float = 0.0) -> None:
-        """Judge what the replica did in a turn, in order. The turn must be durable, and its output not sent yet.
+        """Check the actions of one turn of a replica, in order. Call this after the turn is durable and before its
+        output is sent.
 
-        `acted_at` is what `ReplicaClocks.read` returned when the turn began.
+        `acted_at` is the value of `ReplicaClocks.read` at the start of the turn.
         """
         if self.checker.void_reason is not None:
             return
@@ -149,7 +159,7 @@ class InvariantMonitor:
                 elif what == "append":
                     invariants.on_record(replica, _value(content))
                 elif what == "reply":
-                    if content.client == ADMINISTRATOR:  # it asks for no operation
+                    if content.client == ADMINISTRATOR:  # a membership change is not an operation
                         continue
                     self._compare_answers(replica, content, more[0])
                     invariants.on_reply(replica, content, *more)
@@ -159,20 +169,22 @@ class InvariantMonitor:
                 self.unreadable += 1
 
     def receive(self, replica: str, sender: str, message: Message, sent_at: float) -> None:
-        """The replica handles a message that was sent when its own clock showed `sent_at`."""
+        """Notify the invariants that a replica is handling a message. `sent_at` is the send time on the receiver's clock."""
         try:
             self.invariants.on_receive(replica, sender, message, sent_at)
         except OF_ANOTHER_FORM:
             self.unreadable += 1
 
     def request(self, replica: str, request: Request) -> None:
-        """A request of a client has reached the replica."""
+        """Notify the invariants that a client's request has reached a replica."""
         self.invariants.on_request(replica, request)
         if self.executions is not None:
             self.executions.on_request(request)
 
     def _compare_answers(self, replica: str, request: Request, outcome: Outcome) -> None:
-        """Check that a request that is sent again gets the same result: it must not be executed again."""
+        """Check that a retried write gets the same result as before. A different result suggests that it was executed
+        twice.
+        """
         if outcome.type != "ok" or self._is_query(request.operation):
             return
         result, first = self._answers.setdefault((request.client, request.sequence), (outcome.result, replica))
@@ -182,14 +194,14 @@ class InvariantMonitor:
                 ONE_RESULT, f"{first} answered {told}{describe_value(outcome.result)}", *dict.fromkeys((first, replica))
             )
 
-    # ---- refusals
+    # ---- rejected requests
 
     def sent(self, client: str, sequence: int) -> None:
-        """A client has sent a request. It may be executed, unless `ended` says otherwise."""
+        """Record that a client has sent one attempt of a request. It may be executed unless `ended` reports a rejection."""
         self._open[client, sequence] += 1
 
     def ended(self, replica: str, client: str, sequence: int, outcome: Outcome) -> None:
-        """The client has the outcome of a request that it has sent once."""
+        """Record the outcome that a client received for one attempt of a request."""
         request = (client, sequence)
         self._open[request] -= 1
         if outcome.type == "fail":
@@ -198,7 +210,7 @@ class InvariantMonitor:
             self._undecided.add(request)
 
     def end_run(self, time_ns: int) -> None:
-        """Check that no refused request was executed after all."""
+        """Check at the end of the run that no request was executed although every attempt was rejected."""
         if self.checker.void_reason is not None:
             return
         self._time_ns, executed = time_ns, self.invariants.executed()
@@ -211,17 +223,17 @@ class InvariantMonitor:
     # ---- restarts
 
     def wiped(self, time_ns: int, replica: str, is_newcomer: bool) -> None:
-        """The replica, which is down, has lost its disk. Does it count as a new one when it returns?"""
+        """Record that a stopped replica has lost its disk. `is_newcomer` says whether it will return as a new member."""
         self.stopped(replica, None)
         self.checker.wiped(time_ns, replica, is_newcomer)
         if is_newcomer:
             self.invariants.on_wipe(replica)
 
     def stopped(self, replica: str, status: Status | None, clients: Callable[[], Any] = lambda: None) -> None:
-        """The replica was killed.
+        """Record that a replica was killed, so that `recovered` can compare its state after the restart.
 
-        `status` is its last one if all that it had was on its disk, else None; `clients` returns a copy of its client table,
-        if it has one.
+        `status` is the replica's last status, or None if part of its state was not yet on disk. `clients` returns a
+        copy of its client table, if it has one.
         """
         if status is None or status["log_index"] != status["commit_index"]:
             self._stopped.pop(replica, None)
@@ -229,7 +241,7 @@ class InvariantMonitor:
             self._stopped[replica] = status, clients()
 
     def remembers(self, replica: str) -> bool:
-        """Whether `recovered` has anything to compare the replica with."""
+        """Return whether `stopped` has saved a state of this replica that `recovered` can compare with."""
         return replica in self._stopped
 
     def recovered(self, time_ns: int, replica: str, status: Status, clients: Callable[[], Any] = lambda: None) -> None:
