@@ -146,23 +146,23 @@ class InvariantMonitor:
         self._time_ns = time_ns
         invariants, last = self.invariants, None
         self.clocks.acted_at = acted_at
-        for what, peer, content, more in acts:
+        for kind, peer, content, details in acts:
             try:
-                if what == "send":
-                    if more not in self.messages:
+                if kind == "send":
+                    if details not in self.messages:
                         continue
-                    if more in self._broadcasts:
+                    if details in self._broadcasts:
                         if content == last:
                             continue
                         last = content
-                    invariants.on_message(replica, peer, more, _value(content))
-                elif what == "append":
+                    invariants.on_message(replica, peer, details, _value(content))
+                elif kind == "append":
                     invariants.on_record(replica, _value(content))
-                elif what == "reply":
+                elif kind == "reply":
                     if content.client == ADMINISTRATOR:  # a membership change is not an operation
                         continue
-                    self._compare_answers(replica, content, more[0])
-                    invariants.on_reply(replica, content, *more)
+                    self._compare_answers(replica, content, details[0])
+                    invariants.on_reply(replica, content, *details)
                 else:
                     invariants.on_compact(replica, [_value(text) for text in content])
             except OF_ANOTHER_FORM:
