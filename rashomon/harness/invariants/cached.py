@@ -127,7 +127,9 @@ class CachedInvariants(Invariants):
             for key, (version, written) in value["changes"].items():
                 if version <= self.versions.get(key, 0):
                     self.violated(
-                        VERSIONS, f"version {version} of {key} is committed after version {self.versions[key]}"
+                        VERSIONS,
+                        f"A commit did not increase the version of {key}.\n"
+                        f"Version {version} was committed after version {self.versions[key]}.",
                     )
                 self.versions[key] = version
                 self.committed.add((key, _last_element(written)))
@@ -137,7 +139,8 @@ class CachedInvariants(Invariants):
         if seconds_left > 1e-6 and not self.clocks.are_faulty:
             self.violated(
                 LEASES,
-                f"the server takes all items from {cache}, whose lease lasts for another {seconds_left:.3f} s",
+                f"The server evicted {cache} before its lease had expired.\n"
+                f"The lease was valid for another {seconds_left:.3f} s.",
                 cache,
             )
 
@@ -163,12 +166,20 @@ class CachedInvariants(Invariants):
         elif kind in ("grant", "committed") and session == term.sessions.get(peer):
             self._check_grant(replica, peer, term, {key: item[0] for key, item in message["items"].items()}, kind)
         elif kind == "deadlock" and self.options.lock_order:
-            self.violated(NO_DEADLOCK, f"{replica} finds that {' waits for '.join(message['circle'])}", replica)
+            self.violated(
+                NO_DEADLOCK,
+                "Transactions deadlocked although they take their locks in a fixed order.\n"
+                f"{replica} detected this cycle: {' waits for '.join(message['circle'])}.",
+                replica,
+            )
 
     def _check_grant(self, server: str, cache: str, term: Term, modes: Mapping[str, str], kind: str) -> None:
         unknown = [replica for replica in self.replicas if replica != server and replica not in term.sessions]
         if unknown:
-            sentence = f"{server} serves {cache}, and {unknown[0]} hasn't told it what it holds, nor lost its items"
+            sentence = (
+                f"{server} served {cache} before it knew which items {unknown[0]} holds.\n"
+                f"{unknown[0]} had neither reported its items nor been evicted."
+            )
             self.violated(ALL_ASKED, sentence, server, unknown[0])
         if self.options.cache == "none":
             return
@@ -176,7 +187,7 @@ class CachedInvariants(Invariants):
             for key, mode in modes.items() if other != cache else ():
                 access = "write" if kind == "committed" else mode
                 if key in holds and "write" in (access, holds[key]):
-                    sentence = f"{server} lets {cache} {access} {key}, while {other} holds it to {holds[key]} it"
+                    sentence = f"{server} let {cache} {access} {key} while {other} had {holds[key]} access to it."
                     self.violated(ONE_WRITER, sentence, server, cache, other)
         term.holds[cache].update(modes)
 
@@ -186,8 +197,11 @@ class CachedInvariants(Invariants):
         written = {key: value for f, key, value in request.operation["value"] if f != "r"}
         for key, value in written.items() if outcome.type == "ok" else ():
             if (key, _last_element(value)) not in self.committed and not self._is_logged(replica, key, value):
-                sentence = f"{replica} acknowledges that {request.client} has written {words(value)} to {key}"
-                self.violated(STORED, f"{sentence}, and too few replicas have that on disk", replica)
+                sentence = (
+                    f"{replica} acknowledged a commit before it was durable.\n"
+                    f"Too few replicas had {request.client}'s write of {words(value)} to {key} on disk."
+                )
+                self.violated(STORED, sentence, replica)
 
     def _is_logged(self, cache: str, key: str, value: Any) -> bool:
         copies = self.groups[f"log of {cache}"]

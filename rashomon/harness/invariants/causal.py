@@ -44,12 +44,18 @@ class CausalInvariants(Invariants):
         for writer, number in vector.items():
             if self.vectors[replica][writer] < number:
                 now = self.vectors[replica][writer]
-                sentence = f"{replica} had {number} updates of {writer}, and its new journal has {now}"
+                sentence = (
+                    f"{replica} lost updates when it compacted its journal.\n"
+                    f"It had {number} updates from {writer} before the compaction, and {now} afterward."
+                )
                 self.violated(NEVER_LESS, sentence, replica)
                 return
         for key, (version, effect) in held.items():
             if self.held[replica].get(key, (NO_BALLOT,))[0] < version:
-                sentence = f"{replica} had {words(effect, 'effect')} in {name(version)}, and its new journal lacks that"
+                sentence = (
+                    f"{replica} lost a write when it compacted its journal.\n"
+                    f"The new journal lacks {name(version)} of {key}: {words(effect, 'effect')}."
+                )
                 self.violated(NEVER_LESS, sentence, replica)
                 return
 
@@ -66,18 +72,27 @@ class CausalInvariants(Invariants):
         writer, number, causes, key, version, effect = record["update"]
         known, first = self.updates.setdefault((writer, number), (record["update"], replica))
         if known != record["update"]:
-            sentence = f"update {number} of {writer} isn't the same on {first} and {replica}"
+            sentence = f"{first} and {replica} stored different updates as update {number} of {writer}."
             self.violated(ONE_UPDATE, sentence, *dict.fromkeys((first, replica)))
         missing = [other for other in self.replicas if other != writer and causes[other] > vector[other]]
         if missing or number != vector[writer] + 1:
-            sentence = f"{replica} installs update {number} of {writer}, which depends on {causes}; it has {vector}"
+            sentence = (
+                f"{replica} installed an update out of causal order.\n"
+                f"Update {number} of {writer} depends on {causes}.\n{replica} had the version vector {vector}."
+            )
             self.violated(CAUSES_FIRST, sentence, replica)
         elif record["request"] is not None:
             if any(causes[other] < vector[other] for other in self.replicas):
-                sentence = f"{replica} writes update {number}, which depends on {causes}, and has {vector}"
+                sentence = (
+                    f"{replica} created an update with incomplete dependencies.\n"
+                    f"Update {number} depends on {causes}.\n{replica} had the version vector {vector}."
+                )
                 self.violated(ALL_CAUSES, sentence, replica)
             if as_ballot(version) <= held.get(key, (NO_BALLOT,))[0]:
-                sentence = f"{replica} writes {key} in {name(as_ballot(version))}, and has {name(held[key][0])}"
+                sentence = (
+                    f"{replica} wrote {key} without increasing its version.\n"
+                    f"It already had {name(held[key][0])}, and gave the new write {name(as_ballot(version))}."
+                )
                 self.violated(NEWER, sentence, replica)
         vector[writer] = max(number, vector[writer])
         if as_ballot(version) > held.get(key, (NO_BALLOT,))[0]:
@@ -90,9 +105,11 @@ class CausalInvariants(Invariants):
         value = None if effect is None else effect[1]
         if outcome.result != value:
             sentence = (
-                f"{replica} answers {words(outcome.result)} for {request.operation['key']}; {name(version)} is the "
+                f"{replica} did not return its newest version of {request.operation['key']} to a read.\n"
+                f"Its newest version was {name(version)}, with the value {words(value)}.\n"
+                f"It returned {words(outcome.result)}."
             )
-            self.violated(HIGHEST, f"{sentence}highest that it has: {words(value)}", replica)
+            self.violated(HIGHEST, sentence, replica)
 
 
 def name(version: Ballot) -> str:

@@ -54,8 +54,13 @@ class Executions:
     def check(self, replica: str, operation: Operation, text: bytes, times: int) -> None:
         requests = len(self._requests.get(text, ()))
         if 0 < requests < times:
-            asked = "one request asked" if requests == 1 else f"{requests} requests asked"
-            self._violated(ONCE, f"{replica} executes {describe_value(operation)} again; only {asked} for it", replica)
+            sent = "one request" if requests == 1 else f"{requests} requests"
+            sentence = (
+                f"{replica} executed a request more than once.\n"
+                f"Clients sent {sent} with the operation {describe_value(operation)}.\n"
+                f"{replica} executed this operation {times} times."
+            )
+            self._violated(ONCE, sentence, replica)
 
 
 class _MachineWatcher:

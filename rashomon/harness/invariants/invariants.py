@@ -23,19 +23,19 @@ class Invariants:
     it happens, long before a client sees a wrong result. A protocol names its subclass in `invariants_class`:
 
     ```python
-      class ElectionInvariants(Invariants):
-          messages = {"vote"}
+    class ElectionInvariants(Invariants):
+        messages = {"vote"}
 
-          def setup(self):
-              self.votes = {}
+        def setup(self):
+            self.votes = {}
 
-          def on_message(self, replica, peer, kind, message):
-              first = self.votes.setdefault((replica, message["term"]), peer)
-              if first != peer:
-                  self.violated("a replica votes once in a term", f"{replica} voted for {first} and {peer}.", replica)
+        def on_message(self, replica, peer, kind, message):
+            first = self.votes.setdefault((replica, message["term"]), peer)
+            if first != peer:
+                self.violated("a replica votes once in a term", f"{replica} voted for {first} and {peer}.", replica)
 
-      class Election(Protocol):
-          invariants_class = ElectionInvariants
+    class Election(Protocol):
+        invariants_class = ElectionInvariants
     ```
 
     A single instance watches all replicas for the whole run, across their restarts. Override the `on_...` methods that

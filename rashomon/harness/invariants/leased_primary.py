@@ -58,8 +58,9 @@ class LeasedPrimaryInvariants(RaftInvariants):
         if count & (count - 1) == 0 and self.clocks.answers_alone(replica, request.operation, end):
             self.violated(
                 CONFIRMED,
-                f"cut off from now on, {replica} would still answer reads when its lease is over: {self.lease_seconds:g} s "
-                "after a majority has answered it, by its own clock",
+                f"{replica} would keep serving reads after its lease has expired.\n"
+                f"The lease ends {self.lease_seconds:g} s after the last response from a majority, on its own clock.\n"
+                f"A copy of {replica} that received no more messages still served a read after that time.",
                 replica,
             )
 
@@ -69,11 +70,12 @@ class LeasedPrimaryInvariants(RaftInvariants):
         primary, granted_at = self.granted.get(replica, (candidate, 0.0))
         seconds = self.clocks.acted_at - granted_at
         if candidate != primary and seconds < self.bound_seconds - ROUNDING_SECONDS:
-            action = "wants to be elected" if candidate == replica else f"would elect {candidate}"
+            action = "started an election" if candidate == replica else f"supported the election of {candidate}"
             self.violated(
                 BOUND,
-                f"{replica} {action} {seconds:.3f} s after it granted {primary} a lease, by its own clock; it is bound for "
-                f"{self.bound_seconds:.3f} s",
+                f"{replica} {action} before the lease that it granted to {primary} had expired.\n"
+                f"It had granted the lease {seconds:.3f} s earlier on its own clock, and had to wait "
+                f"{self.bound_seconds:.3f} s.",
                 primary,
                 replica,
             )

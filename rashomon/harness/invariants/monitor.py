@@ -110,7 +110,9 @@ class InvariantMonitor:
         self._refused: dict[tuple[str, int], tuple[str, str]] = {}
         """The replica that rejected each request with `fail`, and the error that it gave."""
         self._stopped: dict[str, tuple[Status, Any]] = {}
-        """By replica that is down: its last status and what it knew of its clients, if all was on its disk, and applied."""
+        """The last status and client table of each stopped replica whose state was fully durable and applied."""
+        self.killed_by_liveness_test: set[str] = set()
+        """The replicas that the simulator's liveness test has killed, as opposed to a fault of the campaign."""
 
     def use_clocks(self, read: Callable[[str], float], answers_alone: Callable[[str, Any, float], bool]) -> None:
         """Give the invariants access to the replicas' clocks, which only a simulation knows."""
@@ -189,10 +191,12 @@ class InvariantMonitor:
             return
         result, first = self._answers.setdefault((request.client, request.sequence), (outcome.result, replica))
         if result != outcome.result and copy(result) != copy(outcome.result):
-            told = f"{describe_value(result)} to request {request.sequence} of {request.client}, and {replica} answers "
-            self._add_violation(
-                ONE_RESULT, f"{first} answered {told}{describe_value(outcome.result)}", *dict.fromkeys((first, replica))
+            sentence = (
+                f"Request {request.sequence} of {request.client} got a different result when it was retried.\n"
+                f"{first} first returned {describe_value(result)}.\n"
+                f"{replica} later returned {describe_value(outcome.result)}."
             )
+            self._add_violation(ONE_RESULT, sentence, *dict.fromkeys((first, replica)))
 
     # ---- rejected requests
 
@@ -216,7 +220,10 @@ class InvariantMonitor:
         self._time_ns, executed = time_ns, self.invariants.executed()
         for request, (replica, reason) in self._refused.items():
             if request in executed and request not in self._undecided and not self._open[request]:
-                sentence = f"{replica} refused request {request[1]} of {request[0]} ({reason}), and it was executed"
+                sentence = (
+                    "A request was executed although the client was told that it had failed.\n"
+                    f"{replica} rejected request {request[1]} of {request[0]} with this error: {reason}."
+                )
                 self._add_violation(REFUSED, sentence, replica)
                 return
 
@@ -244,9 +251,19 @@ class InvariantMonitor:
         """Return whether `stopped` has saved a state of this replica that `recovered` can compare with."""
         return replica in self._stopped
 
-    def recovered(self, time_ns: int, replica: str, status: Status, clients: Callable[[], Any] = lambda: None) -> None:
-        """The replica has read its journal. Check that its state and clients are the same if it has applied its whole log, now
-        as then. The log itself may be shorter: a protocol may fetch from others what it hasn't written down.
+    def recovered(
+        self,
+        time_ns: int,
+        replica: str,
+        status: Status,
+        clients: Callable[[], Any] = lambda: None,
+        after_compaction: bool = False,
+    ) -> None:
+        """Check that a replica has recovered the state and the client table that `stopped` saved.
+
+        The check applies only if the log is equally long and fully applied both times. A shorter log is allowed, because a
+        protocol may fetch the missing entries from its peers. With `after_compaction`, the replica was not really restarted:
+        `status` and `clients` belong to a copy that was recovered from the compacted journal.
         """
         before, clients_before = self._stopped.pop(replica, (None, None))
         if before is None or self.checker.void_reason is not None:
@@ -254,16 +271,39 @@ class InvariantMonitor:
         if not before["log_index"] == status["log_index"] == status["commit_index"]:
             return
         if before["digest"] != status["digest"]:
-            self._time_ns = time_ns
-            had, has = (describe_value(one["digest"], "state-digest") for one in (before, status))
-            sentence = (
-                f"{replica} had applied its log up to {before['commit_index']} and had {had}; restarted it has {has}"
-            )
-            self._add_violation(RECOVERED, sentence, replica)
+            part = "state"
+            old, new = (describe_value(report["digest"], "state-digest") for report in (before, status))
         elif clients_before != (clients_now := clients()):
-            self._time_ns = time_ns
-            sentence = f"{replica} remembered {describe_value(clients_before)} of its clients; restarted it remembers "
-            self._add_violation(RECOVERED, sentence + describe_value(clients_now), replica)
+            part = "client table"
+            old, new = (f"this client table: {describe_value(table)}" for table in (clients_before, clients_now))
+        else:
+            return
+        self._time_ns = time_ns
+        self._add_violation(RECOVERED, self._describe_recovery(replica, part, old, new, after_compaction), replica)
+
+    def _describe_recovery(self, replica: str, part: str, old: str, new: str, after_compaction: bool) -> str:
+        """Describe a recovery that changed the state or the client table: what differs, why it ran, and how to fix it."""
+        if after_compaction:
+            return (
+                f"{replica} would have a different {part} if it restarted from its compacted journal.\n"
+                f"When it compacted the journal, it had {old}.\n"
+                f"A copy that Rashomon recovered from the new journal had {new}.\n"
+                f"To fix this, include the whole {part} in the records for `io.compact`, and restore it in `recover`."
+            )
+        lines = [
+            f"{replica} had a different {part} after a restart than before it.",
+            f"Before the restart it had {old}.",
+            f"After the restart it had {new}.",
+            f"To fix this, write every change of the {part} to disk with `io.append`, and restore it in `recover`.",
+        ]
+        if replica in self.killed_by_liveness_test:
+            lines += [
+                "This restart was not a fault of the campaign. At the end of a simulated run, Rashomon kills a minority "
+                "of the replicas to test that the others still make progress, and then restarts them.",
+                'If the protocol needs all replicas to make progress, set `progresses_with = "all"` in its class. '
+                "To skip the test, set `simulation: {liveness_seconds: 0}` in the campaign.",
+            ]
+        return "\n".join(lines)
 
     def _add_violation(self, invariant: str, sentence: str, *replicas: str) -> None:
         self.checker.add_violation(invariant, sentence, self._time_ns, *replicas)

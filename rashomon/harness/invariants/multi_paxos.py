@@ -94,8 +94,8 @@ class MultiPaxosInvariants(LogInvariants):
         if after.promised < before.promised:
             self.violated(
                 PROMISE,
-                f"{replica} goes back from {ballot_name(before.promised)} to {ballot_name(after.promised)}, when it "
-                "replaces its journal by a snapshot",
+                f"{replica} forgot a promise when it compacted its journal.\n"
+                f"Its promise went back from {ballot_name(before.promised)} to {ballot_name(after.promised)}.",
                 replica,
             )
         known = {record["slot"] for record in records if record["type"] == "chosen"}
@@ -103,7 +103,8 @@ class MultiPaxosInvariants(LogInvariants):
             if slot > after.applied and slot not in known and after.accepted.get(slot, (NO_BALLOT,))[0] < ballot:
                 self.violated(
                     ON_DISK,
-                    f"{replica} had accepted slot {slot} under {ballot_name(ballot)}, and its new journal lacks that",
+                    f"{replica} lost an accepted decree when it compacted its journal.\n"
+                    f"It had accepted slot {slot} under {ballot_name(ballot)}, which the new journal lacks.",
                     replica,
                 )
                 return
@@ -134,7 +135,8 @@ class MultiPaxosInvariants(LogInvariants):
         if ballot < acceptor.promised:
             self.violated(
                 PROMISE,
-                f"{replica} goes back from {ballot_name(acceptor.promised)} to {ballot_name(ballot)}",
+                f"{replica} broke its promise by taking part in a lower ballot.\n"
+                f"It went back from {ballot_name(acceptor.promised)} to {ballot_name(ballot)}.",
                 replica,
             )
         else:
@@ -151,7 +153,7 @@ class MultiPaxosInvariants(LogInvariants):
         if vote is None:
             vote = ballots[ballot] = Vote(decree, {replica})
         elif vote.value != decree:
-            self._report_two(f"slot {slot}, {ballot_name(ballot)}", min(vote.voters), vote.value, replica, decree)
+            self._report_two(f"slot {slot} under {ballot_name(ballot)}", min(vote.voters), vote.value, replica, decree)
             return
         else:
             vote.voters.add(replica)
@@ -210,7 +212,8 @@ class MultiPaxosInvariants(LogInvariants):
         if acceptor.promised < ballot:
             self.violated(
                 ON_DISK,
-                f"{replica} promises {ballot_name(ballot)}, and has {ballot_name(acceptor.promised)} on disk",
+                f"{replica} sent a promise that was not on its disk.\n"
+                f"It promised {ballot_name(ballot)}, but had only {ballot_name(acceptor.promised)} on disk.",
                 replica,
             )
         if message["applied"] > self.decided:
@@ -220,8 +223,9 @@ class MultiPaxosInvariants(LogInvariants):
             if slot > message["applied"] and reported.get(slot) != accepted:
                 self.violated(
                     ON_DISK,
-                    f"{replica} promises {ballot_name(ballot)} and doesn't tell that it has accepted slot {slot} under "
-                    f"{ballot_name(accepted[0])}",
+                    f"{replica} left an accepted decree out of its promise.\n"
+                    f"It had accepted slot {slot} under {ballot_name(accepted[0])}, but did not report that when it "
+                    f"promised {ballot_name(ballot)}.",
                     replica,
                 )
                 return
@@ -232,10 +236,10 @@ class MultiPaxosInvariants(LogInvariants):
         if first == owner:
             return
         if first[0] == replica:
-            sentence = f"{ballot_name(ballot)}: {replica} uses it, and has used it before it was restarted"
+            sentence = f"{replica} reused {ballot_name(ballot)} after a restart."
             self.violated(OWNER, sentence, replica)
         else:
-            self.violated(OWNER, f"{ballot_name(ballot)}: {first[0]} and {replica} both use it", first[0], replica)
+            self.violated(OWNER, f"{first[0]} and {replica} both used {ballot_name(ballot)}.", first[0], replica)
 
     def _on_accept(self, replica: str, message: Message) -> None:
         if message["commit"] > self.decided:
@@ -255,7 +259,7 @@ class MultiPaxosInvariants(LogInvariants):
         ballots = self.votes.get(slot, {})
         own = ballots.get(ballot)
         if own is not None and own.value != decree:
-            self._report_two(f"slot {slot}, {ballot_name(ballot)}", min(own.voters), own.value, replica, decree)
+            self._report_two(f"slot {slot} under {ballot_name(ballot)}", min(own.voters), own.value, replica, decree)
         has_no_conflict = len(ballots) <= (own is not None) or self.chosen.get(slot) == decree
         if has_no_conflict and not is_first:
             return
@@ -267,8 +271,9 @@ class MultiPaxosInvariants(LogInvariants):
             if len(voters) < majority:
                 self.violated(
                     SAFE,
-                    f"{replica} proposes slot {slot} under {ballot_name(ballot)}, which only "
-                    f"{' and '.join(sorted(voters)) or 'nobody'} has promised",
+                    f"{replica} proposed a decree without promises from a majority.\n"
+                    f"It proposed slot {slot} under {ballot_name(ballot)}.\n"
+                    f"Replicas that had promised this ballot: {', '.join(sorted(voters)) or 'none'}.",
                     replica,
                 )
                 return
@@ -278,8 +283,9 @@ class MultiPaxosInvariants(LogInvariants):
         if rival is not None:
             self.violated(
                 SAFE,
-                f"{replica} proposes {words(decree, 'decree')} in slot {slot} under {ballot_name(ballot)}, where "
-                f"{words(ballots[rival].value, 'decree')} was accepted under {ballot_name(rival)} and may be chosen",
+                f"{replica} proposed a decree for slot {slot} although a different decree may already be chosen.\n"
+                f"{words(ballots[rival].value, 'decree')} was accepted under {ballot_name(rival)}.\n"
+                f"{replica} proposed {words(decree, 'decree')} under {ballot_name(ballot)}.",
                 replica,
                 min(ballots[rival].voters),
             )
@@ -291,7 +297,8 @@ class MultiPaxosInvariants(LogInvariants):
             if (vote is None or replica not in vote.voters) and slot not in self.chosen:
                 self.violated(
                     ON_DISK,
-                    f"{replica} says that it has accepted slot {slot} under {ballot_name(ballot)}, which isn't on its disk",
+                    f"{replica} acknowledged a decree that was not on its disk.\n"
+                    f"It reported that it had accepted slot {slot} under {ballot_name(ballot)}.",
                     replica,
                 )
 
@@ -317,15 +324,18 @@ class MultiPaxosInvariants(LogInvariants):
         ]
         self.violated(
             ONE_DECREE,
-            f"{replica} takes the slots up to {last} as decided; that needs {majority} replicas that accept the same "
-            f"decree under one ballot, and slot {slot} was accepted by {'; '.join(votes) or 'none'}",
+            f"{replica} treated a slot as chosen before a majority had accepted it.\n"
+            f"It treated all slots up to {last} as chosen.\n"
+            f"Slot {slot} needs {majority} replicas that accept the same decree under one ballot.\n"
+            f"It was accepted by {'; '.join(votes) or 'no replica'}.",
             replica,
         )
 
-    def _report_two(self, place: str, first: str, one: Decree, second: str, other: Decree) -> None:
+    def _report_two(self, where: str, first: str, first_decree: Decree, second: str, second_decree: Decree) -> None:
         self.violated(
             ONE_DECREE,
-            f"{place}: {first} has {words(one, 'decree')} and {second} has {words(other, 'decree')}",
+            f"{first} and {second} had different decrees in {where}.\n"
+            f"{first} had {words(first_decree, 'decree')}.\n{second} had {words(second_decree, 'decree')}.",
             first,
             second,
         )

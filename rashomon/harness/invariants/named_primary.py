@@ -82,7 +82,8 @@ class NamedPrimaryInvariants(LogInvariants):
         if last < self.last_place:
             self.violated(
                 NOTHING_LOST,
-                f"{primary} begins view {view} with entry {last}, and entry {self.last_place} was decided before",
+                f"{primary} started view {view} without all committed entries.\n"
+                f"Entry {self.last_place} was already committed, but the view starts at entry {last}.",
                 primary,
             )
         for index in range(self.last_place + 1, last + 1):

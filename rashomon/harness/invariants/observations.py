@@ -35,8 +35,10 @@ from rashomon.node.protocol import Request
 
 MAX_VALUE_LENGTH = 160  # characters in a message; the middle of a longer value is omitted
 
+_PLURAL_BY_FORMAT = {"state-digest": "states", "clients-digest": "client tables"}
+
 Silence = Callable[[str, str], float]
-"""Returns for how many seconds the first replica hasn't heard the second, by the clock of the first."""
+"""Returns the number of seconds since the first replica last heard from the second, on the first replica's clock."""
 
 
 @dataclass(frozen=True)
@@ -148,9 +150,9 @@ class InvariantChecker:
     def _on_never_decreases(self, time_ns: int, replica: str, report: NeverDecreases) -> None:
         before = self._latest.get((report.invariant, replica, report.place))
         if before is not None and report.value < before:
-            place = f"{report.place}: " if report.place else ""
+            about = f" for {report.place}" if report.place else ""
             earlier, now = describe_value(before, report.format), describe_value(report.value, report.format)
-            sentence = f"{place}{replica} goes back from {earlier} to {now}"
+            sentence = f"{replica} went back from {earlier} to {now}{about}."
             self.add_violation(report.invariant, sentence, time_ns, replica)
         self._latest[report.invariant, replica, report.place] = report.value
 
@@ -160,12 +162,11 @@ class InvariantChecker:
         if first == owner:
             self._acknowledged_before.setdefault(report.token, dict(self._acknowledged))
         elif first[0] == replica:
-            sentence = f"{report.token}: {replica} uses it, and has used it before it was restarted"
+            sentence = f"{replica} reused {report.token} after a restart."
             self.add_violation(report.invariant, sentence, time_ns, replica)
         else:
-            self.add_violation(
-                report.invariant, f"{report.token}: {first[0]} and {replica} both use it", time_ns, first[0], replica
-            )
+            sentence = f"{first[0]} and {replica} both used {report.token}."
+            self.add_violation(report.invariant, sentence, time_ns, first[0], replica)
 
     def _on_becomes_leader(self, time_ns: int, replica: str, report: BecomesLeader) -> None:
         if report.assumes_detector and self.detector_wrong is not None:
@@ -175,11 +176,14 @@ class InvariantChecker:
             known = report.known.get(client, -1)
             if known < sequence:
                 last = (
-                    f"the last request that it knows is {known}" if known >= 0 else "it knows no request of this client"
+                    f"knew this client's requests only up to {known}"
+                    if known >= 0
+                    else "knew no request of this client"
                 )
                 sentence = (
-                    f"{replica} leads with {report.token} and has lost request {sequence} of {client}, which "
-                    f"{acknowledged_by} had acknowledged: {last}"
+                    f"{replica} became the leader without an acknowledged request.\n"
+                    f"{acknowledged_by} had acknowledged request {sequence} of {client}.\n"
+                    f"{replica} took over with {report.token}, and {last}."
                 )
                 self.add_violation(report.invariant, sentence, time_ns, acknowledged_by, replica)
                 return
@@ -208,7 +212,7 @@ class InvariantChecker:
                 suspected = next((other for other in sorted(believed_dead) if other in self._members), None)
                 if suspected is not None:
                     self.detector_wrong = (
-                        f"{replica} believes at {time_ns / 1e9:.3f} s that {suspected} is dead; it isn't"
+                        f"{replica} wrongly suspected at {time_ns / 1e9:.3f} s that {suspected} was dead"
                     )
 
     # ---- violations
@@ -221,20 +225,32 @@ class InvariantChecker:
         texts = _shorten(describe_value(first_value, format)), _shorten(describe_value(second_value, format))
         if texts[0] == texts[1]:  # the values differ only in a part that their descriptions omit
             texts = _shorten(repr(first_value)), _shorten(repr(second_value))
+        values = _PLURAL_BY_FORMAT.get(format, "values")
+        where = place if "after " in str(place) else f"for {place}"
         if first == second:
-            sentence = f"{place}: {first} had {texts[0]} and now has {texts[1]}"
+            sentence = (
+                f"{first} reported two different {values} {where}.\nFirst it had {texts[0]}.\nLater it had {texts[1]}."
+            )
         else:
-            sentence = f"{place}: {first} has {texts[0]} and {second} has {texts[1]}"
+            sentence = (
+                f"{_capitalize(first)} and {second} had different {values} {where}.\n"
+                f"{_capitalize(first)} had {texts[0]}.\n{_capitalize(second)} had {texts[1]}."
+            )
         self.add_violation(invariant, sentence, time_ns, *_distinct(first, second))
 
     def add_violation(self, invariant: str, sentence: str, time_ns: int, *replicas: str) -> None:
         if all(known.invariant != invariant for known in self.violations):
-            named = tuple(replica for replica in replicas if " " not in replica)  # the others are words in the sentence
+            named = tuple(replica for replica in replicas if " " not in replica)  # omit phrases such as "a majority"
             self.violations.append(InvariantViolation(invariant, sentence, time_ns, named))
 
 
-def _distinct(one: str, other: str) -> tuple[str, ...]:
-    return (one,) if one == other else (one, other)
+def _capitalize(source: str) -> str:
+    """Capitalize a phrase such as "a replay of the log" for the start of a sentence, but leave a replica's name as it is."""
+    return source[0].upper() + source[1:] if " " in source else source
+
+
+def _distinct(first: str, second: str) -> tuple[str, ...]:
+    return (first,) if first == second else (first, second)
 
 
 def _shorten(text: str) -> str:

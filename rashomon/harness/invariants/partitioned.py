@@ -24,7 +24,7 @@ from rashomon.harness.invariants.invariants import Invariants
 from rashomon.harness.invariants.multi_paxos import MultiPaxosInvariants
 from rashomon.harness.invariants.named_primary import NamedPrimaryInvariants
 from rashomon.harness.invariants.raft import RaftInvariants
-from rashomon.harness.invariants.replicated_log import ANSWERS, LogInvariants, words
+from rashomon.harness.invariants.replicated_log import ANSWERS, LogInvariants, describe_wrong_reply
 from rashomon.node.codec import copy
 from rashomon.node.observations import Agreed
 from rashomon.node.protocol import Message, Outcome, Record, Request
@@ -80,10 +80,10 @@ class PartitionedInvariants(Invariants):
         self, group: str, members: Sequence[str], groups: Mapping[str, Sequence[str]]
     ) -> LogInvariants:
         def violated(invariant: str, sentence: str, *replicas: str) -> None:
-            self.violated(invariant, f"{group}: {sentence}", *replicas)
+            self.violated(invariant, f"{sentence}\nThe affected group is {group}.", *replicas)
 
         def agreed(replica: str, state: Agreed) -> None:
-            self.context.on_expected_state(replica, state._replace(place=f"{group}, {state.place}"))
+            self.context.on_expected_state(replica, state._replace(place=f"{state.place} in {group}"))
 
         def on_entry(f: str, value: dict[str, Any], result: Any, is_new: bool) -> None:
             if group != MAP:
@@ -135,9 +135,11 @@ class PartitionedInvariants(Invariants):
             transaction, commit = message["value"]["transaction"], message["value"]["commit"]
             if self.decisions.get(transaction) != commit:
                 sentence = (
-                    f"{replica} tells that {transaction} is {_decision(commit)}, and the log of its home group has "
+                    f"{replica} announced a decision that was not in the log of the transaction's home group.\n"
+                    f"It announced that transaction {transaction} was {_decision(commit)}.\n"
+                    f"The home group's log had {self._decided(transaction)}."
                 )
-                self.violated(DECIDED_FIRST, sentence + self._decided(transaction), replica)
+                self.violated(DECIDED_FIRST, sentence, replica)
 
     # ---- entries of the groups' logs
 
@@ -160,20 +162,27 @@ class PartitionedInvariants(Invariants):
             case "finish":
                 transaction, commit = value["transaction"], value["commit"]
                 if self.decisions.get(transaction) != commit:
-                    sentence = f"{group} takes {transaction} for {_decision(commit)}, and its home group has "
-                    self.violated(ONE_DECISION, sentence + self._decided(transaction))
+                    sentence = (
+                        f"{group} and the home group disagreed about the outcome of a transaction.\n"
+                        f"{group} treated transaction {transaction} as {_decision(commit)}.\n"
+                        f"The home group's log had {self._decided(transaction)}."
+                    )
+                    self.violated(ONE_DECISION, sentence)
                 self.locks[group].pop(transaction, None)
             case "give" if status == "given" and is_new:
                 self._give(group, value["shares"])
             case "take" if is_new:
                 for share in value["shares"]:
                     if self.owners[share] is not None:
-                        sentence = f"{group} takes share {share} of the keys, which {self.owners[share]} still has"
+                        sentence = (
+                            f"{group} took over keys that still belonged to {self.owners[share]}.\n"
+                            f"The keys are in share {share}."
+                        )
                         self.violated(ONE_GROUP, sentence)
                     self.owners[share] = group
 
     def _lock(self, group: str, transaction: str, steps: Sequence[Any]) -> None:
-        self._check_keys(group, transaction, steps)
+        self._check_keys(group, f"transaction {transaction}", steps)
         keys, writes = {key for _, key, _ in steps}, {key for f, key, _ in steps if f != "r"}
         self.locks[group][transaction] = (keys, writes)
         self.yes.setdefault(transaction, set()).add(group)
@@ -182,21 +191,34 @@ class PartitionedInvariants(Invariants):
         """Check that the group owns the keys of these steps, and that no other transaction holds a conflicting lock."""
         for f, key, _ in steps:
             if self.owners[share_of(key)] != group:
-                sentence = f"{group} lets {name} use {key}, which belongs to {self.owners[share_of(key)] or 'nobody'}"
+                sentence = (
+                    f"{group} served a key that it does not own.\n"
+                    f"It let {name} use {key}, which belongs to {self.owners[share_of(key)] or 'no group'}."
+                )
                 self.violated(ONE_GROUP, sentence)
             for other, (keys, writes) in self.locks[group].items():
                 if key in writes or (f != "r" and key in keys):
-                    self.violated(LOCKS_KEPT, f"{group} lets {name} use {key}, on which {other} has a lock")
+                    sentence = (
+                        f"{group} ignored the lock of a prepared transaction.\n"
+                        f"It let {name} use {key} while transaction {other} had a lock on it."
+                    )
+                    self.violated(LOCKS_KEPT, sentence)
 
     def _decide(self, group: str, transaction: str, commit: bool, outcome: Any) -> None:
         first = self.decisions.setdefault(transaction, commit)
         if first != commit:
-            self.violated(
-                ONE_DECISION, f"{group} has {transaction} {_decision(commit)}, and before that {_decision(first)}"
+            sentence = (
+                f"{group} changed its decision about a transaction.\n"
+                f"Transaction {transaction} was first {_decision(first)} and then {_decision(commit)}."
             )
+            self.violated(ONE_DECISION, sentence)
         missing = self.parts[transaction] - self.yes.get(transaction, set())
         if commit and missing:
-            self.violated(ALL_YES, f"{group} commits {transaction}, and {min(missing)} hasn't said yes")
+            sentence = (
+                f"{group} committed a transaction without a yes vote from every participant.\n"
+                f"{min(missing)} had not voted yes on transaction {transaction}."
+            )
+            self.violated(ALL_YES, sentence)
         self.locks[group].pop(transaction, None)
         if commit:
             client, _, rest = transaction.rpartition("/")
@@ -206,20 +228,23 @@ class PartitionedInvariants(Invariants):
         for transaction, (keys, _) in self.locks[group].items():
             moving = next((key for key in sorted(keys) if share_of(key) in shares), None)
             if moving is not None:
-                sentence = f"{group} gives {moving} to another group, and {transaction} has a lock on it"
+                sentence = (
+                    f"{group} moved a locked key to another group.\n"
+                    f"Transaction {transaction} still had a lock on {moving}."
+                )
                 self.violated(LOCKS_KEPT, sentence)
         for share in shares:
             self.owners[share] = None
 
     def _decided(self, transaction: str) -> str:
         commit = self.decisions.get(transaction)
-        return "no decision" if commit is None else f"it {_decision(commit)}"
+        return "no decision" if commit is None else f"it as {_decision(commit)}"
 
     # ---- clients
 
     def _executed(self, client: str, sequence: int, result: Any) -> None:
         if (client, sequence) in self.results and _writes(result):
-            self.violated(ONCE, f"request {sequence} of {client} is executed again")
+            self.violated(ONCE, f"Request {sequence} of {client} was executed twice.")
         self.results.setdefault((client, sequence), result)
 
     def executed(self) -> Collection[tuple[str, int]]:
@@ -230,11 +255,7 @@ class PartitionedInvariants(Invariants):
             return
         known = self.results.get((request.client, request.sequence))
         if known is None or copy(known) != copy(outcome.result):
-            executed = "wasn't executed" if known is None else f"gave {words(known)}"
-            sentence = (
-                f"{replica} answers request {request.sequence} of {request.client} with {words(outcome.result)}; it "
-            )
-            self.violated(ANSWERS, sentence + executed, replica)
+            self.violated(ANSWERS, describe_wrong_reply(replica, request, outcome, known is not None, known), replica)
 
 
 def share_of(key: str) -> int:

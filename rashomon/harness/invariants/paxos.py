@@ -44,9 +44,10 @@ class PaxosInvariants(Invariants):
         for key, promised in self.promised.items():
             if key not in self.chosen and kept.get(key, NO_BALLOT) < promised.get(replica, NO_BALLOT):
                 sentence = (
-                    f"{key}: {replica} goes back from {name(promised[replica])} to {name(kept.get(key, NO_BALLOT))}"
+                    f"{replica} forgot a promise for {key} when it compacted its journal.\n"
+                    f"Its promise went back from {name(promised[replica])} to {name(kept.get(key, NO_BALLOT))}."
                 )
-                self.violated(NEVER_BACK, f"{sentence}, when it replaces its journal by a snapshot", replica)
+                self.violated(NEVER_BACK, sentence, replica)
                 return
 
     def on_record(self, replica: str, record: Record) -> None:
@@ -57,7 +58,10 @@ class PaxosInvariants(Invariants):
             key, number = record["key"], as_ballot(record["n"])
             promised = self.promised.setdefault(key, {})
             if number < promised.get(replica, NO_BALLOT):
-                sentence = f"{key}: {replica} goes back from {name(promised[replica])} to {name(number)}"
+                sentence = (
+                    f"{replica} broke its promise for {key} by taking part in a lower-numbered proposal.\n"
+                    f"It went back from {name(promised[replica])} to {name(number)}."
+                )
                 self.violated(NEVER_BACK, sentence, replica)
             promised[replica] = max(number, promised.get(replica, NO_BALLOT))
             if kind == "accepted":
@@ -67,11 +71,11 @@ class PaxosInvariants(Invariants):
         self.accepted.setdefault(key, {})[replica] = number
         vote = self.votes.setdefault(key, {}).setdefault(number, Vote(value, set()))
         if vote.value != value:
-            self._report_two(f"{key}, {name(number)}", min(vote.voters), vote.value, replica, value)
+            self._report_two(f"{key} under {name(number)}", min(vote.voters), vote.value, replica, value)
             return
         vote.voters.add(replica)
         if len(vote.voters) >= self.majority and self.chosen.setdefault(key, value) != value:
-            self._report_two(key, "a majority", self.chosen[key], "another one", value)
+            self._report_two(key, "A majority", self.chosen[key], "Another majority", value)
 
     def on_message(self, replica: str, peer: str, kind: str, message: Message) -> None:
         key = message["key"]
@@ -84,14 +88,19 @@ class PaxosInvariants(Invariants):
         elif kind == "accept-ok":
             vote = self.votes.get(key, {}).get(number)
             if vote is None or replica not in vote.voters:
-                sentence = f"{replica} says that it has accepted {name(number)} for {key}, which isn't on its disk"
+                sentence = (
+                    f"{replica} acknowledged a proposal that was not on its disk.\n"
+                    f"It reported that it had accepted {name(number)} for {key}."
+                )
                 self.violated(ON_DISK, sentence, replica)
         elif self.promised.get(key, {}).get(replica, NO_BALLOT) < number:
-            self.violated(ON_DISK, f"{replica} promises {name(number)} for {key}, which isn't on its disk", replica)
+            sentence = f"{replica} sent a promise that was not on its disk.\nIt promised {name(number)} for {key}."
+            self.violated(ON_DISK, sentence, replica)
         elif as_ballot(message["n_a"]) != self.accepted.get(key, {}).get(replica, NO_BALLOT):
             reported, accepted = as_ballot(message["n_a"]), self.accepted.get(key, {}).get(replica, NO_BALLOT)
             sentence = (
-                f"{replica} tells that it last accepted {name(reported)} for {key}; on its disk it is {name(accepted)}"
+                f"{replica} misreported the last proposal that it had accepted for {key}.\n"
+                f"It reported {name(reported)}, but had {name(accepted)} on disk."
             )
             self.violated(ON_DISK, sentence, replica)
 
@@ -100,30 +109,36 @@ class PaxosInvariants(Invariants):
         promisers = [voter for voter, promise in promised.items() if promise >= number]
         if len(promisers) < self.majority:
             sentence = (
-                f"{replica} proposes a value for {key} under {name(number)}, which only {' and '.join(promisers)}"
+                f"{replica} proposed a value for {key} without promises from a majority.\n"
+                f"Replicas that had promised {name(number)}: {', '.join(promisers) or 'none'}."
             )
-            self.violated(SAFE, f"{sentence} has promised", replica)
+            self.violated(SAFE, sentence, replica)
         elif self.chosen.get(key) != value:
             rival = ballot_of_rival(votes, number, value, promised, self.majority)
             if rival is not None:
                 self.violated(
                     SAFE,
-                    f"{replica} proposes {words(value, 'request')} for {key} under {name(number)}, where "
-                    f"{words(votes[rival].value, 'request')} was accepted under {name(rival)} and may be chosen",
+                    f"{replica} proposed a value for {key} although a different value may already be chosen.\n"
+                    f"{words(votes[rival].value, 'request')} was accepted under {name(rival)}.\n"
+                    f"{replica} proposed {words(value, 'request')} under {name(number)}.",
                     replica,
                 )
 
     def _check_chosen(self, replica: str, key: str, value: Any) -> None:
         if key not in self.chosen:
-            sentence = f"{replica} takes {words(value, 'request')} as decided for {key}; no majority has accepted it"
-            self.violated(ONE_VALUE, f"{sentence} under one number", replica)
+            sentence = (
+                f"{replica} treated a value for {key} as chosen before a majority had accepted it.\n"
+                f"No majority had accepted {words(value, 'request')} under a single proposal number."
+            )
+            self.violated(ONE_VALUE, sentence, replica)
         elif self.chosen[key] != value:
-            self._report_two(key, "a majority", self.chosen[key], replica, value)
+            self._report_two(key, "A majority", self.chosen[key], replica, value)
 
-    def _report_two(self, place: str, first: str, one: Any, second: str, other: Any) -> None:
+    def _report_two(self, where: str, first: str, first_value: Any, second: str, second_value: Any) -> None:
         self.violated(
             ONE_VALUE,
-            f"{place}: {first} has {words(one, 'request')} and {second} has {words(other, 'request')}",
+            f"Replicas disagreed about the value of {where}.\n"
+            f"{first} had {words(first_value, 'request')}.\n{second} had {words(second_value, 'request')}.",
             second,
         )
 

@@ -42,7 +42,10 @@ class PrimaryBackupInvariants(Invariants):
         if self.places[replica] == before:  # otherwise the replica has installed a state transfer from a peer
             lost = next((client for client in known if self.clients[replica].get(client, -1) < known[client]), None)
             if lost is not None:
-                sentence = f"{replica} had request {known[lost]} of {lost} on disk, and its new journal lacks that"
+                sentence = (
+                    f"{replica} forgot a client's request when it compacted its journal.\n"
+                    f"It had request {known[lost]} of {lost} on disk, which the new journal lacks."
+                )
                 self.violated(SNAPSHOT, sentence, replica)
 
     def on_record(self, replica: str, record: Record) -> None:
@@ -75,9 +78,10 @@ class PrimaryBackupInvariants(Invariants):
         for member in self.members[replica]:
             if self.clients[member].get(request.client, -1) < request.sequence:
                 sentence = (
-                    f"{replica} acknowledges request {request.sequence} of {request.client}, which {member} lacks"
+                    f"{replica} acknowledged a request before all members had it on disk.\n"
+                    f"{member} did not have request {request.sequence} of {request.client}."
                 )
-                self.violated(ON_ALL_DISKS, f"{sentence} on its disk", replica, member)
+                self.violated(ON_ALL_DISKS, sentence, replica, member)
                 return
 
     def on_request(self, replica: str, request: Request) -> None:
@@ -95,7 +99,8 @@ class PrimaryBackupInvariants(Invariants):
         for member in self.members[replica]:
             if self._last_updates[member].get(position[:2], -1) < position[2]:
                 sentence = (
-                    f"{replica} answers a read of {request.client} from its state after update {position[2]}, which "
+                    f"{replica} served a read from an update that not all members had on disk.\n"
+                    f"The read of {request.client} saw the state after update {position[2]}, which {member} did not have."
                 )
-                self.violated(ON_ALL_DISKS, f"{sentence}{member} lacks on its disk", replica, member)
+                self.violated(ON_ALL_DISKS, sentence, replica, member)
                 return

@@ -53,8 +53,11 @@ class QuorumInvariants(Invariants):
         for key, version in before.items():
             after = self.copies[key].get(replica, NO_BALLOT)
             if after < version:
-                sentence = f"{key}: {replica} goes back from {name(version)} to {name(after)}"
-                self.violated(NEVER_OLDER, f"{sentence}, when it replaces its journal by a snapshot", replica)
+                sentence = (
+                    f"{replica} lost a write to {key} when it compacted its journal.\n"
+                    f"Its copy went back from {name(version)} to {name(after)}."
+                )
+                self.violated(NEVER_OLDER, sentence, replica)
                 return
 
     def on_record(self, replica: str, record: Record) -> None:
@@ -68,8 +71,12 @@ class QuorumInvariants(Invariants):
             values[version] = effect
             self.versions.setdefault(key, {}).setdefault(as_text(effect and effect[1]), []).append(version)
         elif values[version] != effect:
-            sentence = f"{key}, {name(version)}: it is {words(values[version], 'effect')}, and {replica} has "
-            self.violated(ONE_VALUE, sentence + words(effect, "effect"), replica)
+            sentence = (
+                f"{replica} stored a second value under {name(version)} of {key}.\n"
+                f"The version was first stored as {words(values[version], 'effect')}.\n"
+                f"{replica} stored it as {words(effect, 'effect')}."
+            )
+            self.violated(ONE_VALUE, sentence, replica)
         copies = self.copies.setdefault(key, {})
         copies[replica] = max(version, copies.get(replica, NO_BALLOT))
 
@@ -94,18 +101,25 @@ class QuorumInvariants(Invariants):
             for version in candidates
             if version == NO_BALLOT or sum(copy >= version for copy in copies) >= self.write_quorum
         ]
-        what = f"{replica} answers {request.client}'s {request.operation['f']} of {key}"
+        operation = f"{request.client}'s {request.operation['f']} of {key}"
         if not stored or (not is_read and stored == [NO_BALLOT]):
             version = max(candidates, default=NO_BALLOT)
             copy_count = sum(copy >= version for copy in copies) if version != NO_BALLOT else 0
             sentence = (
-                f"{what} with {name(version)}, which {copy_count} replicas have on disk; that needs {self.write_quorum}"
+                f"{replica} replied to a client before a write quorum had the value on disk.\n"
+                f"It completed {operation} with {name(version)}.\n"
+                f"That version was on {copy_count} of the {self.write_quorum} required disks."
             )
             self.violated(STORED, sentence, replica)
             return
         version = max(stored)
         if is_read and version < floor:
-            self.violated(NEWEST, f"{what} with {name(version)}; {name(floor)} was answered before it came", replica)
+            sentence = (
+                f"{replica} served a stale read.\n"
+                f"An operation with {name(floor)} had completed before the read arrived.\n"
+                f"{replica} completed {operation} with {name(version)}."
+            )
+            self.violated(NEWEST, sentence, replica)
         self.finished[key] = max(version, self.finished.get(key, NO_BALLOT))
 
 

@@ -136,15 +136,21 @@ class RaftInvariants(LogInvariants):
             self.on_record(replica, record)
         if after.term < before.term or (after.term == before.term and before.voted not in (None, after.voted)):
             invariant = TERM if after.term < before.term else ONE_VOTE
-            vote = f"term {before.term} and its vote for {before.voted or 'nobody'}"
-            self.violated(invariant, f"{replica} had {vote} on disk, and its new journal lacks that", replica)
+            sentence = (
+                f"{replica} forgot its term or its vote when it compacted its journal.\n"
+                f"It had term {before.term} and a vote for {before.voted or 'nobody'} on disk, which the new journal lacks."
+            )
+            self.violated(invariant, sentence, replica)
         index = before.log.last_index
         if (
             after.log.last_index < index
             and after.log.last_removed < index
             and before.log.last_term == after.log.last_term
         ):
-            sentence = f"{replica} had entry {index} on disk, and its new journal ends with {after.log.last_index}"
+            sentence = (
+                f"{replica} lost log entries when it compacted its journal.\n"
+                f"It had entry {index} on disk, but the new journal ends at entry {after.log.last_index}."
+            )
             self.violated(ON_DISK, sentence, replica)
 
     def on_record(self, replica: str, record: Record) -> None:
@@ -155,12 +161,12 @@ class RaftInvariants(LogInvariants):
             case "term":
                 term, voted = record["term"], record["voted"]
                 if term < journal.term:
-                    self.violated(TERM, f"{replica} goes back from term {journal.term} to term {term}", replica)
+                    self.violated(TERM, f"{replica} went back from term {journal.term} to term {term}.", replica)
                 journal.term, journal.voted = term, voted
                 if voted is not None:
                     first = self.votes.setdefault((term, journal.owner), voted)
                     if first != voted:
-                        sentence = f"{replica} votes for {voted} in term {term}, and has voted for {first} before"
+                        sentence = f"{replica} voted twice in term {term}.\nIt voted for {first}, and then for {voted}."
                         self.violated(ONE_VOTE, sentence, replica)
             case "snapshot":
                 index, term = record["index"], record["index_term"]
@@ -170,25 +176,24 @@ class RaftInvariants(LogInvariants):
                 journal.use_disk(record["number"])
                 if journal.owner in self.lost_disks:
                     sentence = (
-                        f"{replica} has lost its disk and gives the new one the number of the old one, {journal.disk}"
+                        f"{replica} returned under its old identity after it had lost its disk.\n"
+                        f"It gave the new disk the number of the lost disk, {journal.disk}."
                     )
                     self.violated(NEW_REPLICA, sentence, replica)
 
     def _on_entries(self, replica: str, journal: JournalState, first: int, entries: Sequence[Entry]) -> None:
         log = journal.log
         if first <= log.last_removed or first > log.last_index + 1:
-            self.violated(
-                ON_DISK, f"{replica} writes entry {first} after {log.last_index}, where the log has a gap", replica
+            sentence = (
+                f"{replica} left a gap in its log.\nIt wrote entry {first} when its log ended at {log.last_index}."
             )
+            self.violated(ON_DISK, sentence, replica)
             return
         if first < len(self.committed) and log.last_index >= first:
             committed = self.committed[first]
             if log[first] == committed and entries and entries[0] != committed:
-                self.violated(
-                    ONE_ENTRY,
-                    f"{replica} replaces entry {first}, which is committed: {words(committed, 'entry')}",
-                    replica,
-                )
+                sentence = f"{replica} overwrote a committed entry.\nEntry {first} was {words(committed, 'entry')}."
+                self.violated(ONE_ENTRY, sentence, replica)
         previous = log.term(first - 1)
         log.replace_from(first, entries)
         for index, entry in enumerate(entries, first):
@@ -198,13 +203,18 @@ class RaftInvariants(LogInvariants):
                 if isinstance(entry[1], dict):
                     self._check_change(replica, journal, index, entry)
             elif known[0] != entry:
-                sentence = f"entry {index}: {known[2]} has {words(known[0], 'entry')} and {replica} has "
-                self.violated(ONE_ENTRY, sentence + words(entry, "entry"), known[2], replica)
-            elif known[1] != previous and None not in (known[1], previous):
-                sentence = f"entry {index} of term {entry[0]}: {known[2]} has it after an entry of term {known[1]} and "
-                self.violated(
-                    MATCHING, f"{sentence}{replica} has it after an entry of term {previous}", known[2], replica
+                sentence = (
+                    f"{known[2]} and {replica} had different entries with the same index and term.\n"
+                    f"{known[2]} had {words(known[0], 'entry')} at index {index}.\n{replica} had {words(entry, 'entry')}."
                 )
+                self.violated(ONE_ENTRY, sentence, known[2], replica)
+            elif known[1] != previous and None not in (known[1], previous):
+                sentence = (
+                    f"{known[2]} and {replica} had the same entry after different predecessors.\n"
+                    f"On {known[2]}, entry {index} of term {entry[0]} follows an entry of term {known[1]}.\n"
+                    f"On {replica}, it follows an entry of term {previous}."
+                )
+                self.violated(MATCHING, sentence, known[2], replica)
             previous = entry[0]
         term = journal.term
         if previous == term:
@@ -270,17 +280,31 @@ class RaftInvariants(LogInvariants):
         term, earlier = entry[0], [position for position in journal.log.members if position < index]
         last = journal.log.members[max(earlier)] if earlier else dict.fromkeys(self.first_members, 0)
         members = entry[1]["members"]
-        who = f"{leader} names other members in entry {index}"
+        started = f"{leader} started a membership change"
         if earlier and max(earlier) >= len(self.committed):
-            self.violated(ONE_CHANGE, f"{who}, and those of entry {max(earlier)} are not committed yet", leader)
+            sentence = (
+                f"{started} before the previous change was committed.\n"
+                f"The previous change is entry {max(earlier)}, and the new change is entry {index}."
+            )
+            self.violated(ONE_CHANGE, sentence, leader)
         elif all(committed_in != term for committed_in, _ in self.committed_in):
-            self.violated(ONE_CHANGE, f"{who}, and no entry of its term {term} is committed yet", leader)
+            sentence = (
+                f"{started} before it had committed an entry of its term.\nThe change is entry {index} in term {term}."
+            )
+            self.violated(ONE_CHANGE, sentence, leader)
         elif len(set(members.items()) ^ set(last.items())) > 1:
-            self.violated(ONE_CHANGE, f"{who}, {' '.join(members)}, in place of {' '.join(last)}", leader)
+            sentence = (
+                f"{started} that affects more than one replica.\n"
+                f"Entry {index} changes the members from {' '.join(last)} to {' '.join(members)}."
+            )
+            self.violated(ONE_CHANGE, sentence, leader)
         for newcomer in members.keys() - last.keys():
             theirs = self.journals[newcomer]
             if theirs.disk == members[newcomer] and theirs.log.last_term < term:
-                sentence = f"{who}, and the log of {newcomer}, which joins, ends with entry {theirs.log.last_index}"
+                sentence = (
+                    f"{leader} added {newcomer} as a member before {newcomer} had caught up.\n"
+                    f"The change is entry {index}, but the log of {newcomer} ended at entry {theirs.log.last_index}."
+                )
                 self.violated(CAUGHT_UP, sentence, leader, newcomer)
 
     def _check_candidate(self, replica: str, journal: JournalState, term: int) -> None:
@@ -291,9 +315,11 @@ class RaftInvariants(LogInvariants):
             return
         supporters = {owner, *self.supporters.get((term, replica), ())}
         if 2 * len(supporters.intersection(known)) <= len(known):
-            sentence = f"{replica}, which is no member, wants to be elected in term {term}"
-            names = " and ".join(sorted(supporters - {owner})) or "nobody"
-            self.violated(GONE, f"{sentence}, and {names} said that this could succeed", replica)
+            sentence = (
+                f"{replica} is not a member, but started an election without pre-votes from a majority.\n"
+                f"Replicas that granted it a pre-vote for term {term}: {', '.join(sorted(supporters - {owner})) or 'none'}."
+            )
+            self.violated(GONE, sentence, replica)
 
     # ---- messages
 
@@ -318,7 +344,7 @@ class RaftInvariants(LogInvariants):
                 reported = (message["last_term"], message["last_index"])
                 self.candidates[term, replica] = reported
                 if reported != (log.last_term, log.last_index):
-                    self._report_log(replica, f"its log ends with entry {reported[1]} of term {reported[0]}", journal)
+                    self._report_log(replica, f"its log ends at entry {reported[1]} of term {reported[0]}", journal)
                 self._check_candidate(replica, journal, term)
             case "snapshot":
                 self._check_snapshot(replica, journal, message)
@@ -328,13 +354,14 @@ class RaftInvariants(LogInvariants):
         if index >= len(self.committed):
             self._report_uncommitted(replica, index)
         elif self.committed[index][0] != term:
-            self._report_log(replica, f"entry {index} is of term {term}", journal)
+            self._report_log(replica, f"entry {index} has term {term}", journal)
         elif snapshot.get("members") != self._members_named_by(index):
-            told, named = (
+            in_snapshot, in_log = (
                 " ".join(members or ("nobody",)) for members in (snapshot.get("members"), self._members_named_by(index))
             )
             sentence = (
-                f"the snapshot of {replica} after entry {index} names {told} as members, and the log names {named}"
+                f"{replica} had a snapshot with the wrong members.\n"
+                f"The snapshot after entry {index} lists {in_snapshot}, but the log lists {in_log}."
             )
             self.violated(SNAPSHOT, sentence, replica)
         else:
@@ -342,15 +369,16 @@ class RaftInvariants(LogInvariants):
 
     def _on_vote(self, replica: str, candidate: str, journal: JournalState, term: int) -> None:
         if self.votes.get((term, journal.owner)) != candidate:
-            sentence = f"{replica} votes for {candidate} in term {term}, and has no such vote on disk"
+            sentence = f"{replica} sent a vote that was not on its disk.\nIt voted for {candidate} in term {term}."
             self.violated(ONE_VOTE, sentence, replica)
         reported = self.candidates.get((term, candidate))
         own = (journal.log.last_term, journal.log.last_index)
         if reported is not None and journal.term == term and reported < own:
             self.violated(
                 UP_TO_DATE,
-                f"{replica} votes for {candidate} in term {term}, whose log ends with entry {reported[1]} of term {reported[0]}; "
-                f"its own ends with entry {own[1]} of term {own[0]}",
+                f"{replica} voted for {candidate} in term {term} although its own log was more up to date.\n"
+                f"The log of {candidate} ended at entry {reported[1]} of term {reported[0]}.\n"
+                f"The log of {replica} ended at entry {own[1]} of term {own[0]}.",
                 replica,
                 candidate,
             )
@@ -361,9 +389,9 @@ class RaftInvariants(LogInvariants):
         first = self.leaders.setdefault(term, leader)
         if first != leader:
             if first[0] == replica:
-                sentence = f"term {term}: {replica} leads, and has led before it was restarted"
+                sentence = f"{replica} led term {term} both before and after a restart."
             else:
-                sentence = f"term {term}: {first[0]} and {replica} both lead"
+                sentence = f"{first[0]} and {replica} were both leaders in term {term}."
             self.violated(ONE_LEADER, sentence, *dict.fromkeys((first[0], replica)))
             return
         self.newest_term = max(self.newest_term, term)
@@ -371,15 +399,18 @@ class RaftInvariants(LogInvariants):
         members = self._members_of(self.journals[replica])
         voters = [member for member in members if self.votes.get((term, member)) == replica]
         if 2 * len(voters) <= len(members):
-            sentence = f"{replica} leads in term {term}; only {' and '.join(voters) or 'nobody'} voted for it"
+            sentence = (
+                f"{replica} became the leader of term {term} without votes from a majority.\n"
+                f"Replicas with a vote for it on disk: {', '.join(voters) or 'none'}."
+            )
             self.violated(ELECTED, sentence, replica)
         log = self.journals[replica].log
         earlier, index = max((entry for entry in self.committed_in if entry[0] < term), default=(0, 0))
         if index > log.last_removed and log.term(index) != self.committed[index][0]:
             self.violated(
                 NOTHING_LOST,
-                f"{replica} leads in term {term} without entry {index}, which was committed in term {earlier}: "
-                f"{words(self.committed[index], 'entry')}",
+                f"{replica} became the leader of term {term} without a committed entry.\n"
+                f"It lacked entry {index}, which was committed in term {earlier}: {words(self.committed[index], 'entry')}.",
                 replica,
             )
 
@@ -396,8 +427,9 @@ class RaftInvariants(LogInvariants):
         if theirs.term == term and match > theirs.log.last_removed and own.term(match) != theirs.log.term(match):
             self.violated(
                 MATCHING,
-                f"{replica} says in term {term} that its log equals that of {leader[0]} up to entry {match}, which it has "
-                f"of term {own.term(match)}; {leader[0]} has it of term {theirs.log.term(match) or 'no'}",
+                f"{replica} wrongly reported that its log matches the log of {leader[0]} in term {term}.\n"
+                f"Entry {match} has term {own.term(match)} on {replica}, and term {theirs.log.term(match) or 'none'} on "
+                f"{leader[0]}.",
                 replica,
                 leader[0],
             )
@@ -430,8 +462,8 @@ class RaftInvariants(LogInvariants):
         if outcome.type == "ok" and newest > self.leads_in[replica] and self.trusts_reads():
             self.violated(
                 ONE_READS,
-                f"{replica} answers a read of {request.client}, and {self.leaders[newest][0]} led in term {newest} before "
-                "the read came",
+                f"{replica} served a read after another replica had been elected.\n"
+                f"{self.leaders[newest][0]} was the leader of term {newest} before the read of {request.client} arrived.",
                 self.leaders[newest][0],
                 replica,
             )
@@ -440,9 +472,13 @@ class RaftInvariants(LogInvariants):
         """Check that a majority has responded to the leader since the read arrived, or within the leader's lease."""
         answered_at = self.majority_answered_at(replica)
         if answered_at < min(came_at, self.clocks.acted_at - self.lease_seconds) - ROUNDING_SECONDS:
-            ago = f"{self.clocks.acted_at - answered_at:.3f} s before" if answered_at > -math.inf else "never"
-            sentence = f"{replica} answers a read of {request.client} by itself; a majority has answered it {ago}"
-            self.violated(CONFIRMED, f"{sentence}, by its own clock, and not since the read came", replica)
+            last = f"{self.clocks.acted_at - answered_at:.3f} s earlier" if answered_at > -math.inf else "never"
+            sentence = (
+                f"{replica} served a read without confirming that it was still the leader.\n"
+                f"No majority had responded since the read of {request.client} arrived.\n"
+                f"Last response from a majority, on the clock of {replica}: {last}."
+            )
+            self.violated(CONFIRMED, sentence, replica)
 
     def majority_answered_at(self, leader: str) -> float:
         """Return the time, on the leader's clock, of the latest responses that it has from a majority in its term."""
@@ -456,17 +492,17 @@ class RaftInvariants(LogInvariants):
     def trusts_reads(self) -> bool:
         return not self.clocks.are_faulty
 
-    def _report_log(self, replica: str, told: str, journal: JournalState) -> None:
-        log = journal.log
+    def _report_log(self, replica: str, claim: str, journal: JournalState) -> None:
         sentence = (
-            f"{replica} says that {told}; on its disk the log ends with entry {log.last_index} of term {log.last_term}"
+            f"{replica} misreported the log on its disk.\nIt claimed that {claim}.\n"
+            f"The log on its disk ended at entry {journal.log.last_index} of term {journal.log.last_term}."
         )
         self.violated(ON_DISK, sentence, replica)
 
     def _report_uncommitted(self, replica: str, index: int) -> None:
-        self.violated(
-            ONE_ENTRY,
-            f"{replica} takes entry {index} as committed; a majority has only the entries up to {len(self.committed) - 1} "
-            "of a leader's own term, and what precedes them",
-            replica,
+        sentence = (
+            f"{replica} treated an uncommitted entry as committed.\n"
+            f"It treated entry {index} as committed, but only the entries up to {len(self.committed) - 1} were.\n"
+            "An entry is committed when a majority has stored it, or a later entry, during that entry's own term."
         )
+        self.violated(ONE_ENTRY, sentence, replica)

@@ -11,7 +11,7 @@ from collections.abc import Collection, Sequence
 from typing import Any
 
 from rashomon.harness.invariants.invariants import Invariants
-from rashomon.harness.invariants.replicated_log import ANSWERS, words
+from rashomon.harness.invariants.replicated_log import ANSWERS, describe_wrong_reply
 from rashomon.node.observations import Agreed
 from rashomon.node.protocol import Outcome, Record, Request
 from rashomon.node.protocols.read_only_replicas import NEVER_BACK, ONCE, ONE_UPDATE
@@ -33,7 +33,10 @@ class ReadOnlyReplicasInvariants(Invariants):
         before = self.numbers[replica]
         self.on_start(replica, records)
         if self.numbers[replica] < before:
-            sentence = f"{replica} had {before} updates, and its new journal has {self.numbers[replica]}"
+            sentence = (
+                f"{replica} lost updates when it compacted its journal.\n"
+                f"It had {before} updates before the compaction, and {self.numbers[replica]} afterward."
+            )
             self.violated(NEVER_BACK, sentence, replica)
 
     def on_record(self, replica: str, record: Record) -> None:
@@ -48,7 +51,8 @@ class ReadOnlyReplicasInvariants(Invariants):
             first, _ = self.results.setdefault((client, sequence), (number, result))
             if first != number:
                 sentence = (
-                    f"{replica} executes request {sequence} of {client} as update {number}, and it was update {first}"
+                    f"{replica} executed a request twice.\n"
+                    f"Request {sequence} of {client} became update {first}, and then update {number}."
                 )
                 self.violated(ONCE, sentence, replica)
 
@@ -60,8 +64,5 @@ class ReadOnlyReplicasInvariants(Invariants):
             return
         known = self.results.get((request.client, request.sequence))
         if known is None or known[1] != outcome.result:
-            gave = "it was never executed" if known is None else f"it returned {words(known[1])}"
-            sentence = (
-                f"{replica} answers request {request.sequence} of {request.client} with {words(outcome.result)}; "
-            )
-            self.violated(ANSWERS, sentence + gave, replica)
+            sentence = describe_wrong_reply(replica, request, outcome, known is not None, known and known[1])
+            self.violated(ANSWERS, sentence, replica)

@@ -18,8 +18,8 @@ ANSWERS = "what is acknowledged was executed, with that result"
 FRESH = "a read sees everything that was acknowledged before it came"
 SNAPSHOT = "a snapshot has the state and the clients' last requests that the log gives"
 SERVICE = "the state machine does what its model says"
-LOG = "the log, executed in order,"
-"""Stands for a replica in sentences: `n1 has ... and the log, executed in order, has ...`."""
+LOG = "a replay of the log"
+"""The name that messages use for the expected state, as in `a replay of the log and n1 had different states`."""
 
 _MAX_PROBE_OPERATIONS = 30  # recent operations, used to compare a restored state machine with the original
 
@@ -75,7 +75,9 @@ class LogInvariants(Invariants):
         if problem:
             self.violated(
                 SERVICE,
-                f"{self.place} {index}: the state machine answers {words(operation)} with {words(result)}; {problem}",
+                "The state machine returned a result that its model does not allow.\n"
+                f"At {self.place} {index}, it returned {words(result)} for {words(operation)}.\n"
+                f"The model's objection: {problem}.",
             )
 
     def finish_place(self, place: int) -> None:
@@ -95,9 +97,9 @@ class LogInvariants(Invariants):
             self._snapshot_clients[client] = [sequence, result]
         wrong_part = None
         if copy(self._snapshot_state.snapshot()) != machine:
-            wrong_part = "another state than"
+            wrong_part = "state"
         elif copy(self._snapshot_clients) != clients:
-            wrong_part = "other last requests of clients than"
+            wrong_part = "client table"
         else:
             self._snapshots += 1
             # Only the 1st, 2nd, 4th, 8th, ..., because restoring is slow.
@@ -106,7 +108,8 @@ class LogInvariants(Invariants):
         if wrong_part is not None:
             self.violated(
                 SNAPSHOT,
-                f"the snapshot of {replica} after {self.place} {place} has {wrong_part} the log up to there",
+                f"{replica} had a snapshot with the wrong {wrong_part}.\n"
+                f"The snapshot after {self.place} {place} differs from a replay of the log up to that point.",
                 replica,
             )
 
@@ -116,11 +119,14 @@ class LogInvariants(Invariants):
         restored.restore(snapshot)
         operation = first_difference(self._snapshot_state, restored, self._last_operations)
         if operation is not None:
-            one, other = (words(machine.execute(operation).result) for machine in (self._snapshot_state, restored))
+            expected, actual = (
+                words(machine.execute(operation).result) for machine in (self._snapshot_state, restored)
+            )
             self.violated(
                 SNAPSHOT,
-                f"a replica that starts with the snapshot of {replica} after {self.place} {index} answers "
-                f"{words(operation)} with {other}; the log up to there gives {one}",
+                f"A snapshot of {replica} did not restore the original state.\n"
+                f"After {self.place} {index}, a replay of the log returns {expected} for {words(operation)}.\n"
+                f"A state machine restored from the snapshot returns {actual}.",
                 replica,
             )
 
@@ -144,8 +150,9 @@ class LogInvariants(Invariants):
             if position is not None and position < floor and self.trusts_reads():
                 self.violated(
                     FRESH,
-                    f"{replica} answers a read of {client} from its state after {self.place} {position}, and {acknowledged_by} had "
-                    f"acknowledged {self.place} {floor} before the read came",
+                    f"{replica} served a stale read.\n"
+                    f"{acknowledged_by} had acknowledged {self.place} {floor} before the read of {client} arrived.\n"
+                    f"{replica} served the read from its state after {self.place} {position}.",
                     acknowledged_by,
                     replica,
                 )
@@ -153,29 +160,37 @@ class LogInvariants(Invariants):
                 result = self.state.execute(request.operation).result
                 self._compare_with_model(position, request.operation, result, changes_state=False)
                 if result != outcome.result and copy(result) != outcome.result:
-                    sentence = f"{replica} answers a read of {client} with {words(outcome.result)}; after {self.place} "
-                    self.violated(ANSWERS, f"{sentence}{position} the log gives {words(result)}", replica)
+                    sentence = (
+                        f"{replica} returned a wrong result for a read.\n"
+                        f"It returned {words(outcome.result)} to {client}.\n"
+                        f"After {self.place} {position}, a replay of the log returns {words(result)}."
+                    )
+                    self.violated(ANSWERS, sentence, replica)
             return
         known = self.results.get((client, sequence))
         if known is None:
-            self.violated(
-                ANSWERS, f"{replica} acknowledges request {sequence} of {client}, which is not decided", replica
-            )
+            sentence = f"{replica} acknowledged request {sequence} of {client} before it was committed."
+            self.violated(ANSWERS, sentence, replica)
             return
         index, result = known
         if index > self.acknowledged:
             self.acknowledged, self._acknowledged_by = index, replica
         if result != outcome.result and copy(result) != outcome.result:
-            self.violated(
-                ANSWERS,
-                f"{replica} answers request {sequence} of {client} with {words(outcome.result)}; executed in the order of "
-                f"the log it returns {words(result)}",
-                replica,
-            )
+            self.violated(ANSWERS, describe_wrong_reply(replica, request, outcome, True, result), replica)
 
     def trusts_reads(self) -> bool:
         """Return whether the assumptions for up-to-date reads, such as bounded clock drift, still hold in this run."""
         return True
+
+
+def describe_wrong_reply(replica: str, request: Request, outcome: Outcome, was_executed: bool, result: Any) -> str:
+    """Describe an `ok` reply to a request that was never executed, or whose execution returned a different `result`."""
+    reply = f"It replied {words(outcome.result)} to request {request.sequence} of {request.client}."
+    if not was_executed:
+        return f"{replica} acknowledged a request that was never executed.\n{reply}"
+    return (
+        f"{replica} replied with a wrong result.\n{reply}\nExecuted in log order, the request returns {words(result)}."
+    )
 
 
 def words(value: Any, format: str = "") -> str:

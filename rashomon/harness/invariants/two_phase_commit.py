@@ -42,7 +42,7 @@ class TwoPhaseCommitInvariants(LogInvariants):
         before = self.open[replica]
         self.on_start(replica, records)
         if before is not None and self.open[replica] != before and self.stored[replica] <= before:
-            sentence = f"{replica} had prepared transaction {before}, and its new journal lacks that"
+            sentence = f"{replica} lost prepared transaction {before} when it compacted its journal."
             self.violated(IN_DOUBT, sentence, replica)
 
     def on_record(self, replica: str, record: Record) -> None:
@@ -59,12 +59,13 @@ class TwoPhaseCommitInvariants(LogInvariants):
     def _on_prepared(self, replica: str, number: int, request: Any) -> None:
         undecided = self.open[replica]
         if undecided not in (None, number):
-            sentence = f"{replica} prepares transaction {number}, and has no decision on {undecided}"
+            sentence = f"{replica} prepared transaction {number} while transaction {undecided} was still undecided."
             self.violated(IN_DOUBT, sentence, replica)
         first = self.requests.setdefault(number, request)
         if first != request:
             sentence = (
-                f"transaction {number} is {words(first, 'request')}, and {replica} has {words(request, 'request')}"
+                f"Two different requests were prepared as transaction {number}.\n"
+                f"The first was {words(first, 'request')}.\n{replica} prepared {words(request, 'request')}."
             )
             self.violated(ONE_OPERATION, sentence, replica)
         self.open[replica] = self.stored[replica] = number
@@ -77,32 +78,36 @@ class TwoPhaseCommitInvariants(LogInvariants):
             missing = next((name for name in self.replicas if self.stored[name] < number), None)
             if missing is not None:
                 sentence = (
-                    f"{replica} commits transaction {number}, and {missing} has prepared up to {self.stored[missing]}"
+                    f"{replica} committed transaction {number} before {missing} had prepared it.\n"
+                    f"{missing} had prepared only the transactions up to {self.stored[missing]}."
                 )
                 self.violated(ALL_PREPARED, sentence, replica, missing)
             client, sequence, operation = self.requests[number]
             if self.clients.has_executed(client, sequence):
-                sentence = f"transaction {number} executes request {sequence} of {client}, which was executed before"
+                sentence = (
+                    f"Request {sequence} of {client} was executed twice.\nThe second execution is transaction {number}."
+                )
                 self.violated(ONCE, sentence, replica)
             self.execute(number, client, sequence, operation)
             self.finish_place(number)
         elif self.decisions[number][0] != commit:
             first, by = self.decisions[number]
-            outcomes = {True: "commit", False: "abort"}
-            sentence = f"transaction {number}: {by} has {outcomes[first]} and {replica} has {outcomes[commit]}"
+            outcomes = {True: "committed", False: "aborted"}
+            sentence = f"{by} {outcomes[first]} transaction {number}, but {replica} {outcomes[commit]} it."
             self.violated(ONE_OUTCOME, sentence, by, replica)
 
     def on_message(self, replica: str, peer: str, kind: str, message: Message) -> None:
         number = message["number"]
         if kind == "vote":
             if self.stored[replica] < number:
-                sentence = f"{replica} votes for transaction {number}, which isn't on its disk"
+                sentence = f"{replica} voted for transaction {number} before it had the transaction on disk."
                 self.violated(ALL_PREPARED, sentence, replica)
         elif self.open[peer] == number:  # the reply to an outdated query is arbitrary and is ignored
             if number in self.decisions:
                 self._on_decision(replica, number, message["commit"])
             else:
-                self.violated(ONE_OUTCOME, f"{replica} tells a decision on transaction {number} and has none", replica)
+                sentence = f"{replica} announced a decision on transaction {number} before any decision was on disk."
+                self.violated(ONE_OUTCOME, sentence, replica)
 
     def states_at(self, place: int) -> Iterable[Agreed]:
         yield Agreed(SAME_STATE, f"after transaction {place}", self.state.digest(), "state-digest")

@@ -98,13 +98,24 @@ class CausalOptions(ProtocolOptions):
     promise_depends_on = frozenset()
 
     heartbeat_seconds: float = Field(
-        default=0.15, gt=0, le=86_400, description="how often a replica tells all others what it has"
+        default=0.15,
+        gt=0,
+        le=86_400,
+        description="The interval between heartbeats, in seconds. A heartbeat carries the sender's version vector, so that "
+        "peers can resend the updates that it lacks.",
     )
     spread_seconds: float = Field(
-        default=0.1, gt=0, le=86_400, description="how often a replica sends its new updates to all others"
+        default=0.1,
+        gt=0,
+        le=86_400,
+        description="The interval at which a replica sends its new updates to all other replicas, in seconds. A longer "
+        "interval increases replication lag.",
     )
     compact_every: int = Field(
-        default=2_000, ge=1, le=1_000_000_000, description="records after which the journal becomes one snapshot"
+        default=2_000,
+        ge=1,
+        le=1_000_000_000,
+        description="The number of journal records after which a replica compacts its journal into a snapshot.",
     )
 
 
@@ -133,13 +144,13 @@ class Causal(RecordCountingProtocol):
 
     name = "causal"
     promises = (
-        "causally consistent for clients that stay with their replica (mode: pinned), and convergent, under any failure "
-        "but the loss of a disk; every replica answers alone; not linearizable"
+        "Causally consistent for clients that stay with one replica (mode: pinned), and convergent, under any failure "
+        "except the loss of a disk. Every replica serves requests on its own. Not linearizable."
     )
     consistency = "causal"
     tolerates = "f of f + 1 replicas"
     machines = {"kv": frozenset({"read", BLIND})}
-    machines_reason = "whatever depends on what is there already would need agreement"
+    machines_reason = "an operation that depends on the current value, such as cas, requires consensus"
     Options = CausalOptions
     invariants_class = "rashomon.harness.invariants.causal:CausalInvariants"
     background_messages = frozenset({"heartbeat"})
@@ -278,7 +289,7 @@ class Causal(RecordCountingProtocol):
 
     def _observe_state(self) -> None:
         if is_state_compared(sum(self.vector.values())):
-            place = f"with the updates {', '.join(f'{self.vector[name]} of {name}' for name in self.io.replicas)}"
+            place = f"after the updates {', '.join(f'{self.vector[name]} of {name}' for name in self.io.replicas)}"
             self.observations.append(Agreed(SAME_STATE, place, self.machine.digest(), "state-digest"))
 
     def _on_updates(self, updates: Iterable[Update]) -> None:
@@ -376,7 +387,7 @@ class Causal(RecordCountingProtocol):
     def _on_state(self, sender: str, message: Message) -> None:
         if all(self.vector[replica] >= number for replica, number in message["vector"].items()):
             return
-        self.io.log(f"adds the state of {sender} to its own")
+        self.io.log(f"merges the state of {sender} into its own")
         self._merge(message)
         self._compact()
         self._observe_state()

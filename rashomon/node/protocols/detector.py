@@ -13,17 +13,24 @@ class DetectorOptions(ProtocolOptions):
     """The options shared by all protocols that use the heartbeat failure detector."""
 
     heartbeat_seconds: float = Field(
-        default=0.15, gt=0, le=86_400, description="how often a replica sends heartbeats to all others"
+        default=0.15,
+        gt=0,
+        le=86_400,
+        description="The interval at which a replica sends heartbeats to the other replicas, in seconds.",
     )
     failure_timeout_seconds: float = Field(
-        default=0.75, gt=0, le=86_400, description="a replica silent for so long is believed dead"
+        default=0.75,
+        gt=0,
+        le=86_400,
+        description="The failure detector's timeout, in seconds. A replica that has been silent for this long is suspected "
+        "to have crashed. Must be larger than `heartbeat_seconds`.",
     )
 
     @model_validator(mode="after")
     def _outlasts_heartbeats(self) -> Self:
         if self.failure_timeout_seconds <= self.heartbeat_seconds:
             raise ValueError(
-                "failure_timeout_seconds must be larger than heartbeat_seconds, or everybody suspects everybody"
+                "failure_timeout_seconds must be larger than heartbeat_seconds, or healthy replicas suspect each other"
             )
         return self
 

@@ -26,8 +26,8 @@ Each replica measures an interval on its own clock:
   `max_drift`.
 
 ```
-  primary     sent |--------- lease ---------|
-  backup       responded |--------- votes for no other replica ---------|
+primary     sent |--------- lease ---------|
+backup       responded |--------- votes for no other replica ---------|
 ```
 
 A response follows its request, so the primary's interval starts first. It also ends first in real time, provided that
@@ -82,23 +82,30 @@ class LeasedPrimaryOptions(RaftOptions):
         default=0.4,
         gt=0,
         le=86_400,
-        description="a backup that hears no primary for between this and twice as long starts an election",
+        description="The minimum election timeout, in seconds. A backup that hears no primary starts an election after a "
+        "random time between this value and twice this value, but not before the lease that it granted has "
+        "expired. Must be larger than `heartbeat_seconds`.",
     )
     lease_seconds: float = Field(
         default=1.0,
         gt=0,
         le=86_400,
-        description="how long a primary may answer reads by itself after it asked for the lease",
+        description="The length of the primary's lease, in seconds, during which it serves reads without contacting the "
+        "backups. A longer lease makes failover slower. Must be larger than `heartbeat_seconds`.",
     )
     max_drift: float = Field(
-        default=0.1, ge=0, lt=1, description="the share by which a clock may run faster or slower than true time"
+        default=0.1,
+        ge=0,
+        lt=1,
+        description="The maximum clock drift that leases tolerate, as a fraction: 0.1 allows each clock to run 10% fast or "
+        "slow. More drift, or a clock jump, can cause stale reads.",
     )
 
     @model_validator(mode="after")
     def _can_be_renewed(self) -> Self:
         if self.lease_seconds <= self.heartbeat_seconds:
             raise ValueError(
-                "lease_seconds must be larger than heartbeat_seconds, or a lease ends before it is renewed"
+                "lease_seconds must be larger than heartbeat_seconds, or leases expire before they are renewed"
             )
         return self
 
@@ -118,8 +125,9 @@ class LeasedPrimary(Raft):
 
     name = "leased-primary"
     promises = (
-        "linearizable under crashes, restarts, pauses, partitions and any delay or loss of messages, as long as clocks "
-        "drift no more than max_drift; available while a majority is up and connected, after a lease has ended"
+        "Linearizable under crashes, restarts, pauses, partitions, and lost or delayed messages, as long as clock drift "
+        "stays within max_drift. Available while a majority is running and connected, once a failed primary's lease has "
+        "expired."
     )
     roles = ("primary", "candidate", "backup")
     leader_role = "primary"

@@ -61,16 +61,21 @@ class LogShippingOptions(PrimaryBackupOptions):
     promise_depends_on = frozenset({"replication", "reads"})
 
     passive: bool = Field(
-        default=False, description="a backup only keeps the log, and executes nothing before it becomes primary"
+        default=False,
+        description="Whether backups are cold standbys, which only store the log and replay it at failover. If false, they "
+        "are hot standbys, which execute the log in the background.",
     )
     apply_seconds: float = Field(
-        default=0.1, gt=0, le=86_400, description="how often an active backup executes its log"
+        default=0.1,
+        gt=0,
+        le=86_400,
+        description="The interval at which a hot standby executes the new updates in its log, in seconds.",
     )
 
     @model_validator(mode="after")
     def _reads_where_there_is_something(self) -> Self:
         if self.passive and self.reads == "any":
-            raise ValueError("passive backups execute nothing, so they can't answer reads: reads has to be primary")
+            raise ValueError("passive backups cannot serve reads: set `reads: primary`, or `passive: false`")
         return self
 
 
@@ -82,8 +87,9 @@ class LogShipping(PrimaryBackup):
 
     name = "log-shipping"
     promises = (
-        "linearizable under crashes (replication: sync) while its failure detector is right, as primary-backup: what is "
-        "acknowledged is in the log on every backup's disk, and is replayed before a backup becomes primary"
+        "Linearizable under crashes with replication: sync, as long as the failure detector is correct, like "
+        "primary-backup. Every acknowledged write is in the log on every backup's disk, and a backup replays its log "
+        "before it takes over."
     )
     Options = LogShippingOptions
     traits = ProtocolTraits(
@@ -97,8 +103,8 @@ class LogShipping(PrimaryBackup):
             ),
         ),
         availability_note=(
-            "A hot standby loses {0} s a year, a cold one {1} s: "
-            f"it first replays up to {_CHECKPOINT_EVERY} writes, each in {{replay_seconds:g}} s (--replay)."
+            "A hot standby is down for {0} s a year, and a cold standby for {1} s. "
+            f"A cold standby first replays up to {_CHECKPOINT_EVERY} writes, which take {{replay_seconds:g}} s each (--replay)."
         ),
     )
 

@@ -138,16 +138,31 @@ class MultiPaxosOptions(DetectorOptions):
     promise_depends_on = frozenset()
 
     retry_seconds: float = Field(
-        default=0.25, gt=0, le=86_400, description="after this long an unanswered message is sent again"
+        default=0.25,
+        gt=0,
+        le=86_400,
+        description="How long a replica waits for a response before it retransmits a message, in seconds. It also scales "
+        "the random backoff between competing leaders.",
     )
     answer_seconds: float = Field(
-        default=10.0, gt=0, le=86_400, description="after this long a client whose request is not decided is told so"
+        default=10.0,
+        gt=0,
+        le=86_400,
+        description="The server-side request timeout, in seconds. If a request is not committed by then, the client is told "
+        "that its outcome is unknown. The same limit applies to membership changes.",
     )
     snapshot_every: int = Field(
-        default=1_000, ge=1, le=1_000_000_000, description="slots after which the journal becomes a snapshot"
+        default=1_000,
+        ge=1,
+        le=1_000_000_000,
+        description="The number of applied slots after which a replica compacts its journal into a snapshot.",
     )
     window: int = Field(
-        default=4, ge=1, le=1_000_000, description="slots in flight; later requests share the next decree"
+        default=4,
+        ge=1,
+        le=1_000_000,
+        description="The maximum number of slots that the leader has in flight (pipelining). Requests that arrive while the "
+        "window is full are batched into later slots.",
     )
 
 
@@ -196,8 +211,8 @@ class MultiPaxos(Protocol):
 
     name = "multi-paxos"
     promises = (
-        "linearizable under crashes, restarts, pauses, partitions and any delay or loss of messages; "
-        "available while a majority is up and connected"
+        "Linearizable under crashes, restarts, pauses, partitions, and lost or delayed messages. Available while a "
+        "majority is running and connected."
     )
     roles = ("leader", "candidate", "follower")
     leader_role = "leader"
@@ -213,10 +228,10 @@ class MultiPaxos(Protocol):
     message_templates = {
         "prepare": "prepare ballot {ballot:pair}",
         "promise": (
-            "promise ballot {ballot:pair}; slots applied: {applied}, accepted beyond: {accepted:slots}",
+            "promise ballot {ballot:pair}; applied up to slot {applied}; accepted after that: {accepted:slots}",
             "promise ballot {ballot:pair}",
         ),
-        "nack": "nack: ballot {ballot:pair} is promised",
+        "nack": "nack: already promised ballot {ballot:pair}",
         "accept": "accept: {entries:slots} (ballot {ballot:pair})",
         "accepted": (
             "accepted: {slots:slots} (ballot {ballot:pair})",
@@ -224,11 +239,11 @@ class MultiPaxos(Protocol):
         ),
         "commit": "commit: chosen up to slot {commit}",
         "chosen": "chosen: slot {slot} is {decree:decree}",
-        "fetch": "fetch: what is chosen from slot {first} on?",
+        "fetch": "fetch the chosen decrees from slot {first} on",
         "decrees": "decrees from slot {first} on: {decrees:decrees}",
-        "snapshot": "snapshot of all up to slot {applied}",
-        "ask_disk": "which disk do you have?",
-        "has_disk": "my disk is number {disk}",
+        "snapshot": "snapshot up to slot {applied}",
+        "ask_disk": "what is your disk number?",
+        "has_disk": "my disk number is {disk}",
     }
 
     options: MultiPaxosOptions
@@ -481,7 +496,7 @@ class MultiPaxos(Protocol):
         if not (self.leading or self.candidacy):
             return
         if not self._is_member:
-            self._step_down("it is no member any more")
+            self._step_down("it is no longer a member")
             self._heartbeat(self.io.peers)
             return
         self.leading = False
@@ -494,9 +509,9 @@ class MultiPaxos(Protocol):
         expected = self._expected_leader()
         if self.candidacy:
             if expected != self.io.id:
-                self._step_down(f"{expected or 'nobody'} should lead")
+                self._step_down(f"{expected or 'no replica'} is expected to lead")
             elif self.io.now() - self.candidacy.began > 2 * self.options.failure_timeout_seconds:
-                self._step_down("too few promises, or decrees that could not be learned, for too long")
+                self._step_down("timed out waiting for promises or missing decrees")
             return
         # Wait for a second tick, because a lower-numbered replica may be eligible without having announced it yet.
         steady, self.expected_last_tick = expected == self.expected_last_tick, expected
@@ -506,7 +521,7 @@ class MultiPaxos(Protocol):
 
     def _start_election(self) -> None:
         self.ballot = self._new_ballot()
-        self.io.log(f"wants to lead with ballot {self.ballot[0]}.{self.ballot[1]}")
+        self.io.log(f"starts an election with ballot {self.ballot[0]}.{self.ballot[1]}")
         self._promise(self.ballot)
         own = {"applied": self.applied, "accepted": self._accepted_as_json()}
         self.candidacy = Candidacy({self.io.id: own}, self.io.now(), self.io.now())
@@ -847,7 +862,7 @@ class MultiPaxos(Protocol):
     def _on_snapshot(self, sender: str, message: Message) -> None:
         is_new = message["applied"] > self.applied
         if is_new:
-            self.io.log(f"takes the snapshot of {sender} at slot {message['applied']}")
+            self.io.log(f"installs the snapshot from {sender} at slot {message['applied']}")
             self._restore(message)
             self._compact()
             self.pending.answer_committed_up_to(self.applied, ANOTHER_DECREE)
@@ -857,7 +872,7 @@ class MultiPaxos(Protocol):
         if self.leading and is_new:
             # Another leader has taken over. If this replica kept leading, followers would wrongly treat the decrees of
             # its ballot as chosen.
-            self._step_down(f"{sender} knows decrees that were not chosen here")
+            self._step_down(f"{sender} has decrees that were chosen under another leader")
         self._apply_chosen()
         self.fetched_at = self.io.now() - self.options.retry_seconds
         if self.applied < message["applied"]:

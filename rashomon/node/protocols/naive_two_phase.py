@@ -76,13 +76,23 @@ class NaiveTwoPhaseOptions(DetectorOptions):
     promise_depends_on = frozenset({"coordinators"})
 
     coordinators: Literal["one", "all"] = Field(
-        default="one", description="the lowest-numbered live replica coordinates, or each replica its own requests"
+        default="one",
+        description="Which replicas act as coordinators. With `one`, only the lowest-numbered live replica does. With "
+        "`all`, every replica coordinates the requests that it receives, which can lose writes even without "
+        "faults.",
     )
     answer_seconds: float = Field(
-        default=10.0, gt=0, le=86_400, description="after this long a client whom no majority has answered is told so"
+        default=10.0,
+        gt=0,
+        le=86_400,
+        description="The server-side request timeout, in seconds. If a request is not committed by then, the client is told "
+        "that its outcome is unknown.",
     )
     compact_every: int = Field(
-        default=2_000, ge=1, le=1_000_000_000, description="records after which the journal becomes one snapshot"
+        default=2_000,
+        ge=1,
+        le=1_000_000_000,
+        description="The number of journal records after which a replica compacts its journal into a snapshot.",
     )
 
 
@@ -115,11 +125,11 @@ class NaiveTwoPhase(RecordCountingProtocol):
 
     name = "naive-two-phase"
     promises = (
-        "linearizable while nobody fails and nobody alive is believed dead; a crash, a pause or a cut link may lose "
-        "acknowledged operations and make replicas differ for ever"
+        "Linearizable only while no replica fails or is wrongly suspected. A crash, a pause or a cut link can lose "
+        "acknowledged operations and leave the replicas permanently different."
     )
     consistency = "linearizable as long as nothing fails"
-    tolerates = "none for certain"
+    tolerates = "no failure is tolerated safely"
     roles = ("leader", "follower")
     leader_role = "leader"
     traits = ProtocolTraits(
@@ -129,18 +139,18 @@ class NaiveTwoPhase(RecordCountingProtocol):
         cost_variants=(ProtocolVariant(workload="write-once"),),
         harmless_bugs=dict.fromkeys(
             ("replies-before-sync", "sync-skipped"),
-            "what a backup has written is needed only if the coordinator crashes",
+            "a follower's journal is needed only if the coordinator crashes",
         ),
     )
     progresses_with = "all"  # a majority is enough only if it includes the coordinator
     Options = NaiveTwoPhaseOptions
     background_messages = frozenset({"heartbeat"})
     message_templates = {
-        "value": "slot {slot} shall be {request:request}",
-        "ack": "ack of slot {slot}",
+        "value": "propose for slot {slot}: {request:request}",
+        "ack": "ack for slot {slot}",
         "commit": "commit slot {slot}",
-        "behind": "behind: all up to slot {applied} is here",
-        "state": "the state after slot {applied}",
+        "behind": "behind: has only the slots up to {applied}",
+        "state": "state after slot {applied}",
         "acked": "acked: slot {slot}, {request:request}",
         "committed": "committed: slot {slot}, {request:request}",
     }
@@ -359,7 +369,7 @@ class NaiveTwoPhase(RecordCountingProtocol):
 
     def _on_state(self, sender: str, message: Message) -> None:
         if message["applied"] > self.applied:
-            self.io.log(f"takes the state of {sender} at slot {message['applied']}")
+            self.io.log(f"installs the state from {sender} at slot {message['applied']}")
             self._restore(message)
             self._compact()
             self._skip_filled_slot()

@@ -101,16 +101,26 @@ class PaxosOptions(ProtocolOptions):
         default=0.25,
         gt=0,
         le=86_400,
-        description="after this long a proposal that no majority has answered begins again",
+        description="How long a proposer waits for responses from a majority before it retries with a higher proposal "
+        "number, in seconds. With `back_off`, this timeout doubles after each of the first three timeouts.",
     )
     back_off: bool = Field(
-        default=True, description="whether a proposer that was rejected waits a random while before it begins again"
+        default=True,
+        description="Whether a rejected proposer waits for a random, growing time before it retries. Set this to false to "
+        "see dueling proposers (livelock).",
     )
     answer_seconds: float = Field(
-        default=10.0, gt=0, le=86_400, description="after this long a client whose request is not decided is told so"
+        default=10.0,
+        gt=0,
+        le=86_400,
+        description="The server-side request timeout, in seconds. If a request is not committed by then, the client is told "
+        "that its outcome is unknown.",
     )
     snapshot_every: int = Field(
-        default=5_000, ge=1, le=1_000_000_000, description="records after which the journal becomes a snapshot"
+        default=5_000,
+        ge=1,
+        le=1_000_000_000,
+        description="The number of journal records after which a replica compacts its journal into a snapshot.",
     )
 
 
@@ -162,13 +172,13 @@ class Paxos(RecordCountingProtocol):
 
     name = "paxos"
     promises = (
-        "linearizable, one decision for each key, under crashes, restarts, pauses, partitions and any delay or loss of "
-        "messages; available while a majority is up and connected"
+        "Linearizable, with one decision per key, under crashes, restarts, pauses, partitions, and lost or delayed "
+        "messages. Available while a majority is running and connected."
     )
     Options = PaxosOptions
     invariants_class = "rashomon.harness.invariants.paxos:PaxosInvariants"
     machines = {"write-once": frozenset({"read", "write"})}
-    machines_reason = "each key is one decision, once and for ever"
+    machines_reason = "it chooses a single, permanent value for each key"
     traits = ProtocolTraits(
         trigger_messages=("prepare", "prepare-ok", "accept", "accept-ok", "decide"),
         trigger_records=("promise", "accepted", "decided"),
@@ -178,10 +188,10 @@ class Paxos(RecordCountingProtocol):
     message_templates = {
         "prepare": "prepare {n:pair} for {key}",
         "prepare-ok": "prepare-ok {n:pair} for {key}; accepted so far: {v_a:request}, under {n_a:pair}",
-        "prepare-reject": "prepare-reject {n:pair} for {key}: {n_h:pair} is promised",
+        "prepare-reject": "prepare-reject {n:pair} for {key}: already promised {n_h:pair}",
         "accept": "accept {n:pair} for {key}: {v:request}",
         "accept-ok": "accept-ok {n:pair} for {key}",
-        "accept-reject": "accept-reject {n:pair} for {key}: {n_h:pair} is promised",
+        "accept-reject": "accept-reject {n:pair} for {key}: already promised {n_h:pair}",
         "decide": "decide for {key}: {v:request}",
         "promise": "promise {n:pair} for {key}",
         "accepted": "accepted {n:pair} for {key}: {v:request}",

@@ -151,20 +151,32 @@ class PrimaryBackupOptions(DetectorOptions):
     promise_depends_on = frozenset({"replication", "reads"})
 
     replication: Literal["sync", "async"] = Field(
-        default="sync", description="answer a client when all backups have its update, or at once (asynchronous)"
+        default="sync",
+        description="When the primary acknowledges a write. With `sync`, it waits until all backups have the update on "
+        "disk. With `async`, it replies immediately, so a failover can lose acknowledged writes.",
     )
     ship: Literal["state", "operations"] = Field(
-        default="state", description="what backups are sent: what an operation changed, or the operation itself"
+        default="state",
+        description="The content of the updates that backups receive. `state` sends the changes that an operation made. "
+        "`operations` sends the operation itself, which each backup executes again.",
     )
     reads: Literal["primary", "any"] = Field(
         default="primary",
-        description="which replicas answer reads: the primary alone, or every member from its copy (hot standby)",
+        description="Which replicas serve reads. With `primary`, only the primary does. With `any`, backups also serve "
+        "reads as hot standbys, which allows stale reads.",
     )
     replication_interval_seconds: float = Field(
-        default=0.1, gt=0, le=86_400, description="how often updates are shipped that were acknowledged before that"
+        default=0.1,
+        gt=0,
+        le=86_400,
+        description="The interval at which the primary sends the updates that it has already acknowledged, in seconds. "
+        "Applies to `replication: async` and to weakly durable operations.",
     )
     compact_every: int = Field(
-        default=2_000, ge=1, le=1_000_000_000, description="records after which the journal becomes one snapshot"
+        default=2_000,
+        ge=1,
+        le=1_000_000_000,
+        description="The number of journal records after which a replica compacts its journal into a snapshot.",
     )
 
 
@@ -258,9 +270,9 @@ class PrimaryBackup(RecordCountingProtocol):
 
     name = "primary-backup"
     promises = (
-        "linearizable under crashes (replication: sync) while its failure detector is right; a partition or a long pause "
-        "makes two primaries, with replication: async a crash of the primary loses acknowledged writes, and with "
-        "reads: any reads go back in time"
+        "Linearizable under crashes with replication: sync, as long as the failure detector is correct. A partition or "
+        "a long pause causes split brain. With replication: async, a crash of the primary loses acknowledged writes. "
+        "With reads: any, reads can be stale."
     )
     tolerates = "f of f + 1 replicas"
     roles = ("primary", "backup", "joining")
@@ -277,9 +289,9 @@ class PrimaryBackup(RecordCountingProtocol):
         cost_variants=(ProtocolVariant(), ProtocolVariant({"replication": "async"})),
     )
     message_templates = {
-        "update": "update {first} and on: {entries:updates}",
+        "update": "updates from {first} on: {entries:updates}",
         "ok": "ok: on disk up to update {applied}",
-        "state": "the state after update {applied}, in view {view:view}",
+        "state": "state after update {applied}, in view {view:view}",
         "entry": "update: {entry:update}",
         "view": "is in view {view:view}",
     }
@@ -480,7 +492,7 @@ class PrimaryBackup(RecordCountingProtocol):
         if change.replica and self._acknowledged() >= change.place and self._is_complete(change):
             change.end(Outcome.ok(None))
             if self.io.id not in self.admitted:
-                self._step_down("it leaves the cluster")
+                self._step_down("it was removed from the cluster")
                 self._heartbeat(self.io.peers)
         elif change.is_late:
             change.end(Outcome.info(f"it isn't known yet whether {change.replica} can {change.f}"))
@@ -598,7 +610,7 @@ class PrimaryBackup(RecordCountingProtocol):
             # This state transfer is delayed or duplicated. The replica already has these updates of the same epoch.
             self._write_view(view)
         else:
-            self._step_down(f"the state of {sender} replaces what is here")
+            self._step_down(f"the state from {sender} replaces its own")
             self._restore(message)
             self._compact()
         if not self.active:
@@ -723,7 +735,7 @@ class PrimaryBackup(RecordCountingProtocol):
             return
         members = [peer for peer in self.detector.alive() if self.peer_states[peer].active and peer != primary]
         if all(replica_number(peer) > replica_number(self.io.id) for peer in members):
-            self._become_primary(f"{primary} is gone")
+            self._become_primary(f"{primary} appears to have failed")
 
     def _lead_if_all_crashed(self) -> None:
         """Take over if no replica is a member of a view, unless another replica may have newer updates."""
@@ -735,7 +747,7 @@ class PrimaryBackup(RecordCountingProtocol):
         known = {peer: (self.peer_states[peer].view, self.peer_states[peer].applied) for peer in alive}
         known[self.io.id] = (self.view, self.applied)
         if self._successor(known) == self.io.id:
-            self._become_primary("no replica is a member of a view, and no other knows more")
+            self._become_primary("no replica is in a view, and none has newer updates")
 
     def _successor(self, known: dict[str, tuple[View, int]]) -> str | None:
         """Return the replica that should take over after all replicas have crashed, or None while a member of the last

@@ -83,18 +83,38 @@ ONE_VALUE = "a version of a key has one value"
 class QuorumOptions(ProtocolOptions):
     promise_depends_on = frozenset({"read_quorum", "write_quorum"})
 
-    read_quorum: int = Field(default=0, ge=0, le=25, description="how many copies a read looks at (R); 0: a majority")
+    read_quorum: int = Field(
+        default=0,
+        ge=0,
+        le=25,
+        description="The read quorum R: the number of replicas that must respond to a read. 0 means a majority. Reads can "
+        "be stale unless `read_quorum` plus `write_quorum` exceeds the number of replicas.",
+    )
     write_quorum: int = Field(
-        default=0, ge=0, le=25, description="how many replicas must have a write on disk (W); 0: a majority"
+        default=0,
+        ge=0,
+        le=25,
+        description="The write quorum W: the number of replicas that must have a write on disk before it is acknowledged. 0 "
+        "means a majority.",
     )
     retry_seconds: float = Field(
-        default=0.25, gt=0, le=86_400, description="after this long an unanswered message is sent again"
+        default=0.25,
+        gt=0,
+        le=86_400,
+        description="How long a replica waits for a response before it retransmits a message, in seconds.",
     )
     answer_seconds: float = Field(
-        default=10.0, gt=0, le=86_400, description="after this long a client whom no quorum has answered is told so"
+        default=10.0,
+        gt=0,
+        le=86_400,
+        description="The server-side request timeout, in seconds. If no quorum has responded by then, the client is told "
+        "that the outcome is unknown.",
     )
     snapshot_every: int = Field(
-        default=5_000, ge=1, le=1_000_000_000, description="records after which the journal becomes a snapshot"
+        default=5_000,
+        ge=1,
+        le=1_000_000_000,
+        description="The number of journal records after which a replica compacts its journal into a snapshot.",
     )
 
 
@@ -153,23 +173,24 @@ class Quorum(RecordCountingProtocol):
 
     name = "quorum"
     promises = (
-        "linearizable reads and writes (R + W > N) under crashes, restarts, pauses, partitions and any delay or loss of "
-        "messages; reads available while a quorum is up and connected, a write while the replica that numbers it is, too"
+        "Linearizable reads and writes (if R + W > N) under crashes, restarts, pauses, partitions, and lost or delayed "
+        "messages. Reads are available while a quorum is running and connected. A write also needs the replica that "
+        "assigns its version."
     )
     Options = QuorumOptions
     invariants_class = "rashomon.harness.invariants.quorum:QuorumInvariants"
     machines = {"kv": frozenset({"read", BLIND})}
-    machines_reason = "whatever depends on what is there already would need agreement"
+    machines_reason = "an operation that depends on the current value, such as cas, requires consensus"
     traits = ProtocolTraits(
         trigger_messages=("ask", "copy", "forward", "store", "stored"),
         trigger_records=("numbered", "copy"),
         cost_rank=90,
     )
     message_templates = {
-        "ask": "ask: what is {key}, and in which version?",
+        "ask": "ask: what are the value and version of {key}?",
         "copy": ("copy of {key}: {copy:versioned-value}", "copy: {copy:versioned-value}"),
         "store": "store {key}: {copy:versioned-value}",
-        "numbered": "numbered: {client}'s write of {write[1]} is version {write[2]:pair}",
+        "numbered": "numbered: {client}'s write of {write[1]} gets version {write[2]:pair}",
         "stored": "stored",
         "forward": "forward: {client}'s {operation}",
         "done": "done: {client}'s request {sequence}, result {result}",

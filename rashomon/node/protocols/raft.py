@@ -165,32 +165,57 @@ UNDECIDED_LIMIT = 10_000
 class RaftOptions(ProtocolOptions):
     promise_depends_on = frozenset()
 
-    heartbeat_seconds: float = Field(default=0.1, gt=0, le=86_400, description="how often the leader sends heartbeats")
+    heartbeat_seconds: float = Field(
+        default=0.1, gt=0, le=86_400, description="The interval at which the leader sends heartbeats, in seconds."
+    )
     election_seconds: float = Field(
         default=0.6,
         gt=0,
         le=86_400,
-        description="a follower that hears no leader for between this and twice as long starts an election; "
-        "a leader that no majority answers for as long resigns",
+        description="The minimum election timeout, in seconds, which determines the failover time. A follower that hears no "
+        "leader starts an election after a random time between this value and twice this value. A leader "
+        "resigns if no majority has responded for this long. Must be larger than `heartbeat_seconds`.",
     )
     retry_seconds: float = Field(
-        default=0.25, gt=0, le=86_400, description="after this long unanswered entries are sent again"
+        default=0.25,
+        gt=0,
+        le=86_400,
+        description="How long the leader waits for a follower to acknowledge log entries before it retransmits them, in "
+        "seconds.",
     )
     answer_seconds: float = Field(
-        default=10.0, gt=0, le=86_400, description="after this long a client whose request is not decided is told so"
+        default=10.0,
+        gt=0,
+        le=86_400,
+        description="The server-side request timeout, in seconds. If a request is not committed by then, the client is told "
+        "that its outcome is unknown. The same limit applies to membership changes.",
     )
     snapshot_every: int = Field(
-        default=1_000, ge=1, le=1_000_000_000, description="entries after which the journal becomes a snapshot"
+        default=1_000,
+        ge=1,
+        le=1_000_000_000,
+        description="The number of applied log entries after which a replica compacts its journal into a snapshot.",
     )
-    batch: int = Field(default=256, ge=1, le=1_000_000, description="entries in one message at most")
+    batch: int = Field(
+        default=256,
+        ge=1,
+        le=1_000_000,
+        description="The maximum number of log entries that the leader sends in one message.",
+    )
     window: int = Field(
-        default=4, ge=1, le=1_000_000, description="batches in flight to a follower; later entries share the next"
+        default=4,
+        ge=1,
+        le=1_000_000,
+        description="The maximum number of unacknowledged batches in flight to one follower (pipelining). Entries that "
+        "arrive while the window is full go into later batches.",
     )
 
     @model_validator(mode="after")
     def _outlasts_heartbeats(self) -> Self:
         if self.election_seconds <= self.heartbeat_seconds:
-            raise ValueError("election_seconds must be larger than heartbeat_seconds, or nobody leads for long")
+            raise ValueError(
+                "election_seconds must be larger than heartbeat_seconds, or followers time out between heartbeats"
+            )
         return self
 
 
@@ -219,8 +244,8 @@ class Raft(ChangesMembers):
 
     name = "raft"
     promises = (
-        "linearizable under crashes, restarts, pauses, partitions and any delay or loss of messages; "
-        "available while a majority is up and connected"
+        "Linearizable under crashes, restarts, pauses, partitions, and lost or delayed messages. Available while a "
+        "majority is running and connected."
     )
     roles = ("leader", "candidate", "follower")
     leader_role = "leader"
@@ -238,14 +263,14 @@ class Raft(ChangesMembers):
         "vote": "vote for me in term {term}? my log ends with entry {last_index} of term {last_term}",
         "voted": "voted in term {term}: {granted:yes-or-no}",
         "append": (
-            "append: {entries:entries}, behind entry {prev} of term {prev_term}; committed up to {commit}, in term {term}"
+            "append: {entries:entries}, after entry {prev} of term {prev_term}; committed up to {commit}, in term {term}"
         ),
-        "appended": "appended: my log is yours up to entry {match}, in term {term}",
-        "refused": "refused: no such entry {prev} here, in term {term}",
-        "snapshot": "snapshot of all up to entry {index}, in term {term}",
+        "appended": "appended: my log matches yours up to entry {match}, in term {term}",
+        "refused": "refused: no matching entry {prev}, in term {term}",
+        "snapshot": "snapshot up to entry {index}, in term {term}",
         "entries": "from entry {first} on: {entries:entries}",
         "term": "is in term {term}, {voted:vote}",
-        "disk": "begins with an empty disk",
+        "disk": "starts with an empty disk",
     }
 
     options: RaftOptions
@@ -527,7 +552,7 @@ class Raft(ChangesMembers):
         since = self.io.now() - self._resign_after_seconds()
         answering = sum(progress.heard_at >= since for progress in self.voters)
         if answering + self.is_member < self.quorum:
-            self._step_down("no majority answers")
+            self._step_down("no majority is responding")
 
     def _resign_after_seconds(self) -> float:
         """Return how long a leader stays in office without responses from a majority."""
@@ -762,7 +787,7 @@ class Raft(ChangesMembers):
     def _on_snapshot(self, sender: str, message: Message) -> None:
         index = message["index"]
         if index > self.applied:
-            self.io.log(f"takes the snapshot of {sender} at entry {index}")
+            self.io.log(f"installs the snapshot from {sender} at entry {index}")
             self._restore(message)
             self._compact()
             self.pending.answer_committed_up_to(index, ANOTHER_ENTRY)

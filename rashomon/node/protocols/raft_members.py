@@ -260,7 +260,7 @@ class ChangesMembers(Protocol):
         elif replica in disks:  # already a member; committing an entry confirms that, and this replica's leadership
             self._write_members(disks)
         else:
-            self.io.log(f"sends {replica} the log, so that it can join")
+            self.io.log(f"sends the log to {replica}, so that it can join")
             self._send_log(replica, 0)
 
     def _problem_with_change(self, f: str, replica: str) -> str | None:
@@ -367,7 +367,7 @@ class ChangesMembers(Protocol):
         if len(self.progress) > len(self.voters):
             self._dismiss_who_left()
         if self.leading and not self.is_member and self.members.index <= self.applied:
-            self._step_down("it has left")
+            self._step_down("it was removed from the cluster")
             self.pending.expire(0.0, "this replica has left, and does not learn whether it is executed")
 
     def _dismiss_who_left(self) -> None:

@@ -94,30 +94,60 @@ class ReadOnlyReplicasOptions(DetectorOptions):
     promise_depends_on = frozenset({"spread", "serve_stale", "balancer"})
 
     spread: Literal["push", "pull"] = Field(
-        default="push", description="the origin sends updates to the copies, or copies fetch each answer"
+        default="push",
+        description="How writes reach the copies. With `push`, the origin periodically sends them its updates. With `pull`, "
+        "a copy fetches each result from the origin and caches it for `ttl_seconds`.",
     )
     push_seconds: float = Field(
-        default=0.1, gt=0, le=86_400, description="push: how often the origin sends new updates"
+        default=0.1,
+        gt=0,
+        le=86_400,
+        description="With `spread: push`, the interval at which the origin sends new updates to the copies, in seconds.",
     )
-    ttl_seconds: float = Field(default=0.5, gt=0, le=86_400, description="pull: how long a copy uses a fetched answer")
+    ttl_seconds: float = Field(
+        default=0.5,
+        gt=0,
+        le=86_400,
+        description="With `spread: pull`, the time to live (TTL) of a cached result, in seconds. It limits how stale a read "
+        "can be.",
+    )
     serve_stale: bool = Field(
-        default=False, description="pull: while the origin is silent, use fetched answers however old"
+        default=False,
+        description="With `spread: pull`, whether a copy serves expired cached results when the origin does not respond "
+        "within `retry_seconds`.",
     )
     balancer: Literal["hardware", "dns", "nearest", "none"] = Field(
         default="hardware",
-        description="which replica answers a read: the next copy, the client's, the nearest one, or the one asked",
+        description="How the load balancer chooses the replica for a read. `hardware` uses the copies round-robin. `dns` "
+        "keeps each client on one copy for `dns_seconds`. `nearest` uses the replica with the shortest round "
+        "trip. `none` uses the replica that received the read.",
     )
     dns_seconds: float = Field(
-        default=2.0, gt=0, le=86_400, description="dns: how long a client stays with a copy, dead or alive"
+        default=2.0,
+        gt=0,
+        le=86_400,
+        description="With `balancer: dns`, how long a client stays with the same copy, even if that copy has crashed, in "
+        "seconds.",
     )
     retry_seconds: float = Field(
-        default=0.25, gt=0, le=86_400, description="after this long an unanswered message is sent again"
+        default=0.25,
+        gt=0,
+        le=86_400,
+        description="How long a replica waits for the response to a forwarded request before it retries, in seconds. A read "
+        "may be retried on another copy.",
     )
     answer_seconds: float = Field(
-        default=5.0, gt=0, le=86_400, description="after this long a client without an answer is told so"
+        default=5.0,
+        gt=0,
+        le=86_400,
+        description="The server-side request timeout, in seconds. After this time a read fails, and a write is reported as "
+        "having an unknown outcome.",
     )
     compact_every: int = Field(
-        default=2_000, ge=1, le=1_000_000_000, description="records after which the journal becomes one snapshot"
+        default=2_000,
+        ge=1,
+        le=1_000_000_000,
+        description="The number of journal records after which a replica compacts its journal into a snapshot.",
     )
 
 
@@ -172,11 +202,11 @@ class ReadOnlyReplicas(RecordCountingProtocol):
 
     name = "read-only-replicas"
     promises = (
-        "changes are linearizable, under any failure, and possible while the origin is up; reads of the copies are stale "
-        "and go back in time (with spread: pull by no more than ttl_seconds)"
+        "Writes are linearizable under any failure, and are available while the origin is running. Reads from the "
+        "copies can be stale and can go back in time. With spread: pull, they are at most ttl_seconds old."
     )
     consistency = "stale reads"
-    tolerates = "all copies but one; of the origin, nothing is lost and no change goes on"
+    tolerates = "all copies but one; writes need the origin"
     roles = ("primary", "copy", BALANCER)
     leader_role = "primary"
     traits = ProtocolTraits(
@@ -191,13 +221,13 @@ class ReadOnlyReplicas(RecordCountingProtocol):
     known_parts = (SERVER, SPARE, BALANCER)
     background_messages = frozenset({"heartbeat", "probe", "probed"})
     message_templates = {
-        "effects": "updates {first} and on: {effects}",
+        "effects": "updates from {first} on: {effects}",
         "effect": "update: {effect}",
-        "state": "the state after update {number}",
+        "state": "state after update {number}",
         "change": "change {id}: {operation}",
         "read": "read {id}: {operation}",
         "fetch": "fetch {id}: {operation}",
-        "answer": "answer to {id}: {outcome}, {result}",
+        "answer": "response to {id}: {outcome}, {result}",
     }
 
     options: ReadOnlyReplicasOptions

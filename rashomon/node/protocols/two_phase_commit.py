@@ -87,19 +87,30 @@ class TwoPhaseCommitOptions(ProtocolOptions):
     promise_depends_on = frozenset()
 
     retry_seconds: float = Field(
-        default=0.15, gt=0, le=86_400, description="how often unanswered messages are sent again"
+        default=0.15,
+        gt=0,
+        le=86_400,
+        description="The interval at which the leader resends `prepare`, and an in-doubt replica asks for the decision, in "
+        "seconds.",
     )
     vote_seconds: float = Field(
-        default=0.6, gt=0, le=86_400, description="after this long the leader aborts an operation that lacks a vote"
+        default=0.6,
+        gt=0,
+        le=86_400,
+        description="How long the leader waits for all votes before it aborts a transaction, in seconds. A read at an "
+        "in-doubt replica fails after the same time. Must be larger than `retry_seconds`.",
     )
     compact_every: int = Field(
-        default=2_000, ge=1, le=1_000_000_000, description="records after which the journal becomes one snapshot"
+        default=2_000,
+        ge=1,
+        le=1_000_000_000,
+        description="The number of journal records after which a replica compacts its journal into a snapshot.",
     )
 
     @model_validator(mode="after")
     def _asks_again(self) -> Self:
         if self.vote_seconds <= self.retry_seconds:
-            raise ValueError("vote_seconds must be larger than retry_seconds, or one lost message aborts an operation")
+            raise ValueError("vote_seconds must be larger than retry_seconds, or a single lost message aborts a write")
         return self
 
 
@@ -134,10 +145,11 @@ class TwoPhaseCommit(RecordCountingProtocol):
 
     name = "two-phase-commit"
     promises = (
-        "linearizable, all replicas or none, under crashes, restarts, pauses, partitions and any delay or loss of "
-        "messages; changes only while every replica is up and connected, and nothing but some reads without its leader"
+        "Linearizable under crashes, restarts, pauses, partitions, and lost or delayed messages. Writes are available "
+        "only while every replica is running and connected. Without the leader, only replicas that are not in doubt "
+        "serve reads."
     )
-    tolerates = "none: it waits for every replica"
+    tolerates = "none; writes need every replica"
     roles = ("leader", "replica")
     leader_role = "leader"
     progresses_with = "all"
@@ -149,9 +161,9 @@ class TwoPhaseCommit(RecordCountingProtocol):
     message_templates = {
         "prepare": "prepare transaction {number}: {request:request}",
         "vote": "vote: transaction {number} may commit",
-        "ask": "ask: what became of transaction {number}?",
-        "decide": "decide: transaction {number} shall {commit:commit-or-abort}",
-        "decision": "decision: transaction {number} shall {commit:commit-or-abort}",
+        "ask": "ask: what is the decision on transaction {number}?",
+        "decide": "decide: {commit:commit-or-abort} transaction {number}",
+        "decision": "decision: {commit:commit-or-abort} transaction {number}",
         "prepared": "prepared: transaction {number}, {request:request}",
     }
 
@@ -363,7 +375,7 @@ class TwoPhaseCommit(RecordCountingProtocol):
         """
         assert self.round is not None and self.prepared is not None
         silent = ", ".join(peer for peer in self.io.peers if peer not in self.round.votes)
-        self.io.log(f"aborts transaction {self.prepared.number}: no vote of {silent}")
+        self.io.log(f"aborts transaction {self.prepared.number}: no vote from {silent}")
         refused, (client, sequence, _) = list(self.queue), self.prepared.request
         self.queue.clear()
         self._decide(False, refused)
@@ -461,7 +473,7 @@ class TwoPhaseCommit(RecordCountingProtocol):
 
     def _on_state(self, message: Message) -> None:
         if message["last"] > self.last_committed and self.prepared is None:
-            self.io.log(f"takes the leader's state after transaction {message['last']}")
+            self.io.log(f"installs the leader's state after transaction {message['last']}")
             self._restore(message)
             self._compact()
 

@@ -139,7 +139,7 @@ class Cache:
         transaction.restarts += 1
         transaction.may_be_committed = False
         if transaction.request.token in self.unanswered:
-            self.io.log(f"the transaction of {transaction.request.client} starts again: {reason}")
+            self.io.log(f"restarts the transaction of {transaction.request.client}: {reason}")
         else:
             self.running = None
 
@@ -164,7 +164,7 @@ class Cache:
         if self.running and self.running.may_be_committed:
             self._give_up_commit(self.running)
         elif self.running:
-            self._restart(self.running, f"a session with {server} begins")
+            self._restart(self.running, f"a new session with {server} has begun")
         if before and before.session[1] < life:
             self._lose_items()
         self.log.begin(life)
@@ -185,7 +185,7 @@ class Cache:
                 self.items.move(key, INVALID)
 
     def _lose_items(self) -> None:
-        self.io.log(f"its lease had ended: {len(self.items.states)} items are invalid")
+        self.io.log(f"invalidates {len(self.items.states)} items, because its lease had expired")
         self.items.clear()
 
     def on_message(self, message: Message) -> None:
@@ -238,7 +238,7 @@ class Cache:
         self._release({key: keeps for key, keeps in items.items() if key not in locked})
         for key, keeps in items.items():
             if self.running and keeps is None and self.concurrency.is_aborted(self.running, key):
-                self._restart(self.running, f"its copy of {key} is invalid")
+                self._restart(self.running, f"its copy of {key} was invalidated")
 
     def _release(self, items: Mapping[str, str | None]) -> None:
         if not items:

@@ -41,13 +41,13 @@ _FIRST_COMPACTION = 200  # records
 
 MESSAGE_TEMPLATES = {
     "log": (
-        "the log of {owner} (life {life}) up to {position}: {changes:versions}",
-        "entries {after} to {position} of its log (life {life}): {changes:versions}",
+        "log of {owner} (incarnation {life}) up to position {position}: {changes:versions}",
+        "entries {after} to {position} of its log (incarnation {life}): {changes:versions}",
     ),
-    "logged": "has the log (life {life}) up to {position}",
-    "seal": "the log of {owner} (life {life}) ends here",
-    "sealed": "takes no more entries of {owner} (life {life}), and has them up to {position}: {changes:versions}",
-    "refused": "takes no more entries of life {life}",
+    "logged": "has stored the log (incarnation {life}) up to position {position}",
+    "seal": "seal the log of {owner} (incarnation {life})",
+    "sealed": "has sealed the log of {owner} (incarnation {life}) at position {position}: {changes:versions}",
+    "refused": "rejected: the log of incarnation {life} is sealed",
 }
 
 

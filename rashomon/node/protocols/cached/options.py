@@ -15,67 +15,89 @@ class CachedOptions(DetectorOptions):
 
     concurrency: Literal["optimistic", "locking"] = Field(
         default="optimistic",
-        description="whether the server validates the versions that a transaction has read, or caches lock their items",
+        description="The concurrency control. With `optimistic`, the server validates at commit time the versions that a "
+        "transaction has read. With `locking`, a transaction locks its items in the cache (two-phase locking).",
     )
     lock_order: bool = Field(
         default=False,
-        description="with `locking`: locks are taken in the order of their keys, which prevents deadlocks",
+        description="Whether a transaction takes its locks in key order, which prevents deadlocks. Requires `concurrency: "
+        "locking`.",
     )
     cache: Literal["none", "write-through", "write-back"] = Field(
         default="write-through",
-        description="whether caches keep nothing, keep copies and commit at the server, or own items and commit alone",
+        description="The caching policy. `none` fetches all items for every transaction. `write-through` caches items and "
+        "commits writes at the server. `write-back` lets a cache own items and commit writes to its own log.",
     )
     server: Literal["single", "leased"] = Field(
         default="leased",
-        description="`single`: one replica, and no leases: everybody waits for the dead. `leased`: Paxos names it for a time",
+        description="How the server is chosen. `single` uses one fixed server without leases or failover, so transactions "
+        "wait for any crashed replica that they depend on. `leased` elects the server with Multi-Paxos and uses "
+        "leases to recover from crashes.",
     )
     client_log: Literal["local", "replicated"] = Field(
         default="local",
-        description="with `write-back`: whether only its owner has a cache's log, or a majority of the replicas of its part",
+        description="Where a write-back cache stores its commit log. With `local`, only the cache has the log, and its "
+        "items are unavailable while it is down. With `replicated`, a majority of the replicas in its part has "
+        "the log. `replicated` requires `cache: write-back` and `server: leased`.",
     )
     lease_seconds: float = Field(
-        default=1.5, gt=0, le=86_400, description="how long the server is named for; leases of caches end no later"
+        default=1.5,
+        gt=0,
+        le=86_400,
+        description="The length of the server's lease, in seconds. The caches' leases end no later than the server's, so "
+        "this also bounds how long a crashed cache blocks its items. Must be more than twice "
+        "`heartbeat_seconds`.",
     )
     max_drift: float = Field(
-        default=0.1, ge=0, lt=1, description="the share by which a clock may run faster or slower than true time"
+        default=0.1,
+        ge=0,
+        lt=1,
+        description="The maximum clock drift that leases tolerate, as a fraction: 0.1 allows each clock to run 10% fast or "
+        "slow. More drift, or a clock jump, can cause stale reads.",
     )
     wait_seconds: float = Field(
         default=1.0,
         gt=0,
         le=86_400,
-        description="a transaction fails if it waits so long at the server for other caches",
+        description="How long a transaction may wait at the server for other caches before it fails, in seconds.",
     )
     answer_seconds: float = Field(
-        default=1.5, gt=0, le=86_400, description="after this long a client is told why its transaction isn't committed"
+        default=1.5,
+        gt=0,
+        le=86_400,
+        description="The timeout of a transaction in its cache, in seconds. After this time the transaction fails, or its "
+        "outcome is reported as unknown if its commit is already in progress.",
     )
     retry_seconds: float = Field(
-        default=0.25, gt=0, le=86_400, description="after this long an unanswered message is sent again"
+        default=0.25,
+        gt=0,
+        le=86_400,
+        description="How long a replica waits for a response before it retransmits a message, in seconds.",
     )
     snapshot_every: int = Field(
-        default=1_000, ge=1, le=1_000_000_000, description="slots after which the servers' journal becomes a snapshot"
+        default=1_000,
+        ge=1,
+        le=1_000_000_000,
+        description="The number of Multi-Paxos slots after which a server compacts its journal into a snapshot.",
     )
 
     @model_validator(mode="after")
     def _fit_together(self) -> Self:
         if self.lock_order and self.concurrency != "locking":
-            raise ValueError(
-                "optimistic transactions take no locks: set `concurrency: locking`, or leave out lock_order"
-            )
+            raise ValueError("lock_order needs locks: set `concurrency: locking`, or remove lock_order")
         if self.concurrency == "locking" and self.cache == "none":
             raise ValueError(
-                "locks are states of cached items: set `cache: write-through`, or `concurrency: optimistic`"
+                "locking needs cached items to lock: set `cache: write-through`, or `concurrency: optimistic`"
             )
         if self.client_log == "replicated" and not self.writes_back:
-            raise ValueError(
-                "only caches that commit alone have logs: set `cache: write-back`, or leave out client_log"
-            )
+            raise ValueError("only write-back caches have logs: set `cache: write-back`, or remove client_log")
         if self.client_log == "replicated" and not self.has_leases:
             raise ValueError(
-                "a log is taken over when a lease ends, and a single server gives none: set `server: leased`"
+                "a replicated log needs leases, which a single server does not grant: set `server: leased`"
             )
         if self.has_leases and self.lease_seconds <= 2 * self.heartbeat_seconds:
             raise ValueError(
-                "lease_seconds must be more than twice heartbeat_seconds, or a lease ends before it is renewed"
+                "lease_seconds must be more than twice heartbeat_seconds, or leases expire before they are renewed"
             )
         return self
 

@@ -103,22 +103,22 @@ _TEMPLATES: MessageTemplates = {
     **client_log.MESSAGE_TEMPLATES,
     "started": "start number {number}",
     "term": "has been polled in term {term}",
-    "poll": "is the server of term {term}: what do you hold?",
+    "poll": "poll from the server of term {term}: which items do you hold?",
     "holds": "holds {items:modes}",
     "want": "wants {items:modes}",
     "grant": "grants {items:modes}",
     "callback": "calls back {items:given-back}",
-    "released": "gives back {items:given-back}; changed: {changes:versions}",
+    "released": "releases {items:given-back}; changed: {changes:versions}",
     "locked": "its transaction has locked {keys}",
     "commit": (
         "commit {changes:versions}, having read {read:versions}",
-        "is going to change {written}, having read {read:versions}",
+        "intends to write {written}, having read {read:versions}",
         str(MultiPaxos.message_templates["commit"]),
     ),
     "committed": "committed",
     "conflict": "not committed: {key} has changed",
-    "deadlock": "deadlock: start again",
-    "timeout": "gives up: {why}",
+    "deadlock": "deadlock: restart the transaction",
+    "timeout": "timeout: {why}",
 }
 
 
@@ -131,12 +131,13 @@ class Cached(GroupHost):
 
     name = "cached"
     promises = (
-        "strictly serializable transactions under crashes, restarts, pauses, partitions and any delay or loss of messages, as "
-        "long as clocks drift no more than max_drift; available while a majority of each part is up and connected, after a "
-        "lease has ended, unless the server is single or logs are local"
+        "Strictly serializable transactions under crashes, restarts, pauses, partitions, and lost or delayed messages, "
+        "as long as clock drift stays within max_drift. Available while a majority of each part is running and "
+        "connected, once the leases of failed replicas have expired. A single server or local write-back logs need all "
+        "replicas."
     )
     consistency = "strictly serializable"
-    tolerates = "f of 2f + 1 replicas of each part"
+    tolerates = "f of 2f + 1 replicas in each part"
     roles = ("primary", "owner", CACHE)
     leader_role = "primary"
     recognizes_repetitions = False
@@ -144,7 +145,7 @@ class Cached(GroupHost):
     invariants_class = "rashomon.harness.invariants.cached:CachedInvariants"
     known_parts = (SERVER, CACHE)
     machines = {"transactions": frozenset({"transaction"})}
-    machines_reason = "it has to know which keys an operation reads and writes"
+    machines_reason = "it needs to know which keys an operation reads and writes"
     background_messages = frozenset({"heartbeat", "renew", "lease"})
     traits = ProtocolTraits(
         trigger_messages=("poll", "holds", "grant", "callback", "released", "commit", "committed", "accept", "lease")
@@ -246,7 +247,7 @@ class Cached(GroupHost):
         self.is_being_named = False
         self._notice_changes()
         if (paxos := self.paxos) and outcome.result == paxos.state.term:
-            self.io.log(f"is the server of term {outcome.result}, and asks all caches what they hold")
+            self.io.log(f"becomes the server of term {outcome.result}, and polls all caches")
             self.server = self.server_class(self, paxos, self.log, self.options, self.renewed_at)
             self.server.tick()
 

@@ -172,7 +172,7 @@ class CacheServer:
         """
         holder.is_being_evicted, holder.channel = True, None
         self.line.pop(holder.name, None)
-        self.io.log(f"the lease of {holder.name} is over")
+        self.io.log(f"the lease of {holder.name} has expired")
 
         def on_evicted() -> None:
             self.holders[holder.name] = Holder(holder.name, self.store.life(holder.name), math.inf, is_known=True)
@@ -180,7 +180,7 @@ class CacheServer:
         def on_changes(changes: Changes) -> None:
             newer = self.store.newer(changes)
             if newer:
-                self.io.log(f"continues from the log of {holder.name}, which has {len(newer)} newer items")
+                self.io.log(f"recovers {len(newer)} newer items from the log of {holder.name}")
             self._submit("evict", {"cache": holder.name, "changes": newer}, on_evicted)
 
         if self.options.writes_back:
@@ -375,7 +375,7 @@ class CacheServer:
             ]
         for name in reversed(waits_for):
             if cycle := _path(waits_for, [name], set()):
-                self.io.log(f"deadlock: {' waits for '.join(cycle)}; the transaction of {name} starts again")
+                self.io.log(f"deadlock: {' waits for '.join(cycle)}; restarting the transaction of {name}")
                 self.line.pop(name).answer("deadlock", circle=cycle)
                 return True
         return False

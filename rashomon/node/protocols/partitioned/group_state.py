@@ -47,7 +47,8 @@ TRANSACTION = "transaction"
 class GroupState(Machine):
     name = "group of partitioned data"
     functions = dict.fromkeys(
-        ("read", "run", "refuse", "begin", "decide", "forget", "lock", "finish", "give", "take"), "see the module"
+        ("read", "run", "refuse", "begin", "decide", "forget", "lock", "finish", "give", "take"),
+        "a command of a data group",
     )
     queries = frozenset({"read"})
 

@@ -19,7 +19,7 @@ from rashomon.node.protocols.partitioned.placement import COORDINATOR, MAP
 
 class MapState(Machine):
     name = "map of partitioned data"
-    functions = dict.fromkeys(("move", "moved", "view", "name"), "see the module")
+    functions = dict.fromkeys(("move", "moved", "view", "name"), "a command of the map group")
     queries = frozenset({"view"})
 
     first_owners: ClassVar[Sequence[str | None]]

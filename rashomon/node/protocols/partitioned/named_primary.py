@@ -53,19 +53,38 @@ class NamedPrimaryOptions(ProtocolOptions):
     promise_depends_on = frozenset({"max_drift"})
 
     lease_seconds: float = Field(
-        default=1.0, gt=0, le=86_400, description="how long a primary may answer reads after it has asked the map"
+        default=1.0,
+        gt=0,
+        le=86_400,
+        description="The length of a primary's lease from the `map` group, in seconds, during which it serves reads "
+        "locally. A longer lease makes failover slower.",
     )
     max_drift: float = Field(
-        default=0.1, ge=0, lt=1, description="the share by which a clock may run faster or slower than true time"
+        default=0.1,
+        ge=0,
+        lt=1,
+        description="The maximum clock drift that leases tolerate, as a fraction: 0.1 allows each clock to run 10% fast or "
+        "slow. More drift, or a clock jump, can cause stale reads.",
     )
     failure_timeout_seconds: float = Field(
-        default=0.6, gt=0, le=86_400, description="a member silent for so long is left out of the next view"
+        default=0.6,
+        gt=0,
+        le=86_400,
+        description="The failure detector's timeout, in seconds. A member that has been silent for this long is excluded "
+        "from the group's next view.",
     )
     retry_seconds: float = Field(
-        default=0.15, gt=0, le=86_400, description="how often a replica says that it is alive, and repeats messages"
+        default=0.15,
+        gt=0,
+        le=86_400,
+        description="The interval at which a replica sends heartbeats, renews its lease and retransmits messages, in "
+        "seconds.",
     )
     snapshot_every: int = Field(
-        default=1_000, ge=1, le=1_000_000_000, description="entries after which the journal becomes a snapshot"
+        default=1_000,
+        ge=1,
+        le=1_000_000_000,
+        description="The number of log entries after which a replica compacts its journal into a snapshot.",
     )
 
 
@@ -76,14 +95,14 @@ AskMap = Callable[..., int]
 
 class NamedPrimary(Protocol):
     name = "named-primary"
-    promises = "linearizable while clocks drift no more than max_drift; available while the map is"
+    promises = "Linearizable as long as clock drift stays within max_drift. Available while the map group is available."
     roles = ("primary", "backup")
     leader_role = "primary"
     Options = NamedPrimaryOptions
     invariants_class = "rashomon.harness.invariants.named_primary:NamedPrimaryInvariants"
     background_messages = frozenset({"hello"})
     message_templates = {
-        "state": "view {view}: begin with the state after entry {index}, and then {commands}",
+        "state": "view {view}: state after entry {index}, followed by {commands}",
         "entries": "view {view}: from entry {first} on: {commands}",
         "stored": "view {view}: stored up to entry {index}",
         "hello": "alive, in view {view}; hears {hears}",

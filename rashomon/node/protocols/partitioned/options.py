@@ -20,34 +20,59 @@ class PartitionedOptions(ProtocolOptions):
 
     groups: Literal["raft", "multi-paxos", "primary-backup"] = Field(
         default="raft",
-        description="the protocol that runs in each group; with `primary-backup` the map names the primaries, and runs Raft",
+        description="The replication protocol inside each group (shard). With `primary-backup`, the `map` group runs Raft "
+        "and appoints the primary of each other group with a lease.",
     )
-    group_options: dict[str, Any] = Field(default={}, description="options of that protocol")
+    group_options: dict[str, Any] = Field(
+        default={},
+        description="The options of the protocol that `groups` selects, such as `{election_seconds: 1}` for Raft. With "
+        "`primary-backup`, the options are `lease_seconds`, `max_drift`, `failure_timeout_seconds`, "
+        "`retry_seconds` and `snapshot_every`.",
+    )
     coordinator: Literal["replicated", "single"] = Field(
         default="replicated",
-        description="who decides transactions over groups: one of the groups, or a single replica, without which they wait",
+        description="The coordinator of two-phase commit for multi-group transactions. With `replicated`, the first "
+        "participating group coordinates, and survives the crash of its leader. With `single`, one replica "
+        "coordinates all of them, and they block while it is down.",
     )
     ranges: dict[str, tuple[int, int]] = Field(
         default={},
-        description="by group: the first and last of 60 shares of all keys that it has at first; default: equal ranges",
+        description="The initial key range of each group, as its first and last hash slot (share) from 0 to 59, such as "
+        "`{group 1: [0, 29], group 2: [30, 59]}`. By default all groups get equal ranges.",
     )
     move_seconds: float = Field(
-        default=0, ge=0, le=86_400, description="how often a range of keys moves to another group; 0: never"
+        default=0,
+        ge=0,
+        le=86_400,
+        description="The interval at which a range of keys is moved to another group (rebalancing), in seconds. 0 disables "
+        "moves.",
     )
     lock_seconds: float = Field(
-        default=0.5, gt=0, le=86_400, description="how long a transaction waits in a group for the locks of others"
+        default=0.5,
+        gt=0,
+        le=86_400,
+        description="The lock timeout, in seconds. A transaction fails if it waits this long in a group for another "
+        "transaction's locks.",
     )
     vote_seconds: float = Field(
-        default=2.0, gt=0, le=86_400, description="a group that gives no vote for so long makes the transaction fail"
+        default=2.0,
+        gt=0,
+        le=86_400,
+        description="How long the coordinator waits for a group's vote before it aborts the transaction, in seconds.",
     )
     retry_seconds: float = Field(
-        default=0.25, gt=0, le=86_400, description="after this long an unanswered command is sent to another replica"
+        default=0.25,
+        gt=0,
+        le=86_400,
+        description="How long a replica waits for the response to a command before it tries another member of the group, in "
+        "seconds.",
     )
     answer_seconds: float = Field(
         default=10.0,
         gt=0,
         le=86_400,
-        description="after this long a client whose transaction is not decided is told so",
+        description="The server-side timeout of a transaction, in seconds. After this time the client is told that the "
+        "outcome is unknown, or that the transaction failed if no group has accepted it.",
     )
 
     @model_validator(mode="after")

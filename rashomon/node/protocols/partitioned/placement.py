@@ -46,7 +46,9 @@ def groups_of(io: Io) -> Groups:
             parts.setdefault(io.parts[replica], []).append(replica)
     if set(parts) != {SERVER}:
         if MAP not in parts or len(parts) < 2:
-            raise ValueError(f"the replicas of partitioned are a part {MAP!r} and others, not {', '.join(parts)}")
+            raise ValueError(
+                f"partitioned needs a part {MAP!r} and at least one other part, but has {', '.join(parts)}"
+            )
         return {name: tuple(parts[name]) for name in sorted(parts, key=lambda name: name != MAP)}
     servers = parts[SERVER]
     if len(servers) < 3 * _GROUP_SIZE:
@@ -69,12 +71,14 @@ def first_owners(groups: Groups, ranges: Mapping[str, tuple[int, int]]) -> list[
     owners: list[str | None] = [None] * SHARES
     for name, (first, last) in ranges.items():
         if name not in names:
-            raise ValueError(f"ranges: there is no {name!r}, only {', '.join(names)}")
+            raise ValueError(f"ranges: there is no group {name!r}; the groups are {', '.join(names)}")
         if not 0 <= first <= last < SHARES:
-            raise ValueError(f"ranges: {name} has first and last share, from 0 to {SHARES - 1}, not {first} and {last}")
+            raise ValueError(
+                f"ranges: {name} needs a first and a last share between 0 and {SHARES - 1}, not {first} and {last}"
+            )
         for share in range(first, last + 1):
             if owners[share] is not None:
-                raise ValueError(f"ranges: share {share} belongs to {owners[share]} and to {name}")
+                raise ValueError(f"ranges: share {share} is assigned to both {owners[share]} and {name}")
             owners[share] = name
     return owners
 

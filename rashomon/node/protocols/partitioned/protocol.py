@@ -118,11 +118,11 @@ _OWN_TEMPLATES = {
     "begin": "to {for}: begin {value[steps]:steps}, for {value[client]}",
     "lock": "to {for}: can you commit your part of {value[transaction]}? {value[steps]:steps}",
     "finish": "to {for}: {value[commit]:commit-or-abort} {value[transaction]}",
-    "give": "to {for}: give up shares {value[shares]} of the keys (move {value[number]})",
-    "take": "to {for}: take shares {value[shares]} of the keys (move {value[number]})",
-    "answer": ("not the leader of the group; perhaps {leader}", "answer to {to}: {result}"),
-    "ask-map": "which group has which keys?",
-    "map": "map {version}",
+    "give": "to {for}: hand over the keys in shares {value[shares]} (move {value[number]})",
+    "take": "to {for}: take over the keys in shares {value[shares]} (move {value[number]})",
+    "answer": ("no result; the group's leader may be {leader}", "response to {to}: {result}"),
+    "ask-map": "which group owns which keys?",
+    "map": "map version {version}",
 }
 
 
@@ -149,8 +149,8 @@ class Partitioned(GroupHost):
 
     name = "partitioned"
     promises = (
-        "strictly serializable transactions under crashes, restarts, pauses, partitions and any delay or loss of messages; "
-        "available while each group has a majority that is up and connected"
+        "Strictly serializable transactions under crashes, restarts, pauses, partitions, and lost or delayed messages. "
+        "Available while a majority of each group is running and connected."
     )
     consistency = "strictly serializable"
     tolerates = "f of 2f + 1 replicas in each group"
@@ -160,7 +160,7 @@ class Partitioned(GroupHost):
     invariants_class = "rashomon.harness.invariants.partitioned:PartitionedInvariants"
     known_parts = None
     machines = {"transactions": frozenset({"transaction"})}
-    machines_reason = "it has to know which keys an operation reads and writes"
+    machines_reason = "it needs to know which keys an operation reads and writes"
     background_messages = frozenset({"heartbeat", "alive", "ask-map", "map"})
     traits = ProtocolTraits(cost_rank=120, cost_variants=(ProtocolVariant({"groups": "multi-paxos"}),))
     message_templates = _templates()
@@ -313,7 +313,7 @@ class Partitioned(GroupHost):
         if isinstance(commands, MapCommands):
             commands.begin_to_lead()
         else:
-            self.io.log(f"leads {group.name}, which has said yes to {len(group.state.locked)} transactions in doubt")
+            self.io.log(f"leads {group.name}, which has {len(group.state.locked)} transactions in doubt")
 
     def _begin_move(self) -> None:
         """On the map's leader, start moving a range of keys from the group that owns the most keys to the next group."""
@@ -334,6 +334,6 @@ class Partitioned(GroupHost):
         for name, group in self.groups.items():
             for observation in group.protocol.observe():
                 if isinstance(observation, Agreed):
-                    yield observation._replace(place=f"{name}, {observation.place}")
+                    yield observation._replace(place=f"{observation.place} in {name}")
                 else:
                     yield observation

@@ -50,6 +50,6 @@ class MapCommands(Commands):
         return self._io.now() > max(self._heard_at.get((group, replica), 0), self.led_since) + seconds
 
     def _name(self, group: str, view: Mapping[str, Any], primary: str, members: list[str]) -> None:
-        self._io.log(f"names {primary} the primary of {group}: the lease of {view['primary']} is over")
+        self._io.log(f"appoints {primary} as the primary of {group}: the lease of {view['primary']} has expired")
         value = {"group": group, "number": view["number"], "primary": primary, "members": members}
         self._group.submit("name", value, lambda _: None)
