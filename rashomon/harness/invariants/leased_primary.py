@@ -48,13 +48,13 @@ class LeasedPrimaryInvariants(RaftInvariants):
     def check_confirmed(self, replica: str, request: Request, came_at: float) -> None:
         """Extend Raft's read check: if the primary were cut off now, it must stop serving reads when its lease expires."""
         super().check_confirmed(replica, request, came_at)
-        answered_at = self.majority_answered_at(replica)
-        if not -math.inf < answered_at < came_at:
+        responded_at = self.majority_answered_at(replica)
+        if not -math.inf < responded_at < came_at:
             return
         term = self.leads_in[replica]
         self._lease_reads[term] += 1
         count = self._lease_reads[term]
-        end = answered_at + self.lease_seconds + ROUNDING_SECONDS
+        end = responded_at + self.lease_seconds + ROUNDING_SECONDS
         if count & (count - 1) == 0 and self.clocks.answers_alone(replica, request.operation, end):
             self.violated(
                 CONFIRMED,

@@ -449,16 +449,16 @@ class RaftInvariants(LogInvariants):
 
     def on_receive(self, replica: str, sender: str, message: Message, sent_at: float) -> None:
         if message["round"]:  # a response without a round only informs an old leader of a later term
-            answers = self._answered_at.setdefault((replica, message["term"]), {})
+            response_times = self._answered_at.setdefault((replica, message["term"]), {})
             if "disk" in message:
                 sender = name_with_disk(sender, message["disk"])
-            answers[sender] = max(sent_at, answers.get(sender, sent_at))
+            response_times[sender] = max(sent_at, response_times.get(sender, sent_at))
 
     def on_reply(self, replica: str, request: Request, outcome: Outcome, position: int | None) -> None:
         super().on_reply(replica, request, outcome, position)
-        newest, came_at = self._terms.pop(request.token, 0), self._came_at.pop(request.token, None)
-        if came_at is not None and outcome.type == "ok":
-            self.check_confirmed(replica, request, came_at)
+        newest, arrived_at = self._terms.pop(request.token, 0), self._came_at.pop(request.token, None)
+        if arrived_at is not None and outcome.type == "ok":
+            self.check_confirmed(replica, request, arrived_at)
         if outcome.type == "ok" and newest > self.leads_in[replica] and self.trusts_reads():
             self.violated(
                 ONE_READS,
@@ -470,9 +470,9 @@ class RaftInvariants(LogInvariants):
 
     def check_confirmed(self, replica: str, request: Request, came_at: float) -> None:
         """Check that a majority has responded to the leader since the read arrived, or within the leader's lease."""
-        answered_at = self.majority_answered_at(replica)
-        if answered_at < min(came_at, self.clocks.acted_at - self.lease_seconds) - ROUNDING_SECONDS:
-            last = f"{self.clocks.acted_at - answered_at:.3f} s earlier" if answered_at > -math.inf else "never"
+        responded_at = self.majority_answered_at(replica)
+        if responded_at < min(came_at, self.clocks.acted_at - self.lease_seconds) - ROUNDING_SECONDS:
+            last = f"{self.clocks.acted_at - responded_at:.3f} s earlier" if responded_at > -math.inf else "never"
             sentence = (
                 f"{replica} served a read without confirming that it was still the leader.\n"
                 f"No majority had responded since the read of {request.client} arrived.\n"
@@ -483,10 +483,10 @@ class RaftInvariants(LogInvariants):
     def majority_answered_at(self, leader: str) -> float:
         """Return the time, on the leader's clock, of the latest responses that it has from a majority in its term."""
         term = self.leads_in[leader]
-        answers = self._answered_at.get((leader, term), {})
+        response_times = self._answered_at.get((leader, term), {})
         members = self.members[term][1] if term in self.members else self._members_of(self.journals[leader])
         owner = self.journals[leader].owner
-        times = [math.inf if member == owner else answers.get(member, -math.inf) for member in members]
+        times = [math.inf if member == owner else response_times.get(member, -math.inf) for member in members]
         return sorted(times, reverse=True)[len(members) // 2]
 
     def trusts_reads(self) -> bool:

@@ -37,7 +37,9 @@ def check_recorded_actions(
         if time_ns > until_ns or "end" in line:
             break
         if "acts" in line:
-            monitor.judge(time_ns, replica, [_parse_action(offsets.get(replica, 0), *act) for act in line["acts"]])
+            monitor.judge(
+                time_ns, replica, [_parse_action(offsets.get(replica, 0), *action) for action in line["acts"]]
+            )
         elif "request" in line:
             monitor.request(replica, _request(offsets.get(replica, 0), *line["request"]))
         elif "start" in line:

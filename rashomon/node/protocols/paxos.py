@@ -446,8 +446,8 @@ class Paxos(RecordCountingProtocol):
             return
         if n > agreement.n_h:
             self._promise(key, agreement, n)
-        answer = {"type": "prepare-ok", "key": key, "n": n, "n_a": agreement.n_a, "v_a": agreement.v_a}
-        self.io.send(sender, answer)
+        response = {"type": "prepare-ok", "key": key, "n": n, "n_a": agreement.n_a, "v_a": agreement.v_a}
+        self.io.send(sender, response)
 
     def _on_accept(self, sender: str, message: Message) -> None:
         key, n = message["key"], _number(message["n"])

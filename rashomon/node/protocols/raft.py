@@ -550,8 +550,8 @@ class Raft(ChangesMembers):
 
     def _resign_if_alone(self) -> None:
         since = self.io.now() - self._resign_after_seconds()
-        answering = sum(progress.heard_at >= since for progress in self.voters)
-        if answering + self.is_member < self.quorum:
+        responding = sum(progress.heard_at >= since for progress in self.voters)
+        if responding + self.is_member < self.quorum:
             self._step_down("no majority is responding")
 
     def _resign_after_seconds(self) -> float:
@@ -684,8 +684,8 @@ class Raft(ChangesMembers):
     def _on_append(self, sender: str, message: Message) -> None:
         prev, entries = message["prev"], message["entries"]
         if not self._matches(prev, message["prev_term"]):
-            answer = {"type": "refused", "prev": prev, "hint": self._next_try(prev), "round": message["round"]}
-            self._send(sender, answer)
+            response = {"type": "refused", "prev": prev, "hint": self._next_try(prev), "round": message["round"]}
+            self._send(sender, response)
             return
         self._merge_entries(prev + 1, entries)
         match = prev + len(entries)

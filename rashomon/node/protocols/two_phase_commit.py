@@ -355,8 +355,8 @@ class TwoPhaseCommit(RecordCountingProtocol):
         aborted = [] if commit else [(client, sequence)]
         aborted += sorted((request.client, request.sequence) for request in refused)
         self._record_aborted(aborted)
-        refusals = {client: self.aborted[client] for client, _ in aborted}
-        self._append({"type": "decision", "number": number, "commit": commit, "refused": refusals})
+        last_aborted = {client: self.aborted[client] for client, _ in aborted}
+        self._append({"type": "decision", "number": number, "commit": commit, "refused": last_aborted})
         self._finish(number, commit)
         self.round = None
         for peer in self.io.peers:
@@ -376,12 +376,12 @@ class TwoPhaseCommit(RecordCountingProtocol):
         assert self.round is not None and self.prepared is not None
         silent = ", ".join(peer for peer in self.io.peers if peer not in self.round.votes)
         self.io.log(f"aborts transaction {self.prepared.number}: no vote from {silent}")
-        refused, (client, sequence, _) = list(self.queue), self.prepared.request
+        also_aborted, (client, sequence, _) = list(self.queue), self.prepared.request
         self.queue.clear()
-        self._decide(False, refused)
+        self._decide(False, also_aborted)
         outcome = Outcome.fail(f"aborted: no vote of {silent}")
         self._answer(client, sequence, outcome)
-        for request in refused:
+        for request in also_aborted:
             self._answer(request.client, request.sequence, outcome)
 
     def _send_decision(self, sender: str, number: int) -> None:

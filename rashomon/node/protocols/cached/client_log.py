@@ -243,7 +243,7 @@ class ClientLog:
         seal.answers[replica] = (position, dict(changes))
         if len(seal.answers) > len(self.replicas_of(owner)) // 2:
             del self._seals[owner]
-            seal.on_changes(max(seal.answers.values(), key=lambda answer: answer[0])[1])
+            seal.on_changes(max(seal.answers.values(), key=lambda response: response[0])[1])
 
     # ---- messages and time
 
@@ -259,8 +259,8 @@ class ClientLog:
             case "seal":
                 owner, life = message["owner"], message["life"]
                 if copy := self._seal_copy(owner, life):
-                    answer = {"type": "sealed", "owner": owner, "life": life, "position": copy.position}
-                    self._io.send(sender, {**answer, "changes": copy.changes})
+                    response = {"type": "sealed", "owner": owner, "life": life, "position": copy.position}
+                    self._io.send(sender, {**response, "changes": copy.changes})
             case "sealed":
                 self._on_sealed(sender, message["owner"], message["life"], message["position"], message["changes"])
             case _:
