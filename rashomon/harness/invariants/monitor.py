@@ -87,8 +87,9 @@ class InvariantMonitor:
         self._broadcasts = frozenset(declared.broadcasts)
         self.catches_up = declared.catches_up
         self.executions: Executions | None = None
-        """Detects requests that are executed twice. It is None if the protocol's own invariants or consistency make
-        this moot.
+        """Detects requests that are executed twice.
+
+        It is None if the invariants replay the log themselves, or if the protocol is neither linearizable nor causal.
         """
         level = ConsistencyLevel.parse(protocol.consistency)
         if not issubclass(declared, LogInvariants) and level in (

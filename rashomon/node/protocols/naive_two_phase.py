@@ -129,7 +129,7 @@ class NaiveTwoPhase(RecordCountingProtocol):
         "acknowledged operations and leave the replicas permanently different."
     )
     consistency = "linearizable as long as nothing fails"
-    tolerates = "no failure is tolerated safely"
+    tolerates = "none; any failure can lose writes"
     roles = ("leader", "follower")
     leader_role = "leader"
     traits = ProtocolTraits(
