@@ -5,7 +5,8 @@ It may have accepted the value of a proposer that was overtaken.
 
 from __future__ import annotations
 
-from rashomon.node.protocols.paxos import Command, Paxos
+from rashomon.node.protocols.paxos import Paxos
+from rashomon.node.protocols.paxos_state import Command
 
 
 class DecidesItsOwnValue(Paxos):

@@ -5,7 +5,8 @@ Some may have come after the majority was asked. A value may have been chosen in
 
 from __future__ import annotations
 
-from rashomon.node.protocols.paxos import Agreement, Paxos, Proposal
+from rashomon.node.protocols.paxos import Paxos
+from rashomon.node.protocols.paxos_state import Agreement, Proposal
 
 
 class AnswersAllReads(Paxos):

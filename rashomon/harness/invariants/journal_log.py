@@ -1,4 +1,4 @@
-"""Reconstructs a Raft replica's log from its journal, without sharing any code with the replica's own log."""
+"""Reconstructs a Raft replica's term, vote and log from its journal, without sharing any code with the replica."""
 
 from __future__ import annotations
 
@@ -10,6 +10,8 @@ Entry = list[Any]
 
 Disks = dict[str, int]
 """A Raft configuration. Maps each member to the number of its disk, which changes when the replica is wiped."""
+
+UNKNOWN_DISK = -1  # the disk number of a wiped replica until it records its new number
 
 
 class JournalLog:
@@ -71,3 +73,25 @@ class JournalLog:
         self.last_index = max(self._entries, default=self.last_removed)
         later = {position: disks for position, disks in self.members.items() if keeps_rest and position > index}
         self.members = later if members is None else {index: members, **later}
+
+
+def name_with_disk(replica: str, disk: int) -> str:
+    """Return the replica's name, followed by its disk number if the replica has lost an earlier disk.
+
+    A replica with a new disk counts as a different replica, because it has forgotten its votes and its log.
+    """
+    return f"{replica} with disk {disk}" if disk else replica
+
+
+class JournalState:
+    """The term, vote and log of a Raft replica, as reconstructed from its journal."""
+
+    def __init__(self, replica: str, disk: int = 0) -> None:
+        self.replica = replica
+        self.term = 0
+        self.voted: str | None = None
+        self.use_disk(disk)
+        self.log = JournalLog()
+
+    def use_disk(self, number: int) -> None:
+        self.disk, self.owner = number, name_with_disk(self.replica, number)

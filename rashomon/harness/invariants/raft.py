@@ -25,7 +25,7 @@ from __future__ import annotations
 import math
 from collections.abc import Iterable, Sequence
 
-from rashomon.harness.invariants.journal_log import Disks, Entry, JournalLog
+from rashomon.harness.invariants.journal_log import UNKNOWN_DISK, Disks, Entry, JournalState, name_with_disk
 from rashomon.harness.invariants.replicated_log import SNAPSHOT, LogInvariants, words
 from rashomon.node.observations import Agreed
 from rashomon.node.protocol import Message, Outcome, Record, Request
@@ -43,30 +43,6 @@ GONE = "a replica that has left disturbs no leader"
 NEW_REPLICA = "a replica without its disk is a new one"
 
 ROUNDING_SECONDS = 1e-6  # the tolerance for floating-point error when times are compared
-
-UNKNOWN_DISK = -1  # the disk number of a wiped replica until it records its new number
-
-
-def name_with_disk(replica: str, disk: int) -> str:
-    """Return the replica's name, followed by its disk number if the replica has lost an earlier disk.
-
-    A replica with a new disk counts as a different replica, because it has forgotten its votes and its log.
-    """
-    return f"{replica} with disk {disk}" if disk else replica
-
-
-class JournalState:
-    """The term, vote and log of a Raft replica, as reconstructed from its journal."""
-
-    def __init__(self, replica: str, disk: int = 0) -> None:
-        self.replica = replica
-        self.term = 0
-        self.voted: str | None = None
-        self.use_disk(disk)
-        self.log = JournalLog()
-
-    def use_disk(self, number: int) -> None:
-        self.disk, self.owner = number, name_with_disk(self.replica, number)
 
 
 class RaftInvariants(LogInvariants):

@@ -68,7 +68,6 @@ proposers compete, only one replica accepts a value, and that replica crashes to
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field
 from typing import Any
 
 from pydantic import Field
@@ -76,15 +75,10 @@ from pydantic import Field
 from rashomon.node.machine import Machine
 from rashomon.node.observations import Exclusive
 from rashomon.node.protocol import Io, Message, Outcome, ProtocolOptions, Record, Request, Status, replica_number
+from rashomon.node.protocols.paxos_state import Agreement, Command, Number, Proposal, UndecidedRequest
 from rashomon.node.protocols.record_counting import RecordCountingProtocol
 from rashomon.node.traits import ProtocolTraits
 
-Number = tuple[int, int]
-"""A proposal number: a counter, followed by the number of the proposing replica."""
-Command = list[Any]
-"""The value that Paxos agrees on: a client's request, as `[client, sequence, operation]`."""
-
-NO_NUMBER: Number = (0, 0)
 WAITING_PER_KEY = 1_000
 MAX_DOUBLINGS = 3
 """The maximum number of times that a proposal's timeout is doubled. Doubling lets proposals finish on slow networks."""
@@ -122,46 +116,6 @@ class PaxosOptions(ProtocolOptions):
         le=1_000_000_000,
         description="The number of journal records after which a replica compacts its journal into a snapshot.",
     )
-
-
-@dataclass
-class Proposal:
-    """A proposal that this replica has started and not yet finished."""
-
-    my_n: Number
-    readers: set[int]
-    """The tokens of the reads that were waiting when the proposal began. Only these may be told that no value is chosen."""
-    promises: dict[str, tuple[Number, Command | None]] = field(default_factory=dict)
-    value: Command | None = None
-    """The proposed value, or None until a majority has responded with `prepare-ok`."""
-    accepted_by: set[str] = field(default_factory=set)
-
-
-@dataclass
-class UndecidedRequest:
-    """A client's request that is waiting for a value to be chosen for its key."""
-
-    since: float
-    request: Request
-
-
-@dataclass
-class Agreement:
-    """This replica's acceptor and proposer state for a key that is not decided yet."""
-
-    n_h: Number = NO_NUMBER
-    n_a: Number = NO_NUMBER
-    v_a: Command | None = None
-    # In memory only.
-    proposal: Proposal | None = None
-    waiting: list[UndecidedRequest] = field(default_factory=list)
-    seen: Number = NO_NUMBER
-    """The highest proposal number that an acceptor has reported in a rejection."""
-    rejections: int = 0
-    timeouts: int = 0
-    """The number of consecutive proposals that timed out. Each timeout doubles the time limit of the next proposal."""
-    is_due: bool = False
-    """Whether a timer is set that will start a new proposal for this key."""
 
 
 class Paxos(RecordCountingProtocol):
