@@ -39,12 +39,18 @@ def test_an_agreed_value_never_changes() -> None:
     checker = tell(InvariantChecker(), ("n1", Agreed(LAW, "slot 7", ["a"])), ("n2", Agreed(LAW, "slot 7", ["a"])))
     assert not checker.violations
     tell(checker, ("n1", Agreed(LAW, "slot 8", ["b"])), ("n3", Agreed(LAW, "slot 7", ["b"])))
-    assert checker.violations == [InvariantViolation(LAW, "slot 7: n1 has a and n3 has b", 1, ("n1", "n3"))]
+    assert checker.violations == [
+        InvariantViolation(LAW, "n1 and n3 had different values for slot 7.\nn1 had a.\nn3 had b.", 1, ("n1", "n3"))
+    ]
 
 
 def test_a_replica_that_contradicts_itself_is_named_only_once() -> None:
     checker = tell(InvariantChecker(), ("n1", Agreed(LAW, "slot 7", 1)), ("n1", Agreed(LAW, "slot 7", 2)))
-    assert checker.violations == [InvariantViolation(LAW, "slot 7: n1 had 1 and now has 2", 1, ("n1",))]
+    assert checker.violations == [
+        InvariantViolation(
+            LAW, "n1 reported two different values for slot 7.\nFirst it had 1.\nLater it had 2.", 1, ("n1",)
+        )
+    ]
 
 
 def test_places_of_different_invariants_are_different() -> None:
@@ -75,21 +81,21 @@ def test_a_value_that_never_decreases_survives_a_kill() -> None:
     checker.killed("n1")
     assert not checker.violations
     tell(checker, ("n1", NeverDecreases(LAW, (3, 1), "ballot")))
-    assert sentences(checker) == [snapshot("n1 goes back from ballot 3.2 to ballot 3.1")]
+    assert sentences(checker) == [snapshot("n1 went back from ballot 3.2 to ballot 3.1.")]
 
 
 def test_a_token_belongs_to_one_replica() -> None:
     checker = tell(InvariantChecker(), ("n1", Exclusive(LAW, "ballot 3")), ("n1", Exclusive(LAW, "ballot 3")))
     assert not checker.violations
     tell(checker, ("n2", Exclusive(LAW, "ballot 3")))
-    assert sentences(checker) == [snapshot("ballot 3: n1 and n2 both use it")]
+    assert sentences(checker) == [snapshot("n1 and n2 both used ballot 3.")]
 
 
 def test_a_token_belongs_to_one_incarnation_of_a_replica() -> None:
     checker = tell(InvariantChecker(), ("n1", Exclusive(LAW, "ballot 3")))
     checker.killed("n1")
     tell(checker, ("n1", Exclusive(LAW, "ballot 3")))
-    assert sentences(checker) == [snapshot("ballot 3: n1 uses it, and has used it before it was restarted")]
+    assert sentences(checker) == [snapshot("n1 reused ballot 3 after a restart.")]
 
 
 def test_a_new_leader_knows_all_requests_acknowledged_before_its_candidacy() -> None:
@@ -103,8 +109,11 @@ def test_a_new_leader_knows_all_requests_acknowledged_before_its_candidacy() -> 
     tell(checker, ("n2", BecomesLeader(LAW, "ballot 3", {"c": 3})))
     assert sentences(checker) == [
         snapshot(
-            "n2 leads with ballot 3 and has lost request 4 of c, which n1 had acknowledged: "
-            "the last request that it knows is 3"
+            """\
+n2 became the leader although it lacked an acknowledged request.
+n1 had acknowledged request 4 of c.
+n2 took over with ballot 3, and knew this client's requests only up to 3.\
+"""
         )
     ]
 
@@ -113,14 +122,14 @@ def test_a_new_leader_knows_all_clients() -> None:
     checker = InvariantChecker()
     acknowledge(checker, "n1", "c", 4)
     tell(checker, ("n2", Exclusive(LAW, "ballot 3")), ("n2", BecomesLeader(LAW, "ballot 3", {})))
-    assert wording(sentences(checker)[0]).endswith(snapshot("it knows no request of this client"))
+    assert wording(sentences(checker)[0]).endswith(snapshot("knew no request of this client."))
 
 
 @pytest.mark.parametrize("first", ["the belief", "the other's word"])
 def test_a_wrong_failure_detector_ends_the_invariants_that_rely_on_it(first: str) -> None:
     told: list[tuple[str, Observation]] = [("n1", IsMember(True)), ("n1", Excludes(("n2",))), ("n2", IsMember(True))]
     checker = tell(InvariantChecker(), *(told if first == "the belief" else reversed(told)))
-    assert checker.detector_wrong == snapshot("n1 believes at 0.000 s that n2 is dead; it isn't")
+    assert checker.detector_wrong == snapshot("n1 wrongly suspected at 0.000 s that n2 was dead")
     acknowledge(checker, "n1", "c", 4)
     tell(checker, ("n2", Exclusive(LAW, "reign")), ("n2", BecomesLeader(LAW, "reign", {}, assumes_detector=True)))
     assert not checker.violations

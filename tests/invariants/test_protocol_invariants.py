@@ -102,7 +102,7 @@ def test_a_decree_is_proposed_only_if_no_other_can_be_chosen() -> None:
     assert not cluster.send("n3", "n2", "accept", ballot=(2, 3), entries=[[1, B]], commit=0).violated
     cluster = accept(multi_paxos(), "n1 n2", 1, A).append("n2 n3", type="promise", ballot=(2, 3))
     cluster.send("n3", "n2", "accept", ballot=(2, 3), entries=[[1, B]], commit=0)
-    assert snapshot("may be chosen") in wording(
+    assert snapshot("may already be chosen") in wording(
         cluster.violated["a decree is proposed only if no other can be chosen under a lower ballot"]
     )
 
@@ -117,17 +117,20 @@ def test_the_promise_of_a_replica_that_was_replaced_still_counts() -> None:
 def test_a_leader_needs_the_promises_of_a_majority() -> None:
     cluster = multi_paxos().append("n3", type="promise", ballot=(2, 3))
     cluster.send("n3", "n2", "accept", ballot=(2, 3), entries=[[1, B]], commit=0)
-    assert snapshot("which only n3 has promised") in wording(next(iter(cluster.violated.values())))
+    assert snapshot("Replicas that had promised this ballot: n3.") in wording(next(iter(cluster.violated.values())))
 
 
 def test_a_promise_never_goes_back_not_even_by_a_snapshot() -> None:
     cluster = multi_paxos(ballot=(5, 1))
     assert cluster.append("n2", type="promise", ballot=(4, 2)).violated == {
-        "a promise never goes back": snapshot("n2 goes back from ballot 5.1 to ballot 4.2")
+        "a promise never goes back": snapshot("""\
+n2 broke its promise by taking part in a lower ballot.
+It went back from ballot 5.1 to ballot 4.2.\
+""")
     }
     cluster = multi_paxos(ballot=(5, 1))
     cluster.compact("n2", {"type": "snapshot", "applied": 0, "machine": {}, "clients": {}})
-    assert snapshot("replaces its journal") in wording(cluster.violated["a promise never goes back"])
+    assert snapshot("compacted its journal.") in wording(cluster.violated["a promise never goes back"])
 
 
 @pytest.mark.parametrize(
@@ -153,7 +156,7 @@ def test_an_accepted_decree_stays_when_the_journal_is_replaced() -> None:
 
 def test_what_is_taken_for_decided_was_accepted_by_a_majority() -> None:
     cluster = accept(multi_paxos(), "n1", 1, A).send("n1", "n2", "commit", ballot=(1, 1), commit=1)
-    assert snapshot("slot 1 was accepted by n1 under ballot 1.1") in wording(next(iter(cluster.violated.values())))
+    assert snapshot("It was accepted by n1 under ballot 1.1.") in wording(next(iter(cluster.violated.values())))
 
 
 def test_a_ballot_belongs_to_one_incarnation() -> None:
@@ -166,12 +169,12 @@ def test_a_ballot_belongs_to_one_incarnation() -> None:
 def test_answers_are_those_of_the_log_executed_in_order() -> None:
     cluster = accept(multi_paxos(), "n1 n2", 1, A)
     cluster.answer("n1", cluster.ask("n1", 1, f="write"), result=7)
-    assert snapshot("executed in the order of the log it returns nothing") in wording(
+    assert snapshot("Executed in log order, the request returns nothing.") in wording(
         next(iter(cluster.violated.values()))
     )
     cluster = accept(multi_paxos(), "n1", 1, A)
     cluster.answer("n1", cluster.ask("n1", 1, f="write"))
-    assert snapshot("which is not decided") in wording(next(iter(cluster.violated.values())))
+    assert snapshot("c before it was committed.") in wording(next(iter(cluster.violated.values())))
 
 
 def test_a_snapshot_has_what_the_log_gives() -> None:
@@ -234,14 +237,14 @@ def test_a_vote_is_given_only_to_a_log_that_is_up_to_date() -> None:
 
 def test_a_new_leader_has_every_committed_entry() -> None:
     cluster = raft().append("n1 n2", type="entries", first=2, entries=[[1, ["c", 1, write(1)]]])
-    assert "without entry 2" in "".join(elect(cluster, "n3", 2, "n3 n2").violated.values())
+    assert "missing entry 2" in "".join(elect(cluster, "n3", 2, "n3 n2").violated.values())
 
 
 def test_entries_of_an_earlier_term_are_not_committed_by_counting() -> None:
     cluster = raft().append("n1", type="entries", first=2, entries=[[1, ["c", 1, write(1)]]])
     elect(cluster, "n1", 3, "n1 n2").append("n2", type="entries", first=2, entries=[[1, ["c", 1, write(1)]]])
     cluster.send("n1", "n2", "append", term=3, prev=2, prev_term=1, entries=[], commit=2, round=1)
-    assert snapshot("takes entry 2 as committed") in wording(
+    assert snapshot("treated entry 2 as committed") in wording(
         cluster.violated["an index holds one entry, which a majority has"]
     )
 
@@ -249,14 +252,14 @@ def test_entries_of_an_earlier_term_are_not_committed_by_counting() -> None:
 def test_a_committed_entry_is_never_replaced() -> None:
     cluster = raft().append("n1 n2", type="entries", first=2, entries=[[1, ["c", 1, write(1)]]])
     cluster.append("n2", type="term", term=2, voted=None).append("n2", type="entries", first=2, entries=[[2, None]])
-    assert snapshot("replaces entry 2, which is committed") in wording("".join(cluster.violated.values()))
+    assert snapshot("overwrote a committed entry.\nEntry 2 was") in wording("".join(cluster.violated.values()))
 
 
 def test_what_a_follower_acknowledges_equals_the_log_of_the_leader() -> None:
     cluster = raft().append("n2", type="entries", first=2, entries=[[1, ["c", 1, write(1)]]])
     elect(cluster, "n3", 2, "n3 n1").append("n2", type="term", term=2, voted=None)
     cluster.append("n3", type="entries", first=2, entries=[[2, None]])
-    assert snapshot("says in term 2 that its log equals that of n3") in wording(
+    assert snapshot("wrongly reported that its log matches the log of n3 in term 2") in wording(
         "".join(cluster.send("n2", "n3", "appended", term=2, match=2, round=1).violated.values())
     )
     assert snapshot("what a replica tells of its log is on its disk") in wording(
@@ -293,18 +296,18 @@ def test_members_change_one_at_a_time_and_after_a_commit_in_the_own_term() -> No
     cluster = raft().append("n1", type="entries", first=2, entries=[[1, members("n1", "n2")]])
     assert not cluster.violated
     cluster.append("n1", type="entries", first=3, entries=[[1, members("n1")]])
-    assert snapshot("those of entry 2 are not committed yet") in wording(cluster.violated[name])
+    assert snapshot("was committed.\nThe previous change is entry 2,") in wording(cluster.violated[name])
     cluster = raft().append("n1", type="entries", first=2, entries=[[1, members("n1")]])
-    assert snapshot("n1, in place of n1 n2 n3") in wording(cluster.violated[name])
+    assert snapshot("members from n1 n2 n3 to n1.") in wording(cluster.violated[name])
     cluster = elect(raft(), "n2", 2, "n2 n3").append("n2", type="entries", first=2, entries=[[2, members("n1", "n2")]])
-    assert snapshot("no entry of its term 2 is committed yet") in wording(cluster.violated[name])
+    assert snapshot("before it had committed an entry of its term") in wording(cluster.violated[name])
 
 
 def test_a_majority_is_one_of_the_members_that_the_log_names() -> None:
     """Without n3, which is left, n1 and n2 must both have an entry, and vote."""
     cluster = raft().append("n1 n2", type="entries", first=2, entries=[[1, members("n1", "n2")]])
     cluster.append("n1 n3", type="entries", first=3, entries=[[1, None]])
-    assert snapshot("takes entry 3 as committed") in wording(
+    assert snapshot("treated entry 3 as committed") in wording(
         "".join(
             cluster.send(
                 "n1", "n2", "append", term=1, prev=3, prev_term=1, entries=[], commit=3, round=1
@@ -312,7 +315,7 @@ def test_a_majority_is_one_of_the_members_that_the_log_names() -> None:
         )
     )
     cluster = raft().append("n1 n2", type="entries", first=2, entries=[[1, members("n1", "n2")]])
-    assert snapshot("only n2 voted for it") in wording("".join(elect(cluster, "n2", 2, "n2 n3").violated.values()))
+    assert snapshot("vote for it on disk: n2.") in wording("".join(elect(cluster, "n2", 2, "n2 n3").violated.values()))
 
 
 def test_a_replica_without_its_disk_is_another_one() -> None:
@@ -320,7 +323,7 @@ def test_a_replica_without_its_disk_is_another_one() -> None:
     cluster.judge.wiped(0, "n3", True)
     cluster.judge.start(0, "n3", [])
     cluster.append("n3", type="disk", number=7)
-    assert snapshot("only n2 voted for it") in wording("".join(elect(cluster, "n2", 2, "n2 n3").violated.values()))
+    assert snapshot("vote for it on disk: n2.") in wording("".join(elect(cluster, "n2", 2, "n2 n3").violated.values()))
 
 
 def test_a_newcomer_has_caught_up_and_snapshots_name_the_members() -> None:
@@ -328,12 +331,12 @@ def test_a_newcomer_has_caught_up_and_snapshots_name_the_members() -> None:
     cluster.judge.wiped(0, "n3", True)
     cluster.append("n3", type="disk", number=7)
     cluster.append("n1", type="entries", first=3, entries=[[1, members("n1", "n2", n3=7)]])
-    assert snapshot("the log of n3, which joins, ends with entry 0") in wording(
+    assert snapshot("but the log of n3 ended at entry 0.") in wording(
         cluster.violated["a replica becomes a member when it has caught up"]
     )
     cluster = raft().append("n1 n2", type="entries", first=2, entries=[[1, members("n1", "n2")]])
     compacted = {"type": "snapshot", "index": 2, "index_term": 1, "machine": {}, "clients": {}}
-    assert snapshot("names nobody as members, and the log names n1 n2") in wording(
+    assert snapshot("lists nobody, but the log lists n1 n2.") in wording(
         "".join(cluster.compact("n1", compacted).violated.values())
     )
 
@@ -342,7 +345,7 @@ def test_a_replica_that_has_left_stands_only_if_it_could_win() -> None:
     cluster = raft().append("n1 n2", type="entries", first=2, entries=[[1, members("n1", "n2")]])
     cluster.append("n3", type="term", term=2, voted="n3")
     vote = {"term": 2, "last_index": 1, "last_term": 1}
-    assert snapshot("n3, which is no member, wants to be elected in term 2, and nobody said") in (
+    assert snapshot("n3 is not a member, but started an election without pre-votes from a majority.") in (
         wording(cluster.send("n3", "n2", "vote", **vote).violated["a replica that has left disturbs no leader"])
     )
 
@@ -471,7 +474,7 @@ def test_the_snapshot_of_a_backup_has_all_clients() -> None:
         return cluster.compact("n2", state).violated
 
     assert not compacted({"c": [1, None]})
-    assert snapshot("its new journal lacks that") in wording("".join(compacted({}).values()))
+    assert snapshot("the new journal lacks.") in wording("".join(compacted({}).values()))
 
 
 def test_a_primary_shows_in_a_read_what_every_member_has_on_disk() -> None:
@@ -480,9 +483,7 @@ def test_a_primary_shows_in_a_read_what_every_member_has_on_disk() -> None:
     cluster.append("n1", type="entry", entry=["c", 1, None, ["x", 1]])
     assert not cluster.answer("n1", early).violated
     late = cluster.ask("n1", 2)
-    assert snapshot("which n2 lacks on its disk") in wording(
-        "".join(cluster.answer("n1", late, result=1).violated.values())
-    )
+    assert snapshot("which n2 did not have") in wording("".join(cluster.answer("n1", late, result=1).violated.values()))
 
 
 def test_a_member_that_has_just_taken_over_had_what_the_old_primary_shows() -> None:
@@ -537,7 +538,11 @@ def test_copies_install_the_updates_of_the_origin_under_their_numbers() -> None:
     assert not cluster.violated
     cluster.append("n3", type="effect", effect=["x", 1], request=None)
     assert cluster.violated == {
-        "an update's number names one update": snapshot("update 1: n1 has x: 0 and n3 has x: 1")
+        "an update's number names one update": snapshot("""\
+n1 and n3 had different values for update 1.
+n1 had x: 0.
+n3 had x: 1.\
+""")
     }
 
 
@@ -570,7 +575,7 @@ def test_a_request_that_was_refused_is_never_executed() -> None:
         return cluster.violated
 
     assert not refused(Outcome.info("unknown"), Outcome.fail("not the leader"))
-    assert snapshot("n3 refused request 1 of c (not the leader)") in wording(
+    assert snapshot("n3 rejected request 1 of c with this error: not the leader.") in wording(
         "".join(refused(Outcome.fail("not the leader")).values())
     )
 
@@ -584,7 +589,11 @@ def test_a_request_has_one_result_for_ever() -> None:
     cluster.answer("n1", cluster.ask("n1", 1, f="cas"), result=True)
     cluster.answer("n2", cluster.ask("n2", 2, f="cas"), result=False)
     assert cluster.violated == {
-        "a request has one result for ever": snapshot("n1 answered true to request 1 of c, and n2 answers false")
+        "a request has one result for ever": snapshot("""\
+Request 1 of c got a different result when it was retried.
+n1 first returned true.
+n2 later returned false.\
+""")
     }
 
 

@@ -88,14 +88,14 @@ def test_a_mistake_of_the_state_machine_is_seen_by_its_model(protocol: str) -> N
     broken = broken_invariants(
         system={"name": protocol}, machine=f"{__name__}:CountsOneTooMany", workload={"name": "counter"}
     )
-    assert snapshot("the state machine answers add") in wording(broken["the state machine does what its model says"])
+    assert snapshot("for add") in wording(broken["the state machine does what its model says"])
 
 
 @pytest.mark.parametrize("protocol", ["raft", "multi-paxos"])
 def test_a_snapshot_is_read_though_no_replica_needs_it(protocol: str) -> None:
     system = {"name": protocol, "options": {"snapshot_every": 5}}
     broken = broken_invariants(system=system, machine=f"{__name__}:ShortSnapshots")
-    assert snapshot("a replica that starts with the snapshot") in wording(
+    assert snapshot("machine restored from the snapshot returns") in wording(
         broken["a snapshot has the state and the clients' last requests that the log gives"]
     )
 

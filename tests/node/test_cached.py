@@ -86,13 +86,13 @@ def test_each_transition_between_the_five_states() -> None:
 
 
 def test_a_transaction_whose_copy_is_called_back_starts_again() -> None:
-    assert len(logged(play("a copy is called back")[1], "n2", "starts again: its copy of x is invalid")) == 1
+    assert len(logged(play("a copy is called back")[1], "n2", ": its copy of x was invalidated")) == 1
 
 
 def test_a_new_server_waits_for_the_lease_of_a_silent_cache() -> None:
     _, result = play("the server is replaced")
-    (named,), (serves,) = (logged(result, "n2", text) for text in ("is the server of term 2", "serves in term 2"))
-    assert named < 4 < 7 < min(logged(result, "n2", "the lease of n5 is over")) < serves
+    (named,), (serves,) = (logged(result, "n2", text) for text in ("becomes the server of term 2", "serves in term 2"))
+    assert named < 4 < 7 < min(logged(result, "n2", "the lease of n5 has expired")) < serves
     assert logged(result, "n2", "caches hold 1 items") == [serves], "the copy of n4"
 
 
@@ -236,14 +236,14 @@ def test_an_overloaded_cache_runs_the_newest_transaction_first() -> None:
 @pytest.mark.parametrize(
     ("options", "reason"),
     [
-        ({"lock_order": True}, snapshot("take no locks")),
-        ({"concurrency": "locking", "cache": "none"}, snapshot("states of cached items")),
-        ({"client_log": "replicated"}, snapshot("only caches that commit alone")),
+        ({"lock_order": True}, snapshot("lock_order needs locks")),
+        ({"concurrency": "locking", "cache": "none"}, snapshot("locking needs cached items")),
+        ({"client_log": "replicated"}, snapshot("only write-back caches have logs")),
         (
             {"client_log": "replicated", "cache": "write-back", "server": "single"},
-            snapshot("a single server gives none"),
+            snapshot("a single server does not grant"),
         ),
-        ({"lease_seconds": 0.2}, snapshot("ends before it is renewed")),
+        ({"lease_seconds": 0.2}, snapshot("expire before they are renewed")),
     ],
 )
 def test_options_that_contradict_each_other_are_refused(options: dict[str, Any], reason: str) -> None:

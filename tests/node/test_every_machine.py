@@ -83,11 +83,11 @@ def test_what_a_protocol_cannot_carry_it_refuses_with_the_reason() -> None:
         for machine, functions in (protocol.machines or {}).items():
             assert machine in MACHINES and functions <= set(MACHINES[machine].functions), name
     assert PROTOCOLS["paxos"].unsupported_reason(MACHINES["kv"]) == (
-        snapshot("paxos can't replicate 'kv', only 'write-once': each key is one decision, once and for ever")
+        snapshot("paxos can't replicate 'kv', only 'write-once': it chooses a single, permanent value for each key")
     )
     assert PROTOCOLS["quorum"].unsupported_reason(MACHINES["kv"], ["read", "cas"]) == (
         snapshot(
-            "quorum has no 'cas' of 'kv', only 'read' and 'write': whatever depends on what is there already would need "
-            "agreement"
+            "quorum has no 'cas' of 'kv', only 'read' and 'write': an operation that depends on the current value, "
+            "such as cas, requires consensus"
         )
     )

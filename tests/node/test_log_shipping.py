@@ -175,7 +175,7 @@ def test_a_checkpoint_that_comes_late_takes_nothing_back() -> None:
 
 
 def test_passive_backups_cannot_answer_reads() -> None:
-    with pytest.raises(ValueError, check=message_contains(snapshot("reads has to be primary"))):
+    with pytest.raises(ValueError, check=message_contains(snapshot("cannot serve reads: set `reads: primary`"))):
         LogShipping.Options(passive=True, reads="any")
 
 

@@ -91,16 +91,19 @@ def test_replicas_without_parts_are_divided(replicas: int, sizes: list[int]) -> 
 
 
 def test_parts_without_a_map_are_refused() -> None:
-    with pytest.raises(ValueError, check=message_contains(snapshot("a part 'map' and others, not group 1, group 2"))):
+    with pytest.raises(
+        ValueError,
+        check=message_contains(snapshot("a part 'map' and at least one other part, but has group 1, group 2")),
+    ):
         FakeNetwork(Partitioned, 6, 1, machine=Transactions, parts={"group 1": 3, "group 2": 3})
 
 
 @pytest.mark.parametrize(
     ("ranges", "problem"),
     [
-        ({"group 3": (0, 9)}, snapshot("there is no 'group 3', only group 1, group 2")),
-        ({"group 1": (9, 60)}, snapshot("from 0 to 59, not 9 and 60")),
-        ({"group 1": (0, 9), "group 2": (9, 12)}, snapshot("share 9 belongs to group 1 and to group 2")),
+        ({"group 3": (0, 9)}, snapshot("there is no group 'group 3'; the groups are group 1, group 2")),
+        ({"group 1": (9, 60)}, snapshot("between 0 and 59, not 9 and 60")),
+        ({"group 1": (0, 9), "group 2": (9, 12)}, snapshot("share 9 is assigned to both group 1 and group 2")),
     ],
 )
 def test_wrong_ranges_are_refused(ranges: Any, problem: str) -> None:

@@ -512,7 +512,7 @@ def test_a_vote_is_given_once_in_a_term_and_not_once_in_a_life() -> None:
     assert second_vote(Raft).leaders() == ["n1"]
     net = second_vote(with_bugs("raft", ["votes-twice"]))
     assert net.leaders() == ["n1", "n2"] and net["n1"].term == net["n2"].term
-    assert snapshot("no such vote on disk") in wording(net.invariants.violations[0].sentence)
+    assert snapshot("sent a vote that was not on its disk") in wording(net.invariants.violations[0].sentence)
 
 
 # ---- at length

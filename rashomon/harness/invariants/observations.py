@@ -181,7 +181,7 @@ class InvariantChecker:
                     else "knew no request of this client"
                 )
                 sentence = (
-                    f"{replica} became the leader without an acknowledged request.\n"
+                    f"{replica} became the leader although it lacked an acknowledged request.\n"
                     f"{acknowledged_by} had acknowledged request {sequence} of {client}.\n"
                     f"{replica} took over with {report.token}, and {last}."
                 )

@@ -385,8 +385,8 @@ class RaftInvariants(LogInvariants):
         if index > log.last_removed and log.term(index) != self.committed[index][0]:
             self.violated(
                 NOTHING_LOST,
-                f"{replica} became the leader of term {term} without a committed entry.\n"
-                f"It lacked entry {index}, which was committed in term {earlier}: {words(self.committed[index], 'entry')}.",
+                f"{replica} became the leader of term {term} although it lacked a committed entry.\n"
+                f"The missing entry {index} was committed in term {earlier}: {words(self.committed[index], 'entry')}.",
                 replica,
             )
 

@@ -75,7 +75,11 @@ from pydantic import Field
 from rashomon.node.machine import Machine
 from rashomon.node.observations import Exclusive
 from rashomon.node.protocol import Io, Message, Outcome, ProtocolOptions, Record, Request, Status, replica_number
-from rashomon.node.protocols.paxos_state import Agreement, Command, Number, Proposal, UndecidedRequest
+from rashomon.node.protocols.paxos_state import Agreement as Agreement
+from rashomon.node.protocols.paxos_state import Command as Command
+from rashomon.node.protocols.paxos_state import Number as Number
+from rashomon.node.protocols.paxos_state import Proposal as Proposal
+from rashomon.node.protocols.paxos_state import UndecidedRequest
 from rashomon.node.protocols.record_counting import RecordCountingProtocol
 from rashomon.node.traits import ProtocolTraits
 
