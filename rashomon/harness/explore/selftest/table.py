@@ -19,6 +19,7 @@ from pydantic import TypeAdapter, ValidationError
 from pydantic.dataclasses import dataclass as checked_dataclass
 
 from rashomon.harness.checkers.finding_text import first_line
+from rashomon.harness.checkers.invariants import ReportedViolations
 from rashomon.harness.checkers.result import Verdict
 from rashomon.harness.errors import (
     EXIT_AS_EXPECTED,
@@ -181,8 +182,13 @@ def _count(number: int, noun: str) -> str:
 
 def describe_findings(row: SelftestRow) -> str:
     """Return the row's first kind of finding and the number of further kinds, such as `linearizable: stale read (+ 2)`."""
+    if not row.by:
+        return ""
+    checker, _, anomaly = row.by[0].partition(": ")
+    # An invariant's name states the rule, so by itself it would read as if the rule had held.
+    kind = f'violated invariant "{anomaly}"' if checker == ReportedViolations.name and anomaly else row.by[0]
     more = len(row.by) - 1
-    return (row.by[0] + (f" (+ {more})" if more else "")) if row.by else ""
+    return f"{kind} (+ {more})" if more else kind
 
 
 def describe_needed_faults(row: SelftestRow) -> str:
