@@ -186,7 +186,7 @@ def test_statuses_are_sampled(tmp_path: Path) -> None:
         (
             Death("n2", "ended by SIGKILL", "it came from outside"),
             "unknown",
-            snapshot("n2 died on its own: ended by SIGKILL"),
+            snapshot("n2 exited unexpectedly: ended by SIGKILL"),
         ),
         (Death("n2", "the disk is full", by_fault=True), "valid", ""),
     ],
@@ -381,7 +381,7 @@ def test_a_cluster_that_does_not_recover_is_a_violation_and_read_briefly(tmp_pat
     assert wording(results["reason"]).startswith(
         snapshot("No operation succeeded within 0.5 s after everything was healed; each of ")
     )
-    assert snapshot("what was acknowledged can't be read: 0 of ") in wording(results["reason"])
+    assert snapshot("the acknowledged data cannot be read: 0 of ") in wording(results["reason"])
     assert results["seconds"]["recovery"] is None
 
 
@@ -389,18 +389,23 @@ def test_a_cluster_that_does_not_recover_is_a_violation_and_read_briefly(tmp_pat
 def test_a_standstill_that_may_have_other_causes_is_unknown(tmp_path: Path) -> None:
     rarely = {"concurrency": 3, "rate_per_second": 0.01}
     silent = run_that_does_not_recover(tmp_path / "silent", clients=rarely)
-    assert silent["verdict"] == "unknown" and snapshot("no client asked for anything") in wording(silent["reason"])
+    assert silent["verdict"] == "unknown" and snapshot("no client request completed") in wording(silent["reason"])
     pinned = {"concurrency": 2, "mode": "pinned", "rate_per_second": 300}
     alone = run_that_does_not_recover(tmp_path / "alone", clients=pinned)
-    assert alone["verdict"] == "unknown" and snapshot("no client asked the other replicas") in wording(alone["reason"])
+    assert alone["verdict"] == "unknown" and snapshot("no client sent requests to the other replicas") in wording(
+        alone["reason"]
+    )
     partly = run_that_does_not_recover(tmp_path / "partly", down=("n2",))
-    assert partly["verdict"] == "unknown" and snapshot("n2 did not run") in wording(partly["reason"])
+    assert partly["verdict"] == "unknown" and snapshot("n2 was not running") in wording(partly["reason"])
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("error", "words"),
-    [(ENDED, snapshot("the client, or its library, has crashed it")), (OVERRUN, "lower `clients.concurrency`")],
+    [
+        (ENDED, snapshot("the client class or its library crashed that process")),
+        (OVERRUN, "lower `clients.concurrency`"),
+    ],
 )
 def test_a_standstill_of_the_clients_alone_is_unknown(tmp_path, monkeypatch, error, words) -> None:
     monkeypatch.setattr(OutcomeCounts, "commonest_error", lambda _: f"each of 9 operations ended with: {error}")
