@@ -14,7 +14,7 @@ from inline_snapshot import snapshot
 
 from rashomon.harness.report.log_lines import read_log_lines
 from tests.end_to_end.test_described_systems import results_of, skip_client_check
-from tests.support.manual import DOCS, code_blocks
+from tests.support.manual import DOCS, example
 from tests.support.snapshots import wording
 from tests.support.trial import Trial, ended, read_until
 from tests.support.wired import require_networks
@@ -69,7 +69,7 @@ def image() -> Iterator[None]:
 def trial(tmp_path: Path, image: None) -> Iterator[Trial]:
     """The manual's description of etcd, and a compose file."""
     require_networks()
-    (description,) = (block for block in code_blocks("systems.md", "yaml") if block.startswith("compose:"))
+    description = example("how-to/test-a-compose-project.md", "etcd.yaml")
     (tmp_path / "etcd.yaml").write_text(description, "utf-8")
     shutil.copy(DOCS.parent / "systems" / "etcd_client.py", tmp_path)
     services = "".join(SERVICE.replace("%d", str(number)) for number in (1, 2, 3)) + "    links: ['etcd1:first']\n"

@@ -13,7 +13,7 @@ from xml.etree import ElementTree
 import pytest
 from inline_snapshot import snapshot
 
-from tests.support.manual import code_blocks
+from tests.support.manual import example
 from tests.support.snapshots import wording
 
 pytestmark = pytest.mark.slow
@@ -118,7 +118,7 @@ def test_replicas_that_crash_or_never_answer_again_are_a_violation(
 
 
 def test_a_program_that_knows_nothing_of_rashomon_may_crash_too(tmp_path: Path) -> None:
-    (dictionary,) = code_blocks("systems.md", "python")[-1:]
+    dictionary = example("how-to/write-a-client.md", "dictionary.py")
     (tmp_path / "dictionary.py").write_text(dictionary, "utf-8")
     code, output, results, _ = run_campaign(
         tmp_path, PROGRAM, "Exits", workloads={"register": {"cas": 0}}, replicas=1, minimum_operations=1
