@@ -150,9 +150,9 @@ def test_a_cluster_stays_up_to_try_things_out(trial: Trial) -> None:
         (
             IMAGE,
             "nowhere.invalid/none",
-            snapshot("the image nowhere.invalid/none is not on this machine, and can't be pulled"),
+            snapshot("the image nowhere.invalid/none is not on this machine and cannot be pulled"),
         ),
-        ("restart: always", "entrypoint: [etcd, --no-such-flag]", snapshot("crashed: exit code 2; its last words:")),
+        ("restart: always", "entrypoint: [etcd, --no-such-flag]", snapshot("crashed: exit code 2; last output:")),
         ("restart:", "restarts:", "restarts"),
     ],
     ids=["service", "image", "crash", "invalid"],

@@ -126,4 +126,4 @@ def test_a_program_that_knows_nothing_of_rashomon_may_crash_too(tmp_path: Path) 
     assert code == 1, output
     assert results["verdict"] == "violation"
     sentences = [finding["sentence"] for check in results["checks"] for finding in check["findings"]]
-    assert snapshot("n1 crashed: exit code 2; its last words: panic: too many writes") in wording("\n".join(sentences))
+    assert snapshot("n1 crashed: exit code 2; last output: panic: too many writes") in wording("\n".join(sentences))
