@@ -1,19 +1,22 @@
-"""The models: what a service would do if it had one copy and one client at a time. `models.model` is the contract.
+"""The built-in models. A model is the sequential specification of a service: it says how the service would behave with
+a single copy and one client at a time. `models.model` defines the interface.
 
-A model without special algorithms is one file, such as `auction.py`, and one line in `MODELS`. A larger model is a package, and
-declares its parts in one record (`traits.py`). These packages use the same file names:
+A model without specialized algorithms consists of one file, such as `auction.py`, and one line in `MODELS`. A larger
+model is a package, and declares its parts in a `ModelTraits` record (`traits.py`). All such packages use the same file
+names:
 
-    model.py          the sequential specification, and the record
-    algorithms.py     which algorithms decide a history, and in which order
+    model.py          the sequential specification, and the model's traits
+    algorithms.py     which algorithms check a history, and in which order
     fast.py           the O(n log n) algorithm for histories with unique values
     search.py         a search that is specialized for the model
-    explain.py        how a violation is reduced to a small proof, and the sentences that describe it
-    gone.py           how many acknowledged operations are lost, according to the final reads
-    single_pass.py    the checker of the same name, which measures anomalies in one pass
+    explain.py        reduces a violation to a small proof, and describes it
+    lost.py           counts the acknowledged operations that the final reads show to be lost
+    single_pass.py    the checker with the model's name, which counts anomalies in one pass
 
-`shared/` has the code that several models use.
+`shared/` contains the code that several models use.
 
-The models share no code with the state machines of `rashomon.node.machines`, so that a mistake in one shows in the other.
+The models share no code with the state machines in `rashomon.node.machines`, so that a bug in either is exposed by the
+other.
 """
 
 from __future__ import annotations
@@ -40,9 +43,9 @@ MODELS = Registry(
     },
     groups=("rashomon.models",),
 )
-"""By name. Any other model is named as `package.module:Class`."""
+"""The built-in models by name. Any other model is specified as `package.module:Class`."""
 
 
 def traits_by_name(name: str) -> ModelTraits:
-    """Return the record of the built-in model with this name, or the defaults."""
+    """Return the traits of the built-in model with this name, or the default traits if there is no such model."""
     return traits_of(MODELS[name]) if name in MODELS.paths else DEFAULT_TRAITS

@@ -1,15 +1,4 @@
-"""The model `auction`: people register, open auctions, bid and close them.
-
-| function | result |
-|---|---|
-| `register` | true, or false if the person is registered already |
-| `open`, `bid` | true, or why it was refused |
-| `close` | `[winner, amount]` (null and 0 without a bid), or why it was refused |
-| `look` | `[open or closed, highest bidder, amount]`, null if there is no such auction |
-
-The reasons are `not registered`, `there is one already`, `no such auction`, `closed`, `too low`, `not yours`. A refused
-operation changes nothing, but the reason must be the right one.
-"""
+"""The `auction` model."""
 
 from __future__ import annotations
 
@@ -22,14 +11,27 @@ from rashomon.harness.history.values import canonical, show
 
 
 class _AuctionHouse(NamedTuple):
-    """The state: everybody who is registered, and all auctions."""
+    """The state of the `auction` model: all registered people and all auctions."""
 
     people: frozenset[str]
     auctions: frozenset[tuple[str, tuple[str, str, str | None, int]]]
-    """By name: the owner, `open` or `closed`, the highest bidder, the highest bid."""
+    """Pairs of an auction's name and its data: the owner, `open` or `closed`, the highest bidder, and the highest bid."""
 
 
 class Auction(Model):
+    """An auction house in which people register, open auctions, bid on them and close them.
+
+    | function | result |
+    |---|---|
+    | `register` | true, or false if the person is already registered |
+    | `open`, `bid` | true, or the reason for the rejection |
+    | `close` | `[winner, amount]` (null and 0 if there was no bid), or the reason for the rejection |
+    | `look` | `[open or closed, highest bidder, amount]`, or null if there is no such auction |
+
+    The reasons are `not registered`, `there is one already`, `no such auction`, `closed`, `too low` and `not yours`. A
+    rejected operation changes nothing, but it must return the correct reason.
+    """
+
     name = "auction"
     functions = {
         "register": "value is a person; the result is true, or false if known already",
@@ -65,12 +67,12 @@ class Auction(Model):
 
 
 def _is_list_of(value: Any, *kinds: type) -> bool:
-    """Whether the value is an array whose items have these types."""
+    """Return whether the value is an array whose items have exactly the given types, in order."""
     return isinstance(value, list | tuple) and list(map(type, value)) == list(kinds)
 
 
 def _answer(house: _AuctionHouse, f: str, value: Any) -> tuple[Any, _AuctionHouse]:
-    """Return the right answer, and the state after the operation."""
+    """Return the correct result of an operation, and the state after it."""
     auctions = dict(house.auctions)
     if f == "register":
         return (value not in house.people), house._replace(people=house.people | {value})

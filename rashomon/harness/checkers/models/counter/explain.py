@@ -1,6 +1,6 @@
-"""Sentences for violations of a counter: a sum that is too low, too high, or that no additions make.
+"""Explains violations of a counter: a sum that is too low, too high, or that no combination of the adds produces.
 
-Every sum that was returned limits later ones:
+Every sum that was returned bounds the later sums:
 
     p1  add 1 -> 5  |===|
     p2  add 2             |===|
@@ -30,13 +30,13 @@ class CounterExplainer(ModelExplainer[Model]):
     write_function = "add"
 
     def explain(self, violation: Violation) -> Explanation:
-        """Explain why a sum is wrong. The first explanation that fits is returned: the plainest ones are tried first."""
+        """Explain why a sum is wrong. Tries the simplest explanations first, and returns the first that applies."""
         observers = [one for one in violation.core if one.type == "ok" and one.result is not None]
         observers.sort(key=end_of, reverse=True)
         adds = [one for one in violation.known if one.f == "add" and one.value]
         explanation = (
             _not_a_multiple(observers, adds)
-            or _out_of_bounds(observers, violation.core, adds)  # names few operations
+            or _out_of_bounds(observers, violation.core, adds)  # yields the shortest explanation
             or _same_sum_twice(observers, adds)
             or _out_of_bounds(observers, set(adds), adds)
         )
@@ -59,7 +59,9 @@ class CounterExplainer(ModelExplainer[Model]):
 
 
 def _with_repeated_adds(violation: Violation, explanation: Explanation) -> Explanation:
-    """Name adds of unknown outcome that explain the sum if they were carried out twice, as by a client that sent them again."""
+    """Extend the explanation with indeterminate adds that would explain the sum if they had been applied twice, as by a
+    retry.
+    """
     unknown = [one for one in violation.known if one.f == "add" and one.type == "info" and one.value > 0]
     repeated = find_explaining(violation, unknown) if unknown else []
     if not repeated:
@@ -74,7 +76,9 @@ def _have_one_sign(adds: Sequence[HistoryOperation]) -> bool:
 
 
 def _not_a_multiple(observers: Sequence[HistoryOperation], adds: Sequence[HistoryOperation]) -> Explanation | None:
-    """A sum of 7, say, though all amounts added by then were multiples of 2."""
+    """Explain a sum that is not a multiple of the common divisor of the amounts, such as 7 when only even amounts were
+    added.
+    """
     for one in observers:
         in_time = [add for add in adds if not precedes(one, add)]
         amounts = {add.value for add in in_time}
@@ -93,9 +97,9 @@ def _out_of_bounds(
     adds: Sequence[HistoryOperation],
     by_sums: bool = False,
 ) -> Explanation | None:
-    """A sum below the least, or above the greatest, that is possible after an earlier sum, or after 0 at the beginning.
+    """Explain a sum outside the bounds that follow from an earlier sum, or from the initial value 0.
 
-    `counted` and `by_sums` are explained in `_Limits`.
+    See `_Bounds` for the meaning of `counted` and `by_sums`.
     """
     for late in observers:
         for early in (None, *(one for one in observers if precedes(one, late))):
@@ -115,7 +119,7 @@ def _out_of_bounds(
 
 
 class _Limits:
-    """The least and the greatest sum that `late` can return, as far as one earlier sum tells."""
+    """The lowest and the highest sum that the operation `late` can return, given a single earlier sum."""
 
     def __init__(
         self,
@@ -125,20 +129,22 @@ class _Limits:
         adds: Sequence[HistoryOperation],
         by_sums: bool,
     ) -> None:
-        """`early` returned the earlier sum; None means 0, at the beginning.
+        """Compute the bounds.
 
-        `counted`: of the adds that must have been done in between, only these count as done. The others may have been done.
-        `by_sums`: an add that returned a sum between the two sums was done between them. That is right only if all amounts are
-        above 0, or all below.
+        - `early` is the operation that returned the earlier sum. None stands for the initial value 0.
+        - `counted` limits which adds are treated as certain. An add that must have been applied between the two
+          operations, but is not in `counted`, is treated as only possibly applied.
+        - If `by_sums` is true, an add that returned a sum between the two sums is assumed to have been applied between
+          the two operations. This is correct only if all amounts have the same sign.
         """
         first = 0 if early is None else early.result
         own = late.value if late.f == "add" else 0
         last = late.result - own
         self.least = self.most = first + own
         self.done: list[HistoryOperation] = []
-        """The adds that count as done."""
+        """The adds that are treated as certainly applied between the two sums."""
         self.possible_increases = 0
-        """How many adds of more than 0 can have been done."""
+        """The number of adds with a positive amount that may have been applied between the two sums."""
         for add in adds:
             if add in (early, late) or precedes(late, add) or (early is not None and precedes(add, early)):
                 continue
@@ -167,7 +173,7 @@ def _count_of_adds(count: int, is_after: bool, by_sums: bool) -> str:
 
 
 def _same_sum_twice(observers: Sequence[HistoryOperation], adds: Sequence[HistoryOperation]) -> Explanation | None:
-    """Two adds that returned the same sum, though all amounts are above 0, or all below."""
+    """Explain two adds that returned the same sum, which is impossible if all amounts have the same sign."""
     for one, other in combinations(observers if _have_one_sign(adds) else [], 2):
         if one.f == other.f == "add" and one.value and other.value and one.result == other.result:
             sentence = f"{_saw_sum(one)} by {returned(one)}, and {_saw_sum(other)} by {returned(other)}"
@@ -176,9 +182,10 @@ def _same_sum_twice(observers: Sequence[HistoryOperation], adds: Sequence[Histor
 
 
 def _no_adds_fit(violation: Violation) -> Explanation:
-    """A sum that no selection of the adds gives.
+    """Explain a sum that no subset of the adds produces.
 
-    If only one operation is to blame, the sentence also names adds that were open at the same time and returned a sum.
+    If the proof consists of a single operation, the text also lists other adds that returned a sum and had begun by
+    then.
     """
     late = violation.last
     adds = [one for one in violation.known if one.f == "add" and one.result is not None and one not in violation.core]

@@ -1,10 +1,12 @@
-"""Counters: decided in O(n log n) if all adds add the same amount, or if every sum is seen only once.
+"""Checks a counter in O(n log n) if all adds have the same amount, or if no sum can occur twice.
 
-- All adds add the same amount: the sum tells how many adds were done, and `monotonic.Steps` decides. An add that returns the
-  sum knows which step it was. An add of 0 that returns the sum is a read.
-- Different amounts, all above 0 or all below: each add is a compare-and-set from the sum before it to the sum that it
-  returned, and no sum comes back. So `register.fast` decides. This needs the results of all completed adds. A crashed add may
-  fill a gap between two sums: if there are gaps, the algorithm is `Undecided`.
+- If all adds have the same amount, each sum shows how many adds had been applied, and `MonotonicSteps` checks the
+  history. An add that returns the sum reveals its own position in the order. An add of 0 that returns the sum is
+  treated as a read.
+- If the amounts differ but have the same sign, no sum occurs twice. Each add is then translated to a compare-and-set
+  from the previous sum to the sum that it returned, and `register.fast` checks the result. This requires every
+  acknowledged add to return its sum. An indeterminate add may fill a gap between two sums, so the algorithm raises
+  `Undecided` if there are both gaps and indeterminate adds.
 """
 
 from __future__ import annotations
@@ -28,7 +30,7 @@ from rashomon.harness.history.operations import HistoryOperation
 
 
 def decide(operations: Sequence[HistoryOperation], budget: Budget) -> Decision:
-    """Decide a counter that is 0 at first. Undecided for most mixtures of amounts. Raises `Stopped`."""
+    """Check a counter that starts at 0. Most histories with different amounts are left undecided. May raise `Stopped`."""
     amounts = _amounts(operations)
     if len(amounts) > 1:
         return _decide_as_register(operations, budget)
@@ -36,7 +38,7 @@ def decide(operations: Sequence[HistoryOperation], budget: Budget) -> Decision:
 
 
 def linearize(operations: Sequence[HistoryOperation], budget: Budget) -> list[HistoryOperation]:
-    """Return the operations in an order that explains them. Raises `Contradiction`, `Undecided`, `Stopped`."""
+    """Return a linearization of the operations. May raise `Contradiction`, `Undecided` or `Stopped`."""
     amounts = _amounts(operations)
     if len(amounts) > 1:
         original = {operation.index: operation for operation in operations}
@@ -53,7 +55,7 @@ def _amounts(operations: Sequence[HistoryOperation]) -> set[int]:
 
 
 class _Counter:
-    """A counter to which only `amount` is added, or 0."""
+    """The history of a counter in which every add has the amount `amount` or 0."""
 
     def __init__(self, operations: Sequence[HistoryOperation], amount: int, budget: Budget) -> None:
         self.amount = amount
@@ -90,7 +92,7 @@ def _decide_as_register(operations: Sequence[HistoryOperation], budget: Budget) 
 
 
 def _as_register(operations: Sequence[HistoryOperation], budget: Budget) -> list[HistoryOperation]:
-    """Translate adds to compare-and-sets of a register. Raises `Undecided` if the register might give another verdict."""
+    """Translate the adds to compare-and-sets on a register. Raises `Undecided` if that could change the verdict."""
     adds = [operation for operation in operations if operation.f == "add" and operation.value]
     if not (all(one.value > 0 for one in adds) or all(one.value < 0 for one in adds)):
         raise Undecided("both more and less was added, in different amounts")

@@ -1,4 +1,4 @@
-"""Counts the acknowledged operations of a counter that are lost, according to the final reads."""
+"""Counts the acknowledged adds of a counter that the final reads show to be lost."""
 
 from __future__ import annotations
 
@@ -15,7 +15,10 @@ def count_gone(
     last_reads: Sequence[HistoryOperation],
     model: Model,
 ) -> Found:
-    """The fewest additions that make up what the sum lacks. Nothing if there are amounts of both signs."""
+    """Return the smallest number of adds that accounts for the shortfall in the final sum, and all acknowledged adds.
+
+    Reports no loss if the amounts have both signs.
+    """
     sign = -1 if any(change.value < 0 for change in changes) else 1
     if any(change.value * sign < 0 for change in changes):
         return 0, []

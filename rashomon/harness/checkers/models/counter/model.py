@@ -1,7 +1,4 @@
-"""The model `counter`: a whole number, 0 at first.
-
-`add` adds its value, which may be negative, and returns nothing or the new sum. `read` returns the sum.
-"""
+"""The `counter` model."""
 
 from __future__ import annotations
 
@@ -15,6 +12,11 @@ from rashomon.harness.history.values import describe_unexpected_value, show
 
 
 class Counter(Model):
+    """An integer counter that starts at 0.
+
+    `add` adds its value, which may be negative, and returns either null or the new sum. `read` returns the sum.
+    """
+
     name = "counter"
     functions = {
         "add": "value, a whole number, is added; the result, if any, is the sum then",

@@ -1,20 +1,4 @@
-"""The checker `counter`: is every sum that was read possible, given the amounts that were added?
-
-The sum must contain every positive `add` that had returned before the read was called, and can contain every `add` that was
-called before the read returned::
-
-    add 1   |===|
-    add 5          |======|
-    add 7                            |===|
-    read                |======|              at least 1, at most 6
-
-With negative amounts it is the other way round. An `add` of unknown outcome may be in a sum or not. The sum that an `add`
-returns is checked in the same way. Below the bounds is a **counter too low** (an add was lost, or seen too late), above them a
-**counter too high** (an add was carried out twice, or never asked for).
-
-Statistics: `reads` (sums checked, those of adds included), `too_low`, `too_high`, `loosest` (the largest distance between the
-bounds: the smaller, the more this checker can find).
-"""
+"""The `counter` checker."""
 
 from __future__ import annotations
 
@@ -28,6 +12,28 @@ from rashomon.harness.history.operations import HistoryOperation, precedes
 
 
 class CounterChecker(SinglePassChecker):
+    """Checks that every sum returned by a counter is possible, given the amounts that were added.
+
+    A sum must include every positive `add` that returned before the read was invoked. It may include every `add` that
+    was invoked before the read returned:
+
+        add 1   |===|
+        add 5          |======|
+        add 7                            |===|
+        read                |======|              at least 1, at most 6
+
+    For negative amounts, the two bounds swap roles. An `add` with an unknown outcome may or may not be included. The
+    sum that an `add` returns is checked like that of a read.
+
+    The anomalies are:
+
+    - **counter too low**: the sum is below the lower bound, so an add was lost or became visible too late.
+    - **counter too high**: the sum is above the upper bound, so an add was applied twice or was never requested.
+
+    The statistics are `reads` (the number of sums checked, including those returned by adds), `too_low`, `too_high` and
+    `loosest` (the widest gap between the two bounds; the smaller it is, the more bugs this checker can detect).
+    """
+
     name = "counter"
     question = "Is every sum that was read possible, given the amounts that were added?"
 
@@ -50,10 +56,10 @@ class CounterChecker(SinglePassChecker):
                 self._check_sum(history, operation, returned_adds, called_adds)
 
     def _check_sum(self, history: KeyHistory, read: HistoryOperation, returned_adds: _Sums, called_adds: _Sums) -> None:
-        """Check the sum that `read`, a read or an add, returned."""
+        """Check the sum returned by `read`, which is either a read or an add."""
         own = read.value if read.f == "add" else 0
         end = read.ended or 0
-        # The sum that an add returns contains its own amount for certain, but `returned_adds` doesn't have it yet.
+        # The sum that an add returns certainly includes its own amount, which is not yet in `returned_adds`.
         least = returned_adds.positive(read.began) + called_adds.negative(end) + max(own, 0)
         most = called_adds.positive(end) + returned_adds.negative(read.began) + min(own, 0)
         self.count("reads")
@@ -69,7 +75,8 @@ class CounterChecker(SinglePassChecker):
             f"{who(read)} {verb} {read.result}{via(read)} between {called(read)} and {returned(read)}, but by then no "
             f"{'less' if low else 'more'} than {least if low else most} can have been there"
         )
-        # The bound contains what had surely been added. The largest of these amounts are shown, as many as are needed.
+        # The bound includes the adds that had certainly been applied. Show the largest of them, until they suffice as a
+        # proof.
         sign = 1 if low else -1
         known = [add for add in history.ok("add") if add.value * sign > 0 and precedes(add, read)]
         bound = least - returned_adds.positive(read.began) if low else most - returned_adds.negative(read.began)
@@ -83,7 +90,7 @@ class CounterChecker(SinglePassChecker):
 
 
 class _Sums:
-    """The sum of all positive, and of all negative, amounts that were added before a position in the history."""
+    """Prefix sums of the positive and of the negative amounts that were added before each position in the history."""
 
     def __init__(self, adds: Sequence[HistoryOperation], position: Callable[[HistoryOperation], int]) -> None:
         ordered = sorted(adds, key=position)

@@ -1,4 +1,4 @@
-"""Decides the history of a key: as a register if it can be translated to one, else with a search on merged states."""
+"""Checks the history of a key as a register if it can be translated to one, and otherwise by a search with merged states."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from rashomon.harness.history.operations import HistoryOperation
 
 @dataclass(kw_only=True)
 class ViolationOfRegister(PartitionResult):
-    """The result for a key that was checked as a register and is not linearizable. The explanation reuses the register."""
+    """The result for a key that was checked as a register and is not linearizable. The explainer reuses the translation."""
 
     register: KeyAsRegister
 

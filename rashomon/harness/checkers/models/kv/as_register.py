@@ -1,22 +1,23 @@
-"""Keys of a key-value store, translated to registers.
+"""Translates the history of a key in a key-value store to the history of a register.
 
-If a key is appended to, the register holds the part that was written last:
+If the key has appends, the register holds only the part that was written last:
 
     key                register
     put "a"            write "a"
-    append "b"         cas "a" -> "b"       a get shows what it was appended to
+    append "b"         cas "a" -> "b"       a get shows that "b" follows "a"
     get -> "ab"        read -> "b"
-    append "c"         write "c"            no get shows it: nobody knows what it was appended to
+    append "c"         write "c"            no get shows "c", so its predecessor is unknown
 
-The register is linearizable exactly if the key is, on these conditions:
+The register is linearizable if and only if the key is, provided that both conditions hold:
 
-- Every value is put or appended once. All are strings, or all are arrays. None is empty, and none is the end of another one, or
-  none is the beginning of another one. So each result of a get can be split into these values in only one way, from its end or
-  from its beginning.
-- A result begins with a put, or with an append to the initial value, and goes on with appends. Anything else is a
-  contradiction: a part that nobody wrote, a put in the middle, or one append after two different values.
+- Every value is put or appended only once, and no value is empty. The values are all strings or all arrays. Either no
+  value is a suffix of another, or no value is a prefix of another. The result of a get can then be split into the
+  written values in only one way.
+- Every result starts with a put, or with an append to the initial value, and continues with appends. Any other result
+  is a contradiction: it contains a part that was never written, a put in the middle, or an append that follows a
+  different value in another result.
 
-If a key is deleted, or appended to and also changed by compare-and-set, the algorithm is `Undecided`.
+The translation raises `Undecided` if the key has deletes, or both appends and compare-and-sets.
 """
 
 from __future__ import annotations
@@ -40,16 +41,18 @@ _Text = str | tuple[Any, ...]
 
 @dataclass
 class KeyAsRegister:
-    """The operations of a key as those of a register. They keep their `index`."""
+    """The operations of a key, translated to operations of a register. Each operation keeps its `index`."""
 
     operations: list[HistoryOperation]
     original: dict[int, HistoryOperation]
-    """By index: the operation of the key."""
+    """The key's untranslated operations, by their `index`."""
     evidence_for: Callable[[HistoryOperation], list[HistoryOperation]] = lambda append: []
-    """For an append that became a cas: the get that shows what it was appended to, and the writers of what that get saw."""
+    """Given an append that was translated to a cas, returns the get that shows which value the append followed, and the
+    operations that wrote the parts of that get's result.
+    """
 
     def original_proof(self, proof: Iterable[HistoryOperation]) -> list[HistoryOperation]:
-        """Return the operations of the key that prove what these operations of the register prove."""
+        """Translate a proof about the register back to a proof that consists of the key's operations."""
         kept = set()
         for operation in proof:
             original = self.original[operation.index]
@@ -58,9 +61,9 @@ class KeyAsRegister:
 
 
 def as_register(operations: Sequence[HistoryOperation], initial: Hashable, budget: Budget) -> KeyAsRegister:
-    """Translate a key to a register that is linearizable exactly if the key is.
+    """Translate a key to a register that is linearizable if and only if the key is.
 
-    Raises `Contradiction` if the key surely isn't linearizable, and `Undecided` if there is no such register.
+    Raises `Contradiction` if the key is certainly not linearizable, and `Undecided` if it cannot be translated.
     """
     functions = {operation.f for operation in operations}
     if "delete" in functions:
@@ -85,7 +88,7 @@ def _renamed(operation: HistoryOperation) -> HistoryOperation:
 
 
 class _Appends:
-    """Translates a key that was appended to. A WRITER is a put or an append."""
+    """Translates a key that has appends to a register. In this class, a *writer* is a put or an append."""
 
     def __init__(self, operations: Sequence[HistoryOperation], initial: Hashable, budget: Budget) -> None:
         self.operations = operations
@@ -93,17 +96,21 @@ class _Appends:
         self.budget = budget
         self.writer_of: dict[_Text, HistoryOperation] = {}
         self.lengths: list[int] = []
-        """The lengths of written values, the most frequent first."""
+        """The distinct lengths of the written values, the most frequent first."""
         self.split_from_end = True
-        """Whether no value is the end of another one. Otherwise none is the beginning of another one."""
+        """True if results are split from the end, because no value is a suffix of another. If False, no value is a
+        prefix of another, and results are split from the start.
+        """
         self.split: _Text = ""
-        """What was split from its beginning last."""
+        """The text that `_split_from_beginning` split most recently, cached because later results often extend it."""
         self.splits: dict[int, HistoryOperation] = {}
-        """By its end in `split`: the writer of each value."""
+        """The writer of each value in `split_prefix`, by the offset at which the value ends."""
         self.before: dict[HistoryOperation, HistoryOperation | None] = {}
-        """For each writer whose value was read: the writer of the value before it, or None if there is none."""
+        """Maps each writer whose value was read to the writer of the preceding value, or to None if its value came first."""
         self.read_in: dict[HistoryOperation, tuple[_Text, int, HistoryOperation]] = {}
-        """For each writer whose value was read: the whole result, where in it the value ends, and the get."""
+        """Maps each writer whose value was read to the first get that returned it, as (whole result, end offset of the
+        value, get).
+        """
 
     def translate(self) -> KeyAsRegister:
         self._collect_writers()
@@ -130,7 +137,7 @@ class _Appends:
         self.lengths = [length for length, _ in Counter(map(len, self.writer_of)).most_common()]
 
     def _check_values(self) -> None:
-        """Raises `Undecided` if a result might be split in several ways."""
+        """Choose the direction in which results are split. Raises `Undecided` if a result could be split in several ways."""
         kinds = {type(value) for value in self.writer_of}
         if len(kinds) > 1 or (self.initial == "" and kinds == {tuple}):
             raise Undecided("strings and arrays in one key")
@@ -146,7 +153,10 @@ class _Appends:
         raise Undecided("a value written is the end of another one, and one is the beginning of another one")
 
     def _last_value(self, get: HistoryOperation) -> Any:
-        """Split the result of a get from its end, and return the last value. Raises `Contradiction`."""
+        """Split the result of a get into written values, record their order, and return the last value.
+
+        Raises `Contradiction` if the result is impossible.
+        """
         whole = _text(get.result)
         if not whole:
             if get.result in (None, ""):
@@ -163,7 +173,7 @@ class _Appends:
                 raise self._appended_twice(later, get)
             known = self.read_in.setdefault(writer, (whole, end, get))
             if known[2] is not get and known[1] == end and known[0][:end] == whole[:end]:
-                break  # another get had the same result up to here
+                break  # an earlier get with the same prefix has been checked
             end -= len(writer.value)
             if writer.f == "put" and end:
                 raise self._impossible_result(get)
@@ -176,16 +186,16 @@ class _Appends:
         return last.value
 
     def _writer_at(self, whole: _Text, end: int) -> HistoryOperation | None:
-        """Return the writer of the value that ends at this place."""
+        """Return the writer of the value that ends at offset `end` of `whole`, or None if there is none."""
         if not self.split_from_end:
             return self._split_from_beginning(whole).get(end)
         for length in self.lengths:
             if length <= end and (writer := self.writer_of.get(whole[end - length : end])) is not None:
-                return writer  # the only one: no value is the end of another one
+                return writer  # unique, since no value is a suffix of another
         return None
 
     def _split_from_beginning(self, whole: _Text) -> dict[int, HistoryOperation]:
-        """Return the writers of the values in this text by the places where they end, as far as it can be split."""
+        """Split `whole` from its start as far as possible. Return the writer of each value, by the value's end offset."""
         if self.split[: len(whole)] == whole:
             return self.splits
         end = len(self.split)
@@ -198,10 +208,10 @@ class _Appends:
         return self.splits
 
     def _writer_from(self, whole: _Text, start: int) -> HistoryOperation | None:
-        """Return the writer of the value that begins at this place."""
+        """Return the writer of the value that begins at offset `start` of `whole`, or None if there is none."""
         for length in self.lengths:
             if (writer := self.writer_of.get(whole[start : start + length])) is not None:
-                return writer  # the only one: no value is the beginning of another one
+                return writer  # unique, since no value is a prefix of another
         return None
 
     def _translated(self, operation: HistoryOperation, results: dict[HistoryOperation, Any]) -> HistoryOperation:
@@ -224,7 +234,7 @@ class _Appends:
         return []
 
     def _writers_in(self, *gets: HistoryOperation) -> list[HistoryOperation]:
-        """Return the writers of all values in these results, in the order of their calls."""
+        """Return the writers of all values that these gets returned, in the order of invocation."""
         writers = set()
         for get in gets:
             whole = _text(get.result) or ""
@@ -245,7 +255,7 @@ class _Appends:
 
 
 def _text(value: Any) -> _Text | None:
-    """Return a string as it is, and an array as the tuple of its items. None for anything else, and for nested arrays."""
+    """Return a string unchanged, and a flat array as a tuple of its items. Return None for any other value."""
     if isinstance(value, str):
         return value
     if isinstance(value, list | tuple):

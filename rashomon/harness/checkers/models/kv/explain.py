@@ -1,4 +1,4 @@
-"""Sentences for violations of a key with appends or deletes. Other keys are explained as registers."""
+"""Explains violations of a key that has appends or deletes. Other keys are explained as registers."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ class KeyValueExplainer(OneValueExplainer[KeyValue]):
     names_all_operations = True
 
     def explain(self, violation: Violation) -> Explanation:
-        """Explain a violation that shows in a get."""
+        """Explain a violation that a get exposes. Other violations get the generic explanation."""
         late = violation.last
         if late.f != "get":
             return any_model.explain(violation)
@@ -48,7 +48,7 @@ class KeyValueExplainer(OneValueExplainer[KeyValue]):
         )
 
     def translate(self, partition: KeyPartition, budget: Budget) -> Translation | None:
-        """A key is explained as a register if the fast algorithm decided it as one."""
+        """Translate the key to a register if the fast algorithm checked it as one. Otherwise return None."""
         result = partition.result
         assert result is not None
         if result.algorithm != "near-linear" or result.is_minimal:
@@ -90,7 +90,7 @@ class _RegisterTranslation(Translation):
         return self.originals_by_index[operation.index]
 
     def evidence_for(self, operation: HistoryOperation) -> HistoryOperation | None:
-        """For an append that is explained as a cas, return the read that shows what it was appended to."""
+        """For an append that was translated to a cas, return the get that shows which value the append followed."""
         if operation.f != "cas" or self.original(operation).f != "append":
             return None
         return next(reversed(self.key.evidence_for(self.original(operation))), None)
@@ -107,10 +107,10 @@ def explain_lost_append(
     final_reads: int | None,
     values_are_unique: bool,
 ) -> Explanation | None:
-    """Explain a read that lacks an appended value, though nothing was put that can have replaced it.
+    """Explain a read that lacks an appended value, although no put can have replaced that value.
 
-    The append had returned before the read was called. Or, if all values were written once: it had returned before another
-    append was called whose value was read.
+    The append must have returned before the read was invoked. If every value was written only once, it also suffices
+    that the append returned before the invocation of another append whose value the read contains.
     """
     for late in reversed([one for one in shown if one.f == "get" and one.type == "ok"]):
         for early in shown:
@@ -129,7 +129,7 @@ def explain_lost_append(
 def _missing(
     early: HistoryOperation, late: HistoryOperation, history: Sequence[HistoryOperation], final_reads: int | None
 ) -> Explanation | None:
-    """The append had returned before the read was called."""
+    """Explain a read (`late`) that lacks the value of an append (`early`) that returned before the read was invoked."""
     if early.f != "append" or not precedes(early, late):
         return None
     sentence = (
@@ -145,7 +145,7 @@ def _skipped(
     history: Sequence[HistoryOperation],
     final_reads: int | None,
 ) -> Explanation | None:
-    """The append had returned before another append was called whose value was read."""
+    """Explain a read (`late`) that lacks the value of an append (`early`), but contains the value of a later append."""
     behind = [one for one in shown if one.f == "append" and precedes(early, one) and _holds(late.result, one.value)]
     if not behind:
         return None
@@ -159,7 +159,7 @@ def _skipped(
 
 
 def _may_have_replaced(one: HistoryOperation, early: HistoryOperation, late: HistoryOperation) -> bool:
-    """Whether this operation may have replaced the value of `early` before `late` read the key."""
+    """Return whether the operation may have replaced the value written by `early` before `late` read the key."""
     if one.f in ("append", "get") or precedes(one, early) or precedes(late, one):
         return False
     return one.f != "put" or _holds(late.result, one.value)
@@ -172,7 +172,11 @@ def _lost_or_stale(
     final_reads: int | None,
     found_newer: bool,
 ) -> Anomaly:
-    """Choose the name for a value that `late` did not find. What replaced the key's value may have replaced this one too."""
+    """Classify a value that `late` did not find as a lost write or a stale read.
+
+    A later operation that overwrote the key may have removed the value legitimately, so the value does not count as
+    lost then.
+    """
 
     def finds(one: HistoryOperation) -> bool | None:
         if one.f == "get":
@@ -183,7 +187,7 @@ def _lost_or_stale(
 
 
 def _holds(result: object, part: object) -> bool:
-    """Whether the value that was read can contain this part, which was written."""
+    """Return whether the result of a read contains the written value `part`."""
     if isinstance(result, str) and isinstance(part, str):
         return part in result
     if isinstance(result, list) and isinstance(part, list):
@@ -192,7 +196,7 @@ def _holds(result: object, part: object) -> bool:
 
 
 def _appended_twice(violation: Violation) -> Explanation | None:
-    """One append that was read in two places: twice in one read, or behind different values in two reads."""
+    """Explain an append that was read at two positions: twice in one read, or after different prefixes in two reads."""
     reads = [one for one in violation.core if one.f == "get" and isinstance(one.result, str | list)]
     places = [(read, *part) for read in reads for part in _all_parts(read, violation.known)]
     for (one, append, start), (other, same, other_start) in combinations(places, 2):
@@ -210,9 +214,11 @@ def _all_parts(read: HistoryOperation, history: Sequence[HistoryOperation]) -> l
 def _take_apart(
     read: HistoryOperation, history: Sequence[HistoryOperation]
 ) -> tuple[list[tuple[HistoryOperation, int]], int | None]:
-    """Find the writes of all parts of the value that was read, the last part first, each with the place where its part starts.
+    """Split the result of a read into the values that were written, starting from its end.
 
-    Also returns where the part ends that nobody wrote: 0 if there is none, None if a part may come from several writes.
+    Returns a list and an offset. The list has each write with the offset at which its value starts, the last part
+    first. The offset is the end of the prefix that matches no write. It is 0 if everything matched, and None if a part
+    matches several writes.
     """
     writes = [one for one in history if one.f in ("append", "put") and type(one.value) is type(read.result)]
     parts: list[tuple[HistoryOperation, int]] = []
@@ -231,12 +237,12 @@ def _ends_with(whole: Any, part: Any) -> bool:
 
 
 def _are_equal(one: Any, other: Any) -> bool:
-    """Whether two strings or arrays are equal as JSON. Python alone would take [1] for [True]."""
+    """Return whether two strings or arrays are equal as JSON. Python's `==` alone would treat `[1]` and `[True]` as equal."""
     return one == other and canonical(one) == canonical(other)
 
 
 def _from_nowhere(violation: Violation, late: HistoryOperation) -> Explanation | None:
-    """A value that nobody wrote, or that no order of the writes gives."""
+    """Explain a read of a value that was never written, or that no order of the writes produces."""
     if late.result is None or any(one.f == "get" for one in violation.others):
         return None
     read = f"{did(late)} by {returned(late)}, but"
@@ -265,7 +271,7 @@ def _from_nowhere(violation: Violation, late: HistoryOperation) -> Explanation |
 
 
 def _stale(violation: Violation, late: HistoryOperation) -> Explanation | None:
-    """A read that contradicts one earlier operation."""
+    """Explain a read that contradicts a single earlier operation."""
     if len(violation.core) != 2:
         return None
     (early,) = violation.others

@@ -1,19 +1,21 @@
-"""Merges states of a key that is appended to, so that the search has fewer of them to try.
+"""Merges the states of a key that has appends, so that the search has fewer states to visit.
 
-Every order of appends gives another value. But the history tells which values will be read. A value that is not the beginning
-of one of these is as good as any other such value. All of them become one state, NEVER_READ:
+Every order of the appends produces a different value, but the history shows which values will be read. All values that
+are not a prefix of a value that will be read are equivalent, so they are merged into the single state `NEVER_READ`:
 
     append "a"       |=====|
-    append "b"       |=====|                    states that are kept apart: null, "a" and "ab"
+    append "b"       |=====|                    distinct states: null, "a" and "ab"
     append "c"       |=====|                    NEVER_READ: "b", "c", "ac", "ba", "abc", ...
     get -> "ab"         |=====|
 
-No get returns such a value, appending to it gives another one, and a put replaces it.
+No get can succeed in that state. An append stays in it, and a put leaves it.
 
-Which values will be read changes with time. At any moment, these are the values that a get returned or a compare-and-set
-expected, if that operation returned later, and was called before the next put or delete had surely replaced the value. For a
-delete that tells whether it found something, it is the initial value. An abstraction applies to a range of events, and contains
-all values that will be read after any of them.
+The set of values that will be read changes over time. At a given time, it contains each value that a get returned or a
+compare-and-set expected, provided that this operation returns later, and is invoked before the next put or delete has
+certainly replaced the value. A delete that reports whether the key existed counts as a read of the initial value.
+
+An *abstraction* is the model with its states merged for one such set. Each abstraction applies to a range of events,
+and uses all values that will be read after any event in that range.
 """
 
 from __future__ import annotations
@@ -28,14 +30,21 @@ from rashomon.harness.history.operations import NEVER, HistoryOperation, end_of
 from rashomon.harness.history.values import canonical
 
 _MIN_EVENTS = 64
-"""The shortest range of an abstraction. It is longer where more values will be read: making abstractions takes linear time."""
+"""The minimum number of events that one abstraction covers.
+
+The range grows with the number of values that will be read, because building an abstraction takes time linear in that
+number.
+"""
 _FIRST_CODE = 0x100
 _MAX_CODES = 0x100000
 _UNKNOWN_ITEM = "\0"
 
 
 class LookaheadModel(ModelWithAbstractions):
-    """A model for the history of these operations only. The search uses its `abstractions` one after the other."""
+    """Wraps a model for one specific history, so that the search can merge states that will never be read.
+
+    The search uses the results of `abstractions` one after another.
+    """
 
     name = "lookahead"
     functions = {}
@@ -55,7 +64,7 @@ class LookaheadModel(ModelWithAbstractions):
             assert one.ended is not None
             ends.append(min(one.ended, ends[-1]) if ends else one.ended)
         self._replaced_by = [*reversed(ends), NEVER]
-        """For each put or delete, the first return of those called then or later."""
+        """For each put or delete, the earliest return among that operation and all puts and deletes invoked after it."""
 
     def initial(self) -> State:
         return self.model.initial()
@@ -67,7 +76,7 @@ class LookaheadModel(ModelWithAbstractions):
         return self.model.pure(operation)
 
     def abstractions(self) -> Iterator[tuple[int, StateAbstraction]]:
-        """Yield each abstraction with the position of the event from which it applies."""
+        """Yield each abstraction, together with the position of the first event to which it applies."""
         rank = {text: number for number, text in enumerate(self._values)}
         expected: list[tuple[float, int]] = []
         added = place = 0
@@ -84,21 +93,24 @@ class LookaheadModel(ModelWithAbstractions):
             yield first, self.abstraction(sorted({number for _, number in expected}))
 
     def abstraction(self, ranks: Iterable[int] | None = None) -> StateAbstraction:
-        """Return the abstraction for some of the values that will be read, by their places in sorted order; or for all."""
+        """Return the abstraction for the values with these indexes in the sorted list of all values read. None selects
+        all.
+        """
         values = self._values if ranks is None else [self._values[rank] for rank in ranks]
-        # In sorted order, a value that begins another one stands right before such a value. Only the longest are needed.
+        # In sorted order, a value that is a prefix of others directly precedes one of them. Only the longest values are
+        # needed.
         longest = [one for one, other in pairwise(values) if not other.startswith(one)] + values[-1:]
         return StateAbstraction(self.model, longest, self._texts)
 
 
 class StateAbstraction(Abstraction):
-    """The model if only these values will be read: every state that begins none of them is NEVER_READ."""
+    """A model in which every state that is not a prefix of one of the given values is merged into `NEVER_READ`."""
 
     name = "abstraction"
     functions = {}
 
     def __init__(self, model: Model, values: Sequence[str], texts: _Texts) -> None:
-        """`values` are sorted, and none begins another one."""
+        """`values` must be sorted, and none of them may be a prefix of another."""
         self.model = model
         self._values = values
         self._texts = texts
@@ -123,7 +135,7 @@ class StateAbstraction(Abstraction):
         return answer if isinstance(answer, str) else [self.abstract(after) for after in answer]
 
     def abstract(self, state: State) -> State:
-        """Return the state itself if it begins a value that will be read, else NEVER_READ."""
+        """Return the state unchanged if it is a prefix of a value that will be read, and `NEVER_READ` otherwise."""
         if state in (NEVER_READ, self.model.initial()):
             return state
         text = self._texts.encode(state)
@@ -134,13 +146,16 @@ class StateAbstraction(Abstraction):
 
 
 class _Texts:
-    """Encodes arrays as strings, with one character for each different item. Strings stay as they are."""
+    """Encodes arrays as strings, with one character for each distinct item, so that prefixes can be compared quickly.
+
+    Strings are left unchanged.
+    """
 
     def __init__(self) -> None:
         self._codes: dict[Hashable, str] = {}
 
     def add(self, value: Hashable) -> bool:
-        """Assign characters to the items of an array. Returns False if there are too many."""
+        """Assign a character to each item of an array. Returns False if there are too many distinct items."""
         if isinstance(value, tuple):
             for item in value[1:]:
                 self._codes.setdefault(item, chr(_FIRST_CODE + len(self._codes)))
@@ -155,9 +170,10 @@ class _Texts:
 
 
 def with_lookahead(model: Model, operations: Sequence[HistoryOperation]) -> Model:
-    """Return a `LookaheadModel` for a key that is appended to and holds only strings or only arrays, else the model itself.
+    """Wrap the model in a `LookaheadModel` if the key has appends and holds only strings or only arrays.
 
-    With both kinds of values an append may fail, so values that are never read matter too.
+    Otherwise, return the model unchanged. If a key holds both types, an append can fail, so even values that are never
+    read matter.
     """
     if not any(one.f == "append" for one in operations):
         return model
@@ -176,7 +192,10 @@ def with_lookahead(model: Model, operations: Sequence[HistoryOperation]) -> Mode
 
 
 def with_values_read(model: Model, operations: Sequence[HistoryOperation]) -> Model:
-    """Return the model with one state for all values that are never read, under the same conditions."""
+    """Return a model that merges all values that are never read into one state.
+
+    Returns the model unchanged in the cases where `with_lookahead` does.
+    """
     lookahead = with_lookahead(model, operations)
     return lookahead.abstraction() if isinstance(lookahead, LookaheadModel) else model
 
@@ -186,14 +205,14 @@ def _writes(operation: HistoryOperation) -> bool:
 
 
 def _replaces_value(operation: HistoryOperation, model: Model) -> bool:
-    """Return whether the operation surely replaced the whole value."""
+    """Return whether the operation certainly replaced the key's whole value."""
     return operation.f in ("put", "delete") and operation.type == "ok" and not model.pure(operation)
 
 
 def _expected_value(operation: HistoryOperation, model: Model, texts: _Texts) -> Iterator[tuple[int, float, str]]:
-    """Yield the call, the return and the encoded value that the operation read or expected, if it did.
+    """If the operation read or expected a value, yield its invocation, its return and the encoded value.
 
-    A delete tells whether the key held its initial value.
+    A delete with a result counts, because it reveals whether the key held its initial value.
     """
     if operation.f == "get" and operation.type == "ok":
         text = texts.encode(canonical(operation.result))

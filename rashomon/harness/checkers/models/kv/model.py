@@ -1,11 +1,4 @@
-"""The model `kv`: a key-value store. Every key is checked by itself.
-
-A missing key holds null, so `delete` is the same as `put` of null. `append` adds a string to the string, or the items of an
-array to the array, that the key holds; if it holds null, `append` is a `put`. `cas` with the value `[from, to]` is that of
-the model `register`. Results of `put` and `append` are ignored.
-
-In other stores a missing key holds, for example, the empty string: `KeyValue(initial="")`.
-"""
+"""The `kv` model."""
 
 from __future__ import annotations
 
@@ -19,6 +12,15 @@ from rashomon.harness.history.values import canonical, describe_unexpected_value
 
 
 class KeyValue(OneValue):
+    """A key-value store. Each key is checked independently.
+
+    A missing key holds null, so `delete` is equivalent to a `put` of null. `append` adds a string to the key's string,
+    or the items of an array to the key's array. If the key holds null, `append` acts as a `put`. `cas` takes the value
+    `[from, to]` and works as in the `register` model. The results of `put` and `append` are ignored.
+
+    If a missing key in your store holds something else, such as the empty string, use `KeyValue(initial="")`.
+    """
+
     name = "kv"
     functions = {
         "get": "the result is the value of the key, null if it isn't there",
@@ -75,7 +77,7 @@ class KeyValue(OneValue):
 
 
 def _appended(state: State, tail: State) -> State:
-    """Return the state after the append; None if nothing can be appended to the present value."""
+    """Return the state after appending `tail`, or None if `tail` cannot be appended to the current value."""
     if state is None:
         return tail
     if isinstance(state, str) and isinstance(tail, str):

@@ -1,4 +1,4 @@
-"""Decides the history of a lock: the fast algorithm, else the generic search."""
+"""Checks the history of a lock with the fast algorithm, and falls back to the generic search."""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""Sentences for violations of a lock: two holders, a wrong refusal, a release without holding it, fencing tokens."""
+"""Explains violations of a lock: two holders, wrongly rejected operations, releases by non-holders, and bad fencing
+tokens.
+"""
 
 from __future__ import annotations
 
@@ -23,15 +25,17 @@ from rashomon.harness.history.operations import HistoryOperation, end_of, preced
 from rashomon.harness.history.values import canonical, show
 
 _MAX_ACQUIRES = 4
-"""If a violation has no name, the acquires whose lock may have been released are shown too, unless there are more than this."""
+"""A finding without a specific anomaly also shows the acquires that its releases may belong to, up to this number."""
 
 _MAX_WITHOUT_OWNERS = 16
-"""A lock whose owners have no names is explained without any assumption if it has no more operations than this."""
+"""The longest history of a lock with unnamed owners that is explained without assuming who released the lock."""
 
 
 class LockExplainer(ModelExplainer[Model]):
     named_operations_suffice = False
-    """A release of unknown outcome may explain them, and then operations that returned later are needed."""
+    """False for locks: an indeterminate release may explain the operations that the algorithm named as its proof. The
+    proof then needs operations that returned later.
+    """
 
     def explain(self, violation: Violation) -> Explanation:
         """Explain a violation of a lock."""
@@ -54,10 +58,11 @@ class LockExplainer(ModelExplainer[Model]):
     def find_core(
         self, operations: Sequence[HistoryOperation], certain: Sequence[HistoryOperation], end: int, budget: Budget
     ) -> tuple[Core | None, bool]:
-        """A lock whose owners have no names may have been released by anybody, so that a proof may need a hundred operations.
+        """Find the operations that contradict each other, and report whether that needed an assumption about owners.
 
-        A long history is explained with the assumption that each process releases only a lock that it acquired itself, if the
-        assumption explains everything before the failing return.
+        If owners are unnamed, any process may have released the lock, and a proof can need a hundred operations. A long
+        history is therefore explained under the assumption that each process releases only a lock that it acquired
+        itself. This is done only if the history is linearizable under that assumption up to the failing return.
         """
         model = self.model
         if len(operations) > _MAX_WITHOUT_OWNERS and all(operation.value is None for operation in operations):
@@ -76,9 +81,11 @@ class LockExplainer(ModelExplainer[Model]):
 
 
 def _holds_between(since: int, until: int, operations: Sequence[HistoryOperation]) -> Sequence[HistoryOperation]:
-    """Return the acquires and releases of those who may have held a lock between these events, and of the last one before.
+    """Return the operations that affect who held the lock between the events `since` and `until`.
 
-    Returns all operations if it isn't certain which acquire and release belong together.
+    These are the acquires and releases of every possible holder in that interval, and of the last holder before it.
+    Indeterminate operations, and operations rejected within the interval, are included too. If acquires and releases
+    cannot be paired with certainty, returns all operations.
     """
     holds: list[list[HistoryOperation]] = []
     of_owner: dict[Hashable, list[HistoryOperation]] = {}
@@ -96,7 +103,7 @@ def _holds_between(since: int, until: int, operations: Sequence[HistoryOperation
     earlier = [hold for hold in holds if hold[-1].f == "release" and end_of(hold[-1]) < since]
     kept = [hold for hold in holds if hold[0].began < until and (hold[-1].f == "acquire" or end_of(hold[-1]) >= since)]
     kept.append(max(earlier, key=lambda hold: end_of(hold[-1]), default=[]))
-    # A crashed operation may have begun or ended any of them.
+    # An indeterminate operation may have started or ended any of these holds.
     others = [
         one
         for one in operations
@@ -110,7 +117,10 @@ def _is_token(result: object) -> bool:
 
 
 def _wrong_token(violation: Violation) -> Explanation | None:
-    """A fencing token that isn't greater than an earlier one, if there would be no violation without tokens."""
+    """Explain a fencing token that is not greater than an earlier token.
+
+    Applies only if the operations would be linearizable without their tokens.
+    """
     released = _released_holds(violation)
     known = {one.index: one for one in (*violation.core, *released)}
     given = [one for one in known.values() if one.f == "acquire" and _is_token(one.result)]
@@ -148,7 +158,7 @@ def _releases(violation: Violation) -> list[HistoryOperation]:
 
 
 def _acquires_of(violation: Violation, release: HistoryOperation) -> list[HistoryOperation]:
-    """Return the acquires of the lock that this operation may have released."""
+    """Return the acquires whose hold on the lock this release may have ended."""
     owner = canonical(release.value)
     return [
         one
@@ -161,7 +171,10 @@ def _acquires_of(violation: Violation, release: HistoryOperation) -> list[Histor
 
 
 def _released_holds(violation: Violation) -> dict[HistoryOperation, HistoryOperation]:
-    """Return acquires that certainly took effect, each with its release: no other acquire can belong to it."""
+    """Map acquires to their releases, for each release in the proof that can belong to only one acquire.
+
+    Such an acquire has certainly taken effect.
+    """
     holds = {}
     for release in [] if violation.assumes_owners else _releases(violation):
         acquires = _acquires_of(violation, release)
@@ -175,7 +188,7 @@ def _given(one: HistoryOperation) -> str:
 
 
 def _wrong_refusal(violation: Violation) -> Explanation | None:
-    """An acquire that was refused although the lock was free."""
+    """Explain an acquire that was rejected although the lock was free."""
     refusal = next((one for one in violation.core if one.f == "acquire" and one.result is False), None)
     if refusal is None:
         return None
@@ -204,7 +217,7 @@ def _asked_and_answered(one: HistoryOperation) -> str:
 
 
 def _crashed_acquires(violation: Violation, refusal: HistoryOperation) -> list[HistoryOperation]:
-    """Return acquires without an answer that may have taken effect before the refusal."""
+    """Return the acquires that were still pending at the violation and may have taken effect before the rejected acquire."""
     return [
         one
         for one in violation.history
@@ -216,7 +229,7 @@ def _crashed_acquires(violation: Violation, refusal: HistoryOperation) -> list[H
 
 
 def _wrong_release(violation: Violation) -> Explanation | None:
-    """A release by a process that didn't hold the lock, or a refused release by the process that held it."""
+    """Explain a successful release by a process that did not hold the lock, or a rejected release by the holder."""
     release = violation.last
     if release.f != "release":
         return None
@@ -233,7 +246,7 @@ def _wrong_release(violation: Violation) -> Explanation | None:
 
 
 def _owner(one: HistoryOperation) -> str:
-    """Name the owner for whom the process asked, if it isn't the process itself."""
+    """Return ` for "ann"` if the operation names an owner other than its own process, and otherwise an empty string."""
     return "" if one.value is None or one.value == who(one) else f" for {show(one.value)}"
 
 
@@ -249,9 +262,9 @@ def _last_change(violation: Violation) -> str:
 
 
 def _two_holders(violation: Violation) -> Explanation | None:
-    """Two acquires, the first of which was released too late for the second one, or not at all.
+    """Explain two successful acquires, where the first was released too late for the second, or never.
 
-    If both are of the same holder, the lock had one holder, who took it twice.
+    If both acquires have the same holder, the anomaly is `acquired twice` instead of `two holders`.
     """
     acquires = [one for one in violation.core if one.f == "acquire" and one.type == "ok" and one.result is not False]
     for early, late in permutations(sorted(acquires, key=end_of), 2):

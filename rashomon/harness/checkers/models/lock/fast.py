@@ -1,27 +1,31 @@
-"""Locks whose owners are named and do one thing at a time: decided in O(n log n), with crashed operations.
+"""Checks a lock in O(n log n) if every owner is named and has one operation in flight at a time.
 
-An acquire and the next release of the same owner are a HOLD. From the return of the acquire to the call of the release the
-owner surely has the lock. This puts the holds in order, and so all operations: acquire, release, acquire, release. An operation
-takes effect after its own call and the calls of all operations before it in this sequence, and before its own return and the
-returns of all operations after it.
+An acquire and the next release by the same owner form a *hold*. The owner certainly has the lock from the return of the
+acquire to the invocation of the release. These intervals order the holds, and thereby all operations: acquire, release,
+acquire, release. Each operation in this sequence must take effect after its own invocation and those of its
+predecessors, and before its own return and those of its successors.
 
     ann: acquire         |==|
-    bob: acquire              |=======|                  bob must wait for ann's release,
-    ann: release                            |==|         called after he had the lock: not linearizable
+    bob: acquire              |=======|                  bob must wait for ann's release, but that is
+    ann: release                            |==|         invoked after he got the lock: not linearizable
                          0  3 5       13    19 22
 
-- A crashed release released a hold that must have ended, or had no effect. The one called first is used first.
-- If it was called before the owner surely had the lock, it may have ended the hold at any time. So the place of the hold is not
-  certain, and a contradiction that needs this place is `Undecided`.
-- A crashed acquire that was never released can only be the last hold: it explains why later acquires were refused. The one
-  called first is the best choice.
-- A refused acquire saw the lock held. So releases take effect as late as possible, and acquires as early as possible, which
-  leaves the lock free for the shortest time.
-- A refused release saw the lock free, or held by another owner. If that is not so in this sequence, but may be in another one,
-  the algorithm is `Undecided`.
+Indeterminate and rejected operations are handled as follows:
 
-It is also `Undecided` for owners without a name or with concurrent operations, and if the history can only be explained by the
-release of a crashed acquire.
+- An indeterminate release either ended a hold that must have ended, or had no effect. The release that was invoked
+  first is used first.
+- If an indeterminate release was invoked before its owner certainly had the lock, it may have ended the hold at any
+  time. The position of that hold in the sequence is then uncertain, and a contradiction that depends on it becomes
+  `Undecided`.
+- An indeterminate acquire that was never released can only be the last hold, where it explains why later acquires were
+  rejected. The acquire that was invoked first is the best choice.
+- A rejected acquire must see the lock held. Releases are therefore placed as late as possible and acquires as early as
+  possible, which leaves the lock free for the shortest time.
+- A rejected release must see the lock free, or held by another owner. If that is false in this sequence but could be
+  true in another, the algorithm raises `Undecided`.
+
+The algorithm also raises `Undecided` if an owner is unnamed or has concurrent operations, or if only the release of an
+indeterminate acquire could explain the history.
 """
 
 from __future__ import annotations
@@ -40,23 +44,23 @@ from rashomon.harness.history.values import canonical
 
 @dataclass(slots=True, eq=False)
 class _Hold:
-    """A time in which one owner has the lock."""
+    """A period in which one owner holds the lock, from an acquire to the matching release."""
 
     acquire: HistoryOperation
     release: HistoryOperation | None = None
 
     def is_certain(self) -> bool:
-        """Return whether the lock is surely held at some moment. Only then is the place in the sequence certain."""
+        """Return whether the acquire returned before the release was invoked. Only then is the hold's position certain."""
         return end_of(self.acquire) < (NEVER if self.release is None else self.release.began)
 
 
 def decide(operations: Sequence[HistoryOperation], budget: Budget) -> Decision:
-    """Decide a lock that is free at first. Raises `Stopped`."""
+    """Check a lock that is initially free. May raise `Stopped`."""
     return to_decision(lambda: linearize(operations, budget))
 
 
 def linearize(operations: Sequence[HistoryOperation], budget: Budget) -> list[HistoryOperation]:
-    """Return the operations in an order that explains them. Raises `Contradiction`, `Undecided`, `Stopped`."""
+    """Return a linearization of the operations. May raise `Contradiction`, `Undecided` or `Stopped`."""
     lock = _Lock(operations, budget)
     try:
         return lock.linearize()
@@ -74,9 +78,9 @@ class _Lock:
         self.budget = budget
         self.refused = [one for one in operations if one.result is False]
         self.of_owner: defaultdict[Hashable, list[HistoryOperation]] = defaultdict(list)
-        """By owner: successful operations."""
+        """The successful acquires and releases of each owner."""
         self.crashed_releases: defaultdict[Hashable, list[HistoryOperation]] = defaultdict(list)
-        """By owner: the last call first."""
+        """The indeterminate releases of each owner, the most recently invoked first."""
         self.crashed_acquires: list[HistoryOperation] = []
         for operation in budget.checking(operations):
             if operation.value is None:
@@ -94,11 +98,15 @@ class _Lock:
             else:
                 self.crashed_releases[owner].insert(0, operation)
         self.may_have_another_hold = any(map(self._may_be_released, self.crashed_acquires))
-        """Whether a crashed acquire may have been released."""
+        """Whether an indeterminate acquire may have been released, which would add a hold that this algorithm does not
+        consider.
+        """
         self.sequence: list[HistoryOperation] = []
-        """Acquires and releases that took effect, in order."""
+        """The acquires and releases that took effect, in linearization order."""
         self.owner_after: list[Hashable] = [None]
-        """By number of operations done in the sequence: the owner who has the lock, or None."""
+        """`owner_after[i]` is the owner of the lock after the first `i` operations of `sequence`, or None if the lock
+        is free.
+        """
 
     def _may_be_released(self, crashed: HistoryOperation) -> bool:
         owner = canonical(crashed.value)
@@ -106,7 +114,7 @@ class _Lock:
         return owner in self.crashed_releases or (known is not None and end_of(known[-1]) > crashed.began)
 
     def may_be_released_in(self, proof: Sequence[HistoryOperation]) -> bool:
-        """Return whether a crashed release may end a hold of the proof: one without its own release."""
+        """Return whether an indeterminate release could end a hold that has no release within the proof."""
         successful = [one for one in proof if one.type == "ok" and one.result is not False]
         released = {canonical(one.value) for one in successful if one.f == "release"}
         acquired = {canonical(one.value) for one in successful if one.f == "acquire"}
@@ -145,18 +153,23 @@ class _Lock:
         return holds
 
     def _crashed_releases_of(self, hold: _Hold) -> list[HistoryOperation]:
-        """Return those of its owner that end no other hold, the last call first."""
+        """Return the indeterminate releases of the hold's owner that are still unused, the most recently invoked first."""
         return self.crashed_releases.get(canonical(hold.acquire.value), [])
 
     def _use_crashed_release(self, hold: _Hold, next_acquire: HistoryOperation) -> None:
-        """Let a crashed release end a hold that must have ended before the next acquire returned."""
+        """End a hold with an indeterminate release that was invoked before `next_acquire` returned.
+
+        Raises `Contradiction` if there is no such release.
+        """
         crashed = self._crashed_releases_of(hold)
         if not crashed or crashed[-1].began > end_of(next_acquire):
             raise Contradiction("two holders", [hold.acquire, next_acquire], is_minimal=True)
         hold.release = crashed.pop()
 
     def _release_all(self, holds: Sequence[_Hold]) -> None:
-        """Let crashed releases end the holds that lack a release. The last one needs none, but may have one all the same."""
+        """Assign indeterminate releases to the holds that have no release. The last hold gets a release only if one is
+        left.
+        """
         if holds and holds[-1].release is None and (crashed := self._crashed_releases_of(holds[-1])):
             holds[-1].release = crashed.pop()
         for hold, next_hold in pairwise(holds):
@@ -168,7 +181,7 @@ class _Lock:
             self._use_crashed_release(hold, next_hold.acquire)
 
     def _arrange(self, holds: Sequence[_Hold]) -> None:
-        """Set the sequence to these holds, and a crashed acquire at the end if the lock is free then."""
+        """Build `sequence` from these holds. If the lock is free at the end, append the first indeterminate acquire."""
         self.sequence, self.owner_after = [], [None]
         for hold in self.budget.checking(holds):
             self._append(hold.acquire, canonical(hold.acquire.value))
@@ -194,9 +207,11 @@ class _Lock:
             greatest = acquire
 
     def _windows(self, holds: Sequence[_Hold]) -> tuple[list[int], list[float]]:
-        """For each place in the sequence of these holds, return the last call up to it, and the first return from it on.
+        """Build the sequence of these holds, and return the earliest and the latest time at which each operation can
+        take effect.
 
-        Raises `Contradiction` if a place has no moment at which it can take effect.
+        The earliest time is the last invocation among the operation and its predecessors. The latest time is the first
+        return among the operation and its successors. Raises `Contradiction` if the interval of an operation is empty.
         """
         self._arrange(holds)
         earliest: list[int] = []
@@ -214,12 +229,12 @@ class _Lock:
     def _with_refused(
         self, earliest: Sequence[int], latest: Sequence[float], uncertain_from: float
     ) -> list[HistoryOperation]:
-        """Return the sequence with the refused operations, each at a moment that explains its refusal.
+        """Return the sequence with each rejected operation inserted at a position that explains the rejection.
 
-        From the event at `uncertain_from` on, the holds may have had another order.
+        From the event position `uncertain_from` on, the holds may have had a different order.
         """
         gaps: list[float] = []
-        """Each operation of the sequence takes effect just before the event at this position."""
+        """`gaps[i]` is the position of the event just before which `sequence[i]` takes effect."""
         for place, until in enumerate(latest):
             gap: float = earliest[place] + 1
             if self.owner_after[place + 1] is None:
@@ -237,7 +252,7 @@ class _Lock:
         return [operation for _, _, _, operation in entries]
 
     def _explains(self, place: int, refused: HistoryOperation) -> bool:
-        """Return whether the operation is refused after so many operations of the sequence."""
+        """Return whether the lock would reject the operation after the first `place` operations of the sequence."""
         owner = self.owner_after[place]
         return owner is not None if refused.f == "acquire" else owner != canonical(refused.value)
 
@@ -249,7 +264,11 @@ class _Lock:
         latest: Sequence[float],
         uncertain_from: float,
     ) -> Exception:
-        """Return a `Contradiction` if the lock surely didn't change hands while the operation was open, else `Undecided`."""
+        """Return the exception for a rejection that the sequence does not explain.
+
+        It is a `Contradiction` if the lock certainly did not change hands during the operation, and `Undecided`
+        otherwise.
+        """
         before = latest[place - 1] if place else -1
         after = earliest[place] if place < len(earliest) else NEVER
         if uncertain_from < end_of(refused) or before > refused.began or after < end_of(refused):
@@ -264,7 +283,11 @@ class _Lock:
         return Contradiction("refused to release what it held", [refused, *around], is_minimal=True)
 
     def _two_holders(self, place: int, since: int, until: float) -> Contradiction:
-        """Prove it with the operation that returned too early, the one called too late, and the rest of their holds."""
+        """Build the proof that two holds overlap.
+
+        It consists of the operation that returned too early, the operation that was invoked too late, and the rest of
+        their holds.
+        """
         early = next(one for one in self.sequence[place:] if one.ended == until)
         late = next(one for one in self.sequence[: place + 1] if one.began == since)
         proof = {early, late}

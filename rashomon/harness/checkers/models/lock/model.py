@@ -1,20 +1,4 @@
-"""The model `lock`: one holder at a time, with fencing tokens that only grow. Its holder can't take it again.
-
-| function | result |
-|---|---|
-| `acquire` | true or null: the lock is held now; a number: the same, with this fencing token; false: it was held already |
-| `release` | true or null: the lock is free now; false: there was nothing to release |
-
-A fencing token must be greater than all before it. The value of both functions may name the owner. If both name one, only
-the owner can release the lock. If one of them is null, anybody can: clients may share a name, or have another one after a
-crash.
-
-An `acquire` of unknown outcome may hold the lock for ever, with an unknown token.
-
-`ReentrantLock` is a lock that its holder may take again; every operation must name the owner. It has no short name:
-
-    rashomon check history.jsonl --model rashomon.harness.checkers.models.lock:ReentrantLock
-"""
+"""The `lock` model, and its reentrant variant."""
 
 from __future__ import annotations
 
@@ -30,12 +14,31 @@ from rashomon.harness.history.values import canonical, is_boolean_or_null, show
 class _LockState(NamedTuple):
     held: bool
     owner: Hashable
-    """None if the lock is free, or held without an owner's name."""
+    """The owner of the lock. None if the lock is free, or if its holder did not name an owner."""
     token: float
     """The greatest known fencing token."""
 
 
 class Lock(Model):
+    """A mutual-exclusion lock with increasing fencing tokens. The holder cannot acquire it a second time.
+
+    | function | result |
+    |---|---|
+    | `acquire` | true or null if the lock was acquired; a number if it was acquired with that fencing token; false if it was held |
+    | `release` | true or null if the lock was released; false if there was nothing to release |
+
+    Each fencing token must be greater than all earlier tokens. The value of either function may name the owner. If both
+    the acquire and the release name an owner, the two must match. If either value is null, any client can release the
+    lock, because clients may share a name or get a new name after a crash.
+
+    An `acquire` with an unknown outcome may hold the lock forever, with an unknown token.
+
+    For a lock that its holder may acquire again, use `ReentrantLock`. That model has no short name, and requires every
+    operation to name the owner:
+
+        rashomon check history.jsonl --model rashomon.harness.checkers.models.lock:ReentrantLock
+    """
+
     name = "lock"
     functions = {
         "acquire": "value may name the owner; the result is true, null or the fencing token, or false if it was held",
@@ -93,9 +96,9 @@ class Lock(Model):
 
 
 class ReentrantLock(Lock):
-    """A lock that its holder may take again, and that is free after as many releases.
+    """A lock that its holder may acquire again. It becomes free once it has been released as often as it was acquired.
 
-    Taken again, the lock may return the same token.
+    A repeated acquire may return the same fencing token. Every operation must name the owner as its value.
     """
 
     name = "reentrant-lock"
@@ -104,7 +107,7 @@ class ReentrantLock(Lock):
         return 0, None, float("-inf")
 
     def step(self, state: State, operation: HistoryOperation) -> Sequence[State] | str:
-        """The state: how often the lock is held, by whom, and the greatest known token."""
+        """Apply the operation. The state is a tuple of the hold count, the holder, and the greatest known fencing token."""
         assert isinstance(state, tuple)
         times, holder, token = state
         owner = canonical(operation.value)
@@ -132,7 +135,7 @@ class ReentrantLock(Lock):
 
 
 def holder_of(operation: HistoryOperation) -> Hashable:
-    """Return who asks for the lock, or releases it: the owner that the value names, else the process."""
+    """Return the client on whose behalf a lock operation runs: the owner named in its value, or else its process."""
     return ("process", operation.process) if operation.value is None else canonical(operation.value)
 
 

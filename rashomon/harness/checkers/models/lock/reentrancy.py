@@ -1,4 +1,8 @@
-"""The functions of a history don't tell whether its lock is re-entrant, so a violation of a guessed `lock` may be none."""
+"""Detects violations that may be false alarms because the lock is reentrant.
+
+The functions in a history do not show whether its lock is reentrant. This matters when the `lock` model was guessed
+from them.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +20,10 @@ _MAY_BE_REENTRANT = (
 
 
 def suspect_reentrant_lock(record: PairedOperations, limits: Limits) -> str | None:
-    """Return a sentence if a re-entrant lock explains the history. Where no owner is named, the owner is the process."""
+    """Return a message for the user if the history is valid for a reentrant lock, and None otherwise.
+
+    If an operation names no owner, its process counts as the owner.
+    """
     operations = [
         replace(operation, value=operation.process) if operation.value is None else operation
         for operation in record.operations

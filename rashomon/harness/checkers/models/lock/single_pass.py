@@ -1,17 +1,4 @@
-"""The checker `lock`: did the lock have at most one holder at a time, and did its fencing tokens grow?
-
-A client certainly holds a lock from the return of its `acquire` until the call of the next `release` that can have freed it:
-its own, or one without an owner. Two such intervals that overlap are **two holders**, or a lock that was **acquired twice** if
-they are of one holder::
-
-    p1  acquire |==|- - - - - - - - - - -|==| release
-    p2            acquire |==|- - - - - - - - - - - -
-
-An `acquire` must return a greater token than every `acquire` that had returned before it was called. Else the **fencing token
-went back**, or was **given twice**, and the resource that the token protects would accept a client that lost the lock.
-
-Statistics: `acquired`, `refused`, `two_holders`, `acquired_twice`, `tokens_back`, `longest_held_seconds`.
-"""
+"""The `lock` checker."""
 
 from __future__ import annotations
 
@@ -30,7 +17,7 @@ class _Held(NamedTuple):
 
     acquire: HistoryOperation
     release: HistoryOperation | None
-    """The release that may have ended it; None if there was none until the end of the history."""
+    """The first release that may have ended the interval, or None if the history has no such release."""
 
     @property
     def begin(self) -> int:
@@ -42,6 +29,22 @@ class _Held(NamedTuple):
 
 
 class LockChecker(SinglePassChecker):
+    """Checks that a lock has at most one holder at a time, and that its fencing tokens increase.
+
+    A client certainly holds the lock from the return of its `acquire` until the invocation of the next `release` that
+    could free it, which is its own release or a release without an owner. If two such intervals overlap, the anomaly is
+    **two holders**, or **acquired twice** if both belong to the same holder:
+
+        p1  acquire |==|- - - - - - - - - - -|==| release
+        p2            acquire |==|- - - - - - - - - - - -
+
+    An `acquire` must return a greater token than every `acquire` that returned before it was invoked. Otherwise the
+    anomaly is **fencing token went back** or **fencing token given twice**. The resource that the token protects would
+    then accept a client that has lost the lock.
+
+    The statistics are `acquired`, `refused`, `two_holders`, `acquired_twice`, `tokens_back` and `longest_held_seconds`.
+    """
+
     name = "lock"
     question = "Did a lock ever have two holders, or give a fencing token that was not greater than the last?"
 
@@ -107,7 +110,7 @@ class LockChecker(SinglePassChecker):
         with_token = [acquire for acquire in acquires if _is_number(acquire.result)]
         by_return = sorted(with_token, key=lambda acquire: acquire.ended or 0)
         greatest: HistoryOperation | None = None
-        """The acquire with the greatest token, of those that had returned before the present `acquire` was called."""
+        """The acquire with the greatest token among the acquires that returned before the current `acquire` was invoked."""
         place = 0
         for acquire in with_token:
             while place < len(by_return) and (by_return[place].ended or 0) < acquire.began:
@@ -126,16 +129,17 @@ class LockChecker(SinglePassChecker):
 
 
 def _first_release(acquire: HistoryOperation, releases: list[HistoryOperation]) -> HistoryOperation | None:
-    """Return the first release that can have freed the lock after this acquire; None if there is none.
+    """Return the first release that may have freed the lock after this acquire, or None if there is none.
 
-    Its owner must be the same, or missing, and it must not have returned before the acquire was called.
+    The release must have the same owner, unless either operation names no owner. It must not have returned before the
+    acquire was invoked.
     """
     owner = canonical(acquire.value)
     for release in releases:
         can_free = release.value is None or owner is None or canonical(release.value) == owner
         if can_free and release.began > (acquire.ended or 0):
             return release
-        # A release that was open when the lock was given may take effect right after that.
+        # A release that is concurrent with the acquire may take effect right after it.
         was_open = release.ended is None or release.ended > acquire.began
         if can_free and was_open and release.began < (acquire.ended or 0):
             return release

@@ -1,4 +1,4 @@
-"""Decides the history of a log: the fast algorithm, else a search that is guided by the longest read."""
+"""Checks the history of a log with the fast algorithm, and falls back to a search that is guided by the longest read."""
 
 from __future__ import annotations
 

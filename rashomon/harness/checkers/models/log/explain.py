@@ -1,4 +1,4 @@
-"""Sentences for violations of a log: lost entries, stale reads, places that don't fit."""
+"""Explains violations of a log: lost entries, stale reads, and entries at impossible positions."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ class LogExplainer(ModelExplainer[Model]):
         )
 
     def without_other_values(self, operation: HistoryOperation) -> HistoryOperation:
-        return replace(operation, result=None)  # the place that an append returns counts all values
+        return replace(operation, result=None)  # an append's position depends on all other values
 
     def is_small_proof(self, named: Sequence[HistoryOperation], operations: Sequence[HistoryOperation]) -> bool:
         return len(named) <= MAX_SMALL_PROOF  # even if fewer are enough: the append of what is missing is shown too
@@ -65,7 +65,7 @@ class LogExplainer(ModelExplainer[Model]):
 
 
 class _LogPosition(NamedTuple):
-    """The place of a value in the log, as its append returned it, or as `read` shows it."""
+    """The position of an appended value in the log, according to `read`, or to the append's own result if `read` is None."""
 
     append: HistoryOperation
     place: int
@@ -82,7 +82,7 @@ class _LogPosition(NamedTuple):
 
 
 def _entries(violation: Violation, reads: Sequence[HistoryOperation]) -> Iterator[_LogPosition]:
-    """Yield the appends whose places are known. If a value was appended twice, reads don't show which append is where."""
+    """Yield the known positions of the appends. Reads reveal a position only for values that were appended exactly once."""
     times = Counter(canonical(one.value) for one in violation.history if one.f == "append")
     for one in violation.shown:
         if one.f != "append":
@@ -96,7 +96,7 @@ def _entries(violation: Violation, reads: Sequence[HistoryOperation]) -> Iterato
 
 
 def _read_twice(violation: Violation, reads: Sequence[HistoryOperation]) -> Explanation | None:
-    """A value that was read at more places than it was appended."""
+    """Explain a value that occurs in a read more often than it was appended."""
     appended = Counter(canonical(one.value) for one in violation.history if one.f == "append")
     for read in reads:
         values = list(map(canonical, read.result))
@@ -127,7 +127,7 @@ def _two_places(entries: Sequence[_LogPosition], reads: Sequence[HistoryOperatio
 
 
 def _reads_differ(reads: Sequence[HistoryOperation]) -> Explanation | None:
-    """Two reads with different values at one place."""
+    """Explain two reads that have different values at the same position."""
     for late, early in permutations(reads, 2):
         pairs = zip(early.result, late.result, strict=False)
         place = next((place for place, (a, b) in enumerate(pairs) if canonical(a) != canonical(b)), None)
@@ -141,7 +141,7 @@ def _reads_differ(reads: Sequence[HistoryOperation]) -> Explanation | None:
 
 
 def _missing_entry(violation: Violation, reads: Sequence[HistoryOperation]) -> Explanation | None:
-    """A read without a value that had been appended, or read, before it began."""
+    """Explain a read that lacks a value that had been appended or read before the read was invoked."""
     for read in reads:
         for one in violation.core:
             if not precedes(one, read):
@@ -162,9 +162,10 @@ def _missing_entry(violation: Violation, reads: Sequence[HistoryOperation]) -> E
 def _lost_or_stale(
     violation: Violation, early: HistoryOperation, late: HistoryOperation, values: Sequence[object]
 ) -> Anomaly:
-    """Choose the name for values that were not in the log, or not all of them, when `late` read it or was given its place.
+    """Classify missing values as a lost entry or a stale read.
 
-    `early` shows that they had been there.
+    `early` shows that the values were in the log. `late`, a read or an append that returned its position, shows that at
+    least one of them was missing afterward.
     """
     wanted = Counter(map(canonical, values))
 
@@ -180,7 +181,7 @@ def _holds(read: HistoryOperation, value: object) -> bool:
 
 
 def _out_of_order(entries: Sequence[_LogPosition]) -> Explanation | None:
-    """An append with a place before that of an append that had returned before it began."""
+    """Explain an append that is positioned before another append, although that other append had returned before it began."""
     for late, early in permutations(entries, 2):
         if precedes(early.append, late.append) and early.place > late.place:
             before = f"before {who(late.append)} began at {called(late.append)}"
@@ -189,7 +190,7 @@ def _out_of_order(entries: Sequence[_LogPosition]) -> Explanation | None:
 
 
 def _no_such_place(violation: Violation, entries: Sequence[_LogPosition]) -> Explanation | None:
-    """A place that is greater than the number of appends that can have come before it."""
+    """Explain an append whose position is negative, or greater than the number of appends that can precede it."""
     for entry in entries:
         one = entry.append
         if entry.read is not None:
@@ -217,7 +218,7 @@ def _no_such_place(violation: Violation, entries: Sequence[_LogPosition]) -> Exp
 
 
 def _no_room(violation: Violation, entries: Sequence[_LogPosition]) -> Explanation | None:
-    """A place, or a read, that leaves no room for all appends that had been acknowledged before."""
+    """Explain a position or a read that is too small to leave room for all previously acknowledged appends."""
     rooms = [(entry.append, entry.place, str(entry)) for entry in entries]
     reads = [one for one in violation.core if one.f == "read" and one.type == "ok"]
     rooms += [(read, len(read.result), f"{did(read)} by {returned(read)}") for read in reads]
@@ -237,7 +238,7 @@ def _no_room(violation: Violation, entries: Sequence[_LogPosition]) -> Explanati
 
 
 def _no_order_of_appends(violation: Violation) -> Explanation | None:
-    """A read that no order of the appends gives. The sentence names the appends of the values that it returned."""
+    """Explain a read that no order of the appends produces, and list the appends of the values that it returned."""
     (read, *more) = violation.core
     if more or read.f != "read":
         return None

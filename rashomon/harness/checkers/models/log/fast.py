@@ -1,13 +1,15 @@
-"""Logs whose values are appended once: decided in O(n log n), n including the size of all that was read.
+"""Checks a log in O(n log n) if each value is appended only once. Here n includes the total size of all reads.
 
-Each read must be a beginning of the longest read. So the longest read gives the places of its values, and results of appends
-give the places of others. An append is a step of the log, and `monotonic.Steps` decides whether lengths and places fit:
+Every read must be a prefix of the longest read. The longest read therefore gives the positions of its values, and the
+results of appends give further positions. Each append increases the length of the log by one, so `MonotonicSteps` can
+check whether the lengths and positions agree with real time:
 
-    append a -> place 0    |====|
+    append a -> 0          |====|
     append b                  |=====|
-    read -> [b]                         |==|       a is at place 0, and so is b: not linearizable
+    read -> [b]                         |==|       both a and b are at position 0: not linearizable
 
-A crashed append took effect only if its value was read, or if a place would be empty without it.
+An indeterminate append is assumed to have taken effect only if its value was read, or if a position would otherwise be
+empty.
 """
 
 from __future__ import annotations
@@ -22,12 +24,12 @@ from rashomon.harness.history.values import canonical, show
 
 
 def decide(operations: Sequence[HistoryOperation], budget: Budget) -> Decision:
-    """Decide a log that is empty at first. Undecided if a value was appended twice. Raises `Stopped`."""
+    """Check a log that is initially empty. The result is undecided if a value was appended twice. May raise `Stopped`."""
     return to_decision(lambda: linearize(operations, budget))
 
 
 def linearize(operations: Sequence[HistoryOperation], budget: Budget) -> list[HistoryOperation]:
-    """Return the operations in an order that explains them. Raises `Contradiction`, `Undecided`, `Stopped`."""
+    """Return a linearization of the operations. May raise `Contradiction`, `Undecided` or `Stopped`."""
     log = _Log(operations, budget)
     try:
         log.place_appends()
@@ -46,7 +48,7 @@ class _Log:
         self.steps = MonotonicSteps(budget)
         self.appends: dict[Hashable, HistoryOperation] = {}
         self.place_read: dict[HistoryOperation, int] = {}
-        """The place at which the value of an append was read, counted from 1."""
+        """The position, counted from 1, at which the longest read contains the value of each append."""
         for operation in budget.checking(operations):
             if operation.f == "append":
                 value = canonical(operation.value)
@@ -56,7 +58,9 @@ class _Log:
         self.reads = [operation for operation in operations if operation.f == "read" and operation.type == "ok"]
         self.longest = max(self.reads, key=lambda read: len(read.result), default=None)
         self.lookalikes: list[int] = []
-        """The places of values in the longest read that Python takes for others: 1 is `True`, and [0] is [False]."""
+        """The indexes in the longest read of values that Python may confuse with other JSON values, since `1 == True`
+        and `[0] == [False]`.
+        """
         if self.longest is not None:
             self._add_longest_read(self.longest)
         for read in self.reads:
@@ -78,14 +82,17 @@ class _Log:
         longest = self.longest
         assert longest is not None
         length = len(read.result)
-        # Python compares lists fast, but not as JSON: what it may have taken for something else is compared once more.
+        # Python's list comparison is fast, but differs from JSON equality. Values that it may confuse are compared
+        # again.
         places = self.lookalikes if read.result == longest.result[:length] else range(length)
         if any(canonical(read.result[at]) != canonical(longest.result[at]) for at in places if at < length):
             raise Contradiction("two reads differ at one place", [read, longest], is_minimal=True)
         self.steps.add_observer(length, read)
 
     def place_appends(self) -> None:
-        """Add all appends to the steps. Raises `Contradiction` if an append has two places, or two appends have one."""
+        """Add all appends to `steps`. Raises `Contradiction` if an append has two positions, or two appends share a
+        position.
+        """
         for append in self.budget.checking(self.appends.values()):
             self._place(append)
 
@@ -104,9 +111,10 @@ class _Log:
             self.steps.add_placed(place, append)
 
     def with_evidence(self, operations: Sequence[HistoryOperation]) -> list[HistoryOperation]:
-        """Return the proof with the read that shows the places of its appends.
+        """Extend a proof with the read that shows the positions of its appends, if that read is needed.
 
-        If a read lacks the value of an append that had returned before it, these two are proof enough.
+        If a read lacks the value of an append that returned before it, return just these two operations, which suffice
+        as a proof.
         """
         for read in operations:
             if read.f == "read":

@@ -1,4 +1,4 @@
-"""Counts the acknowledged operations of a log that are lost, according to the final reads."""
+"""Counts the acknowledged appends to a log that the final reads show to be lost."""
 
 from __future__ import annotations
 
@@ -17,6 +17,6 @@ def count_gone(
     last_reads: Sequence[HistoryOperation],
     model: Model,
 ) -> Found:
-    """Values that no last read has, or less often than they were appended."""
+    """Count the appends whose values occur in every final read less often than they were appended."""
     contents = [Counter(map(canonical, read.result)) for read in last_reads]
     return count_missing(changes, lambda value: max(content[value] for content in contents))

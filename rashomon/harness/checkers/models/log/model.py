@@ -1,8 +1,4 @@
-"""The model `log`: values are appended in one order, and stay.
-
-`append` adds its value at the end, and returns nothing or the place of the value, from 0. `read` returns an array of all
-values.
-"""
+"""The `log` model."""
 
 from __future__ import annotations
 
@@ -15,6 +11,12 @@ from rashomon.harness.history.values import canonical, describe_unexpected_value
 
 
 class Log(Model):
+    """An append-only log. Values are appended in a single order and are never removed.
+
+    `append` adds its value at the end, and returns either null or the position of the value, counted from 0. `read`
+    returns an array of all values.
+    """
+
     name = "log"
     functions = {
         "append": "value goes to the end; the result, if any, is its place, counted from 0",

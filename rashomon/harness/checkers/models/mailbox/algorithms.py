@@ -1,4 +1,4 @@
-"""Decides the history of a mailbox, with a search that is guided by the longest listing."""
+"""Checks the history of a mailbox with a search that is guided by the longest result of `list`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Sentences for violations of a mailbox: lost mail, stale lists, messages in two orders."""
+"""Explains violations of a mailbox: lost messages, stale listings, and messages that are listed in two different orders."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ class MailboxExplainer(ModelExplainer[Model]):
     is_container = True
 
     def explain(self, violation: Violation) -> Explanation:
-        """Explain a violation that shows in a list or a mark."""
+        """Explain a violation that a `list` or a `mark` exposes. Other violations get the generic explanation."""
         late = violation.last
         explanation = None
         if late.f == "mark" and late.result is True:
@@ -53,14 +53,14 @@ def _seen(one: HistoryOperation, message: object) -> str:
 
 
 def _sent_before(violation: Violation, late: HistoryOperation) -> list[HistoryOperation]:
-    """Return the sends that had returned before `late` was called, of messages that other lists of the core show."""
+    """Return the sends that returned before `late` was invoked, for the messages that other listings in the proof contain."""
     listed = {canonical(message) for one in violation.others if one.f == "list" for message in values_read(one)}
     sends = [one for one in violation.history if one.f == "send" and one.type == "ok" and precedes(one, late)]
     return [one for one in sends if canonical(one.value) in listed]
 
 
 def _missing(violation: Violation, late: HistoryOperation, others: Sequence[HistoryOperation]) -> Explanation | None:
-    """A message that `late` did not find, though one of `others` had sent it or seen it before."""
+    """Explain a message that `late` did not find, although an operation in `others` had sent or seen it earlier."""
     for one in others:
         messages = [one.value] if one.f == "send" or one.result is True else values_read(one) if one.f == "list" else []
         for message in messages:
@@ -74,7 +74,7 @@ def _missing(violation: Violation, late: HistoryOperation, others: Sequence[Hist
 
 
 def _skipped(violation: Violation, late: HistoryOperation) -> Explanation | None:
-    """A list that has a message, but lacks an earlier one."""
+    """Explain a listing that contains a message but lacks another message that was sent earlier."""
     for one in violation.others:
         if late.f != "list" or one.f != "send" or _finds(late, one.value) is not False:
             continue
@@ -96,7 +96,7 @@ def _skipped(violation: Violation, late: HistoryOperation) -> Explanation | None
 
 
 def _lost_or_stale(violation: Violation, early: HistoryOperation, late: HistoryOperation, message: object) -> Anomaly:
-    """Choose the name for a message that `late` did not find. `early` shows that it was there."""
+    """Classify a message that `late` did not find as lost mail or a stale read. `early` shows that the message existed."""
     found_newer = late.f == "list" and has_newer_value(violation.history, early, late, "send")
 
     def finds(one: HistoryOperation) -> bool | None:
@@ -106,7 +106,7 @@ def _lost_or_stale(violation: Violation, early: HistoryOperation, late: HistoryO
 
 
 def _finds(one: HistoryOperation, message: object) -> bool | None:
-    """Whether the operation found the message; None if its result doesn't tell."""
+    """Return whether the operation found the message, or None if its result does not say."""
     if one.type != "ok":
         return None
     if one.f == "list":
@@ -115,7 +115,7 @@ def _finds(one: HistoryOperation, message: object) -> bool | None:
 
 
 def _two_orders(violation: Violation, late: HistoryOperation) -> Explanation | None:
-    """Two lists that differ at one place."""
+    """Explain two listings that have different messages at the same position."""
     messages = values_read(late)
     for one in violation.others:
         others = values_read(one) if one.f == "list" else []

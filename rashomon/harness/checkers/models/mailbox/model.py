@@ -1,8 +1,4 @@
-"""The model `mailbox`: messages in the order in which they were sent.
-
-`send` puts a message into the mailbox, once. `list` returns an array of `[message, whether it is marked]`. `mark` returns
-whether there is such a message. Marks may be late or lost, so the model ignores them: the checker `mailbox` looks at them.
-"""
+"""The `mailbox` model."""
 
 from __future__ import annotations
 
@@ -15,6 +11,13 @@ from rashomon.harness.history.values import canonical, describe_unexpected_value
 
 
 class Mailbox(Model):
+    """A mailbox that keeps messages in the order in which they were sent.
+
+    `send` adds a message to the mailbox, unless it is already there. `list` returns an array of `[message, is marked]`
+    pairs. `mark` marks a message as read, and returns whether the message exists. Marks may be delayed or lost, so this
+    model ignores them. The `mailbox` checker examines them.
+    """
+
     name = "mailbox"
     functions = {
         "send": "value names a message, which is in the box from now on",

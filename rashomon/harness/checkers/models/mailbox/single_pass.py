@@ -1,17 +1,4 @@
-"""The checker `mailbox`: are all messages that were sent still there, and was every marked message marked by a client?
-
-Violations are:
-
-- **lost mail**: a message was acknowledged, is missing in a later list, and never shown again.
-- **stale read**: the same, but the message is shown again.
-- **mark from nowhere**: a message is shown as read before any client marked it.
-
-A mark may be late, or be lost: that is measured and is no violation.
-
-Statistics: `sent`, `marked`, `lost_mail`, `late_mail`, `from_nowhere`, `lagging` (lists that showed a marked message as
-unread), `marks_lost` (marks that no later list showed), `lag_seconds` (median and largest time from the return of a mark to the
-call of the last list without it, for marks that were shown in the end).
-"""
+"""The `mailbox` checker."""
 
 from __future__ import annotations
 
@@ -26,13 +13,30 @@ from rashomon.harness.history.values import canonical, show
 
 
 class _Listing(NamedTuple):
-    """A `list` operation, and for each message that it showed whether the message was marked."""
+    """A `list` operation, with a mapping from each message that it returned to whether that message was marked."""
 
     operation: HistoryOperation
     messages: dict[Hashable, bool]
 
 
 class MailboxChecker(SinglePassChecker):
+    """Checks that no sent message is missing from a mailbox, and that only messages that a client marked appear as
+    read.
+
+    The anomalies are:
+
+    - **lost mail**: an acknowledged message is missing from a later listing, and never appears again.
+    - **stale read**: an acknowledged message is missing from a later listing, but appears afterward.
+    - **mark from nowhere**: a message appears as read before any client marked it.
+
+    Marks may be delayed or lost. The checker measures this, but does not report it as a violation.
+
+    The statistics are `sent`, `marked`, `lost_mail`, `late_mail`, `from_nowhere`, `lagging` (listings that showed a
+    marked message as unread), `marks_lost` (marks that no later listing showed) and `lag_seconds`. The last is the
+    median and the maximum time from the return of a mark to the invocation of the last listing without it, for marks
+    that eventually appeared.
+    """
+
     name = "mailbox"
     question = "Are all messages that were sent still there, and was every marked message marked by a client?"
 
@@ -104,7 +108,7 @@ class MailboxChecker(SinglePassChecker):
                     self.add_finding("mark from nowhere", f"{saw}, but nobody had marked it", history, [listing])
 
     def _measure_lag(self, mark: HistoryOperation, listings: Sequence[_Listing]) -> None:
-        """Measure how long after the mark the message was still shown as unread."""
+        """Measure how long a message still appeared as unread after it was marked."""
         name = canonical(mark.value)
         later = [
             (listing, messages[name]) for listing, messages in listings if precedes(mark, listing) and name in messages
