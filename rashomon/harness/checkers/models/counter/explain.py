@@ -174,9 +174,9 @@ def _count_of_adds(count: int, is_after: bool, by_sums: bool) -> str:
 
 def _same_sum_twice(observers: Sequence[HistoryOperation], adds: Sequence[HistoryOperation]) -> Explanation | None:
     """Explain two adds that returned the same sum, which is impossible if all amounts have the same sign."""
-    for one, other in combinations(observers if _have_one_sign(adds) else [], 2):
-        if one.f == other.f == "add" and one.value and other.value and one.result == other.result:
-            sentence = f"{_saw_sum(one)} by {returned(one)}, and {_saw_sum(other)} by {returned(other)}"
+    for first, second in combinations(observers if _have_one_sign(adds) else [], 2):
+        if first.f == second.f == "add" and first.value and second.value and first.result == second.result:
+            sentence = f"{_saw_sum(first)} by {returned(first)}, and {_saw_sum(second)} by {returned(second)}"
             return Explanation("counter too low", f"{sentence}: two additions can't both end at one sum")
     return None
 

@@ -147,7 +147,7 @@ class _Appends:
                 values.sort()
             except TypeError:
                 raise Undecided("arrays whose items are of several types") from None
-            if not any(other[: len(one)] == one for one, other in pairwise(values)):
+            if not any(longer[: len(shorter)] == shorter for shorter, longer in pairwise(values)):
                 self.split_from_end = step == -1
                 return
         raise Undecided("a value written is the end of another one, and one is the beginning of another one")

@@ -236,9 +236,9 @@ def _ends_with(whole: Any, part: Any) -> bool:
     return bool(part) and _are_equal(whole[-len(part) :], part)
 
 
-def _are_equal(one: Any, other: Any) -> bool:
+def _are_equal(first: Any, second: Any) -> bool:
     """Return whether two strings or arrays are equal as JSON. Python's `==` alone would treat `[1]` and `[True]` as equal."""
-    return one == other and canonical(one) == canonical(other)
+    return first == second and canonical(first) == canonical(second)
 
 
 def _from_nowhere(violation: Violation, late: HistoryOperation) -> Explanation | None:

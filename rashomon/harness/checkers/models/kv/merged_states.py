@@ -55,7 +55,7 @@ class LookaheadModel(ModelWithAbstractions):
         self._events = sorted(
             position for one in operations for position in (one.began, one.ended) if position is not None
         )
-        self._expected = [expected for one in operations for expected in _expected_value(one, model, texts)]
+        self._expected = [observation for one in operations for observation in _expected_value(one, model, texts)]
         self._values = sorted({text for _, _, text in self._expected})
         replacing = [one for one in operations if _replaces_value(one, model)]
         self._replacing_calls = [one.began for one in replacing]
@@ -89,7 +89,7 @@ class LookaheadModel(ModelWithAbstractions):
                 _, end, text = self._expected[added]
                 expected.append((end, rank[text]))
                 added += 1
-            expected = [one for one in expected if one[0] >= first]
+            expected = [entry for entry in expected if entry[0] >= first]
             yield first, self.abstraction(sorted({number for _, number in expected}))
 
     def abstraction(self, ranks: Iterable[int] | None = None) -> StateAbstraction:
@@ -99,7 +99,7 @@ class LookaheadModel(ModelWithAbstractions):
         values = self._values if ranks is None else [self._values[rank] for rank in ranks]
         # In sorted order, a value that is a prefix of others directly precedes one of them. Only the longest values are
         # needed.
-        longest = [one for one, other in pairwise(values) if not other.startswith(one)] + values[-1:]
+        longest = [value for value, successor in pairwise(values) if not successor.startswith(value)] + values[-1:]
         return StateAbstraction(self.model, longest, self._texts)
 
 

@@ -129,7 +129,7 @@ def _wrong_token(violation: Violation) -> Explanation | None:
         for late, early in permutations(reversed(given), 2)
         if early.result >= late.result
     )
-    explanation = next((one for one in explanations if one is not None), None)
+    explanation = next((candidate for candidate in explanations if candidate is not None), None)
     if explanation is None:
         return None
     without_tokens = [replace(one, result=True) if _is_token(one.result) else one for one in violation.known]
