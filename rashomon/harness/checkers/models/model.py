@@ -1,10 +1,10 @@
-"""THE CONTRACT of a model: the sequential specification of a service, which a history is checked against.
+"""The interface of a model: the sequential specification of a service, against which histories are checked.
 
-A model has an initial state and a step from one state to the next. A counter::
+A model has an initial state, and a `step` function from one state to the next. This is a counter:
 
     class Counter(Model):
         name = "counter"
-        functions = {"add": "adds its value", "read": "the result is the sum"}
+        functions = {"add": "adds its value", "read": "returns the sum"}
 
         def initial(self):
             return 0
@@ -19,19 +19,20 @@ A model has an initial state and a step from one state to the next. A counter::
         def pure(self, operation):
             return operation.f == "read"
 
-`step` returns the states that may follow, or a sentence that says why the operation can't happen in this state. Several states
-mean that the specification leaves the choice open.
+`step` returns the list of possible next states, or a string that says why the operation is impossible in this state.
+Return several states if the specification is nondeterministic.
 
-| `operation.type` | |
+| `operation.type` | meaning |
 |---|---|
-| `ok` | the operation happened, and returned `operation.result` |
-| `info` | the result is unknown: return the states that may follow if it happened. (The checker also tries that it didn't.) |
+| `ok` | The operation took effect and returned `operation.result`. |
+| `info` | The outcome is unknown. Return the next states as if it took effect; the checker also tries leaving it out. |
 
-A step may depend on `f`, `key`, `value`, `result` and `type` of the operation, not on its process, times or replica: it is
-asked only once for operations that are equal in these.
+A step may depend on the operation's `f`, `key`, `value`, `result` and `type`. It must not depend on the process, the
+times or the replica, because the checker reuses the result for all operations that are equal in those five fields.
 
-States are hashable. `operation.value` and `operation.result` are JSON values, lists and objects included: pass what goes into a
-state through `rashomon.harness.history.values.canonical`, which makes it hashable, and different for 1 and true.
+States must be hashable. `operation.value` and `operation.result` are JSON values, and may be lists or objects. Pass a
+value through `rashomon.harness.history.values.canonical` before you store it in a state. That function makes the value
+hashable, and distinguishes 1 from true.
 """
 
 from __future__ import annotations
@@ -46,11 +47,14 @@ State = Hashable
 
 
 class Model(ABC):
-    """The sequential specification of a service. Methods depend on their arguments only: one object is used for many keys."""
+    """The sequential specification of a service, given as an initial state and a step function.
+
+    Methods must not keep state between calls, because one model object is used for many keys.
+    """
 
     name: ClassVar[str]
     functions: ClassVar[dict[str, str]]
-    """By name, one sentence about the value, the result and the effect of each function."""
+    """The functions that clients can call. Maps each name to a short description of its value, result and effect."""
 
     @abstractmethod
     def initial(self) -> State:
@@ -58,18 +62,28 @@ class Model(ABC):
 
     @abstractmethod
     def step(self, state: State, operation: HistoryOperation) -> Sequence[State] | str:
-        """Return the states that may follow, at least one, or why the operation can't happen in this state."""
+        """Return the possible next states (at least one), or a string that says why the operation is impossible in
+        `state`.
+        """
 
     def pure(self, operation: HistoryOperation) -> bool:
-        """Whether the operation never changes any state. False is always right, but slower."""
+        """Return whether the operation leaves every state unchanged. Returning False is always correct, but slows the
+        check.
+        """
         return False
 
     def partition(self, operation: HistoryOperation) -> str:
-        """Return the name of the part of the state that the operation uses. Each part is checked by itself."""
+        """Return the name of the independent part of the state that the operation uses, by default its key.
+
+        Each part is checked separately.
+        """
         return operation.key
 
     def problem(self, operation: HistoryOperation) -> str | None:
-        """Return a sentence that says why this isn't an operation of the model, or None. Called before anything is checked."""
+        """Return a message that says why the operation is malformed for this model, or None if it is well-formed.
+
+        The checker calls this for every operation before the check begins.
+        """
         if operation.f not in self.functions:
             return f"the model {self.name} has no function {operation.f!r}: it knows {', '.join(self.functions)}"
         return None

@@ -1,4 +1,7 @@
-"""Sentences for violations of queues and stacks: lost elements, values out of order, taken twice, found empty wrongly."""
+"""Explains violations of queues and stacks: lost, reordered or duplicated values, and wrong reports of emptiness.
+
+The code serves both models. A *put* is an enqueue or a push, and a *take* is a dequeue or a pop.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +27,7 @@ from rashomon.harness.history.values import canonical, show
 
 
 class QueueExplainer(ModelExplainer[QueueOrStack]):
-    """Explains the violations of a queue. `StackExplainer` inherits most of it."""
+    """Explains the violations of a queue. `StackExplainer` inherits most of this class."""
 
     write_function = "enqueue"
     is_container = True
@@ -72,7 +75,7 @@ def _from_nowhere(violation: Violation, takes: Sequence[HistoryOperation], put: 
 
 
 def _taken_twice(violation: Violation, takes: Sequence[HistoryOperation], put: str) -> Explanation | None:
-    """A value that was taken out more often than it had been put in."""
+    """Explain a value that was removed more often than it was inserted."""
     for name, times in Counter(canonical(one.result) for one in takes).items():
         takers = sorted((one for one in takes if canonical(one.result) == name), key=lambda one: one.began)
         puts = [one for one in violation.history if one.f == put and canonical(one.value) == name]
@@ -106,14 +109,14 @@ def _found_empty(violation: Violation, empties: Sequence[HistoryOperation], put:
 
 
 def _takers(violation: Violation, put: HistoryOperation) -> list[HistoryOperation]:
-    """Return the operations that took out the value that `put` put in, or an equal one."""
+    """Return the operations that removed the value inserted by `put`, or an equal value."""
     name = canonical(put.value)
     takes = [one for one in violation.history if one.f in ("dequeue", "pop") and one.type == "ok"]
     return [one for one in takes if one.result is not None and canonical(one.result) == name]
 
 
 def _count_crashed_takes(violation: Violation, until: HistoryOperation) -> int:
-    """Return how many operations of unknown outcome may have taken out a value before `until` returned."""
+    """Return how many indeterminate operations may have removed a value before the operation `until` returned."""
     crashed = [one for one in violation.history if one.f in ("dequeue", "pop") and one.type == "info"]
     return sum(one.began < end_of(until) for one in crashed)
 
@@ -130,7 +133,7 @@ def _nobody_took(violation: Violation, put: HistoryOperation) -> str:
 
 
 def _wrong_turn(violation: Violation, takes: Sequence[HistoryOperation], put: str) -> Explanation | None:
-    """A value that was taken out though another one was before it in the queue, or above it in the stack."""
+    """Explain a value that was removed while another value was ahead of it in the queue, or above it on the stack."""
     puts, sources = [one for one in violation.core if one.f == put], _puts(violation.known, put)
     for take in takes:
         for first in puts:
@@ -158,7 +161,7 @@ def _wrong_turn(violation: Violation, takes: Sequence[HistoryOperation], put: st
 
 
 def _puts(history: Sequence[HistoryOperation], put: str) -> defaultdict[Hashable, list[HistoryOperation]]:
-    """Return the operations that put something in, by value."""
+    """Group the operations that insert a value by that value."""
     puts = defaultdict(list)
     for one in history:
         if one.f == put:
@@ -167,10 +170,12 @@ def _puts(history: Sequence[HistoryOperation], put: str) -> defaultdict[Hashable
 
 
 def _lost_or(violation: Violation, missed: Sequence[HistoryOperation], put: str, otherwise: Anomaly) -> Anomaly:
-    """Choose the name for values that an operation missed, and that nobody is known to have taken out.
+    """Return the anomaly `lost element` if one of the missed values is certainly lost, and `otherwise` if not.
 
-    One of them is lost if another operation missed it too, and if not all can have gone to operations of unknown outcome. If
-    there are final reads, these must have found nothing after the last value had been taken out.
+    `missed` are the insertions of values that an operation skipped and that no client is known to have removed. A value
+    is lost if a second operation skipped it too, and if there are too few indeterminate operations to have removed all
+    missed values. If the run has final reads, they must have found the container empty after the last successful
+    removal.
     """
     takes = [one for one in violation.history if one.f in ("dequeue", "pop") and one.type == "ok"]
     taken = [end_of(one) for one in takes if one.result is not None]
@@ -191,7 +196,10 @@ def _lost_or(violation: Violation, missed: Sequence[HistoryOperation], put: str,
 def _should_come_first(
     first: HistoryOperation, take: HistoryOperation, puts: Sequence[HistoryOperation], put: str
 ) -> bool:
-    """Whether the value of `first` should have been taken out before the one that `take` took, which `puts` had put in."""
+    """Return whether the value inserted by `first` had to be removed before the value that `take` returned.
+
+    `puts` are the operations that inserted the value that `take` returned.
+    """
     if canonical(first.value) == canonical(take.result):
         return False
     sources = [one for one in puts if not precedes(take, one)]
@@ -201,6 +209,6 @@ def _should_come_first(
 
 
 def _wrong_order(violation: Violation, order: str) -> Explanation:
-    """List the operations, if nothing else explains the violation."""
+    """List the operations of the proof. This is the fallback when no more specific explanation applies."""
     listed = "; ".join(map(did_during, violation.shown[:6]))
     return Explanation("out of order", f"these can't have been {order}: {listed}")

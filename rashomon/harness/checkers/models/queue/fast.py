@@ -1,29 +1,30 @@
-"""FIFO queues whose values are enqueued once: decided in O(n log n), with crashed operations and empty dequeues.
+"""Checks a FIFO queue in O(n log n) if each value is enqueued only once.
 
-The history is linearizable exactly if none of four patterns is in it (Henzinger, Sezgin and Vafeiadis, "Aspect-oriented
-linearizability proofs", 2013; Emmi and Enea 2018):
+The history is linearizable if and only if it contains none of four patterns (Henzinger, Sezgin and Vafeiadis,
+"Aspect-oriented linearizability proofs", 2013; Emmi and Enea, 2018):
 
-    from nowhere     a value is dequeued that was never enqueued, or enqueued only later
+    from nowhere     a value is dequeued, but was never enqueued or was enqueued only later
     twice            a value is dequeued twice
-    wrong order      one value is enqueued before another, and dequeued after it (or never)
-    wrongly empty    a dequeue finds nothing although some value is surely inside at every moment of its interval
+    wrong order      a value is enqueued before another value, but dequeued after it or never
+    wrongly empty    a dequeue returns nothing, although the queue certainly holds some value throughout its interval
 
-A value is surely inside from the return of its enqueue to the call of its dequeue:
+A value is certainly in the queue from the return of its enqueue to the invocation of its dequeue:
 
     enqueue 1            |==|
-    dequeue -> 1                     |=====|       1 is surely inside from 3 to 12,
-    enqueue 2                  |==|                2 from 9 on,
+    dequeue -> 1                     |=====|       1 is certainly in the queue from 3 to 12,
+    enqueue 2                  |==|                and 2 is from 9 on,
     dequeue -> nothing             |=======|       so the queue is never empty here: not linearizable
                          0  3  6  9  12    18
 
-The patterns are about histories without crashed operations. These are completed first:
+The patterns apply to histories without indeterminate operations, so the algorithm first chooses their outcomes:
 
-- A crashed enqueue took effect exactly if its value was dequeued.
-- A crashed dequeue took one of the remaining values, or nothing. A remaining value has a DEADLINE if a value that was surely
-  enqueued later was dequeued, or if the queue was found empty later: a crashed dequeue called before that must have taken it.
-  The earliest deadline gets the earliest crashed dequeue. If that fails, every other choice fails too.
-- Crashed dequeues that are left over take other values, which can only help. If an empty dequeue contradicts only this choice,
-  the algorithm is `Undecided`.
+- An indeterminate enqueue took effect if and only if its value was dequeued.
+- An indeterminate dequeue removed one of the remaining values, or nothing. A remaining value has a *deadline* if a
+  value that was certainly enqueued later was dequeued, or if the queue was later found empty. An indeterminate dequeue
+  that was invoked before the deadline must then have removed it. The earliest deadline is assigned the earliest
+  indeterminate dequeue. If this greedy assignment fails, every other assignment fails too.
+- Any indeterminate dequeues that are left over remove other values, which can only help. If an empty dequeue
+  contradicts only this choice, the algorithm raises `Undecided`.
 """
 
 from __future__ import annotations
@@ -43,14 +44,14 @@ _VALUES_PER_BUDGET_CHECK = 1024
 
 @dataclass(slots=True, eq=False)
 class _QueuedValue:
-    """One value: the operations that enqueued and dequeued it."""
+    """A value, with the operations that enqueued and dequeued it."""
 
     enqueue: HistoryOperation
     dequeue: HistoryOperation | None = None
     taker: HistoryOperation | None = None
-    """`dequeue`, or the crashed dequeue that is assumed to have taken the value."""
+    """The operation that removed the value: `dequeue`, or else the indeterminate dequeue that is assumed to have done so."""
     inside_until: float = NEVER
-    """The call of `taker`. Until then the value is surely inside."""
+    """The invocation of `taker`. The value is certainly in the queue until then."""
 
     @property
     def inside_from(self) -> float:
@@ -61,16 +62,16 @@ class _QueuedValue:
 
 
 _Occupied = list[tuple[float, float, _QueuedValue]]
-"""Intervals in which a value is surely inside; those that end before they begin are empty."""
+"""For each value, the interval in which it is certainly in the queue. An interval that ends before it begins is empty."""
 
 
 def decide(operations: Sequence[HistoryOperation], budget: Budget) -> Decision:
-    """Decide a queue that is empty at first. Undecided if a value was enqueued twice. Raises `Stopped`."""
+    """Check a queue that is initially empty. The result is undecided if a value was enqueued twice. May raise `Stopped`."""
     return to_decision(lambda: _Queue(operations, budget).check())
 
 
 def linearize(operations: Sequence[HistoryOperation], budget: Budget) -> list[HistoryOperation]:
-    """Return the operations in an order that explains them. Raises `Contradiction`, `Undecided`, `Stopped`."""
+    """Return a linearization of the operations. May raise `Contradiction`, `Undecided` or `Stopped`."""
     queue = _Queue(operations, budget)
     queue.check()
     return _linearize(list(queue.values.values()), queue.empty_dequeues, budget)
@@ -87,10 +88,10 @@ class _Queue:
         self.crashed_dequeues: list[HistoryOperation] = []
         self.dequeued: list[_QueuedValue] = []
         self.remaining: list[_QueuedValue] = []
-        """Values that were not dequeued and have no deadline."""
+        """The values that were not dequeued and have no deadline."""
 
     def check(self) -> None:
-        """Raises `Contradiction` or `Undecided` if the history isn't linearizable, or may not be."""
+        """Raise `Contradiction` if the history is not linearizable, and `Undecided` if this algorithm cannot tell."""
         self._collect_values()
         self.budget.check()
         self._check_order()
@@ -134,7 +135,11 @@ class _Queue:
         raise Contradiction("a value was dequeued that wasn't inside", proof, is_minimal=True)
 
     def _check_order(self) -> None:
-        """Compare each value with the one that was dequeued last among those that were surely enqueued before it."""
+        """Raise `Contradiction` if two values were dequeued in the wrong order.
+
+        It suffices to compare each value with one other: among the values certainly enqueued before it, the value
+        dequeued last.
+        """
         by_call = sorted(self.dequeued, key=lambda value: value.enqueue.began)
         by_return = sorted(self.dequeued, key=lambda value: value.inside_from)
         place, latest = 0, None
@@ -148,9 +153,10 @@ class _Queue:
                 raise Contradiction("two values were dequeued in the wrong order", proof, is_minimal=True)
 
     def _assign_crashed_dequeues(self) -> list[HistoryOperation]:
-        """Assign crashed dequeues to the values that have a deadline, and collect the others in `remaining`.
+        """Assign indeterminate dequeues to the values that have a deadline, and collect the other values in
+        `remaining`.
 
-        Returns the crashed dequeues that are left over.
+        Returns the indeterminate dequeues that are left over.
         """
         by_call = sorted(self.dequeued, key=lambda value: value.enqueue.began)
         calls = [value.enqueue.began for value in by_call]
@@ -189,7 +195,11 @@ class _Queue:
         return Contradiction("a value that must have been dequeued was not", proof, is_minimal=True)
 
     def _check_empty_dequeues(self, occupied: _Occupied, is_certain: bool) -> None:
-        """`is_certain`: whether the intervals are the same whatever crashed dequeues took."""
+        """Verify that the queue may have been empty during each dequeue that returned nothing.
+
+        `is_certain` says whether the intervals in `occupied` are independent of which values the indeterminate dequeues
+        removed. A failure raises `Contradiction` if they are, and `Undecided` otherwise.
+        """
         moments = first_empty_moments(self.empty_dequeues, occupied)
         for empty, moment in zip(self.empty_dequeues, moments, strict=True):
             if end_of(empty) < moment:
@@ -207,10 +217,11 @@ def _operations(value: _QueuedValue) -> set[HistoryOperation]:
 def _linearize(
     values: Sequence[_QueuedValue], empty_dequeues: Sequence[HistoryOperation], budget: Budget
 ) -> list[HistoryOperation]:
-    """Return all operations in order, for a history without the four patterns. Raises `Stopped`.
+    """Return a linearization of a history that contains none of the four patterns. May raise `Stopped`.
 
-    Each empty dequeue takes effect at the first moment at which no value is surely inside. These moments divide the values into
-    groups: a value that can be dequeued before such a moment is, all others are enqueued after it.
+    Each empty dequeue takes effect at the first time at which no value is certainly in the queue. These linearization
+    points divide the values into groups. Every value that can be dequeued before such a point is dequeued before it,
+    and all other values are enqueued after it.
     """
     moments = first_empty_moments(empty_dequeues, ((one.inside_from, one.inside_until, one) for one in values))
     borders = sorted(set(moments))
@@ -218,7 +229,9 @@ def _linearize(
     for value in budget.checking(values):
         groups[bisect_left(borders, max(value.enqueue.began, value.inside_until))].append(value)
     entries: list[tuple[float, int, int, int, HistoryOperation]] = []
-    """Moment; group; enqueues, then dequeues, then empty dequeues; place in the queue; operation."""
+    """Tuples that sort into linearization order: (linearization point, group, rank, position in the queue, operation).
+    The rank is 0 for an enqueue, 1 for a dequeue and 2 for an empty dequeue.
+    """
     for moment, empty in zip(moments, empty_dequeues, strict=True):
         entries.append((moment, bisect_left(borders, moment), 2, empty.began, empty))
     enqueued = dequeued = -1.0
@@ -233,15 +246,17 @@ def _linearize(
                 dequeued = max(dequeued, value.inside_until, enqueued)
                 entries.append((dequeued, number, 1, place, value.taker))
     budget.check()
-    entries.sort()  # the first four differ, so operations are never compared
+    entries.sort()  # the first four fields are unique, so operations are never compared
     return [entry[4] for entry in entries]
 
 
 def _in_queue_order(values: Sequence[_QueuedValue], budget: Budget) -> list[_QueuedValue]:
-    """Return the values in an order in which they can be enqueued and dequeued. Values that stay inside come last.
+    """Return the values in an order in which they can be enqueued and dequeued. Values that are never dequeued come
+    last.
 
-    One value must come before another if its enqueue or dequeue returned before the other's enqueue was called, or its dequeue
-    before the other's dequeue was called. Without the four patterns this has no cycle: some value can always come next.
+    This is a topological sort. Value A must come before value B if A's enqueue or dequeue returned before B's enqueue
+    was invoked, or if A's dequeue returned before B's dequeue was invoked. In a history without the four patterns, this
+    relation has no cycle.
     """
     leaving = [value for value in values if value.inside_until < NEVER]
     by_enqueue_return = sorted(leaving, key=lambda value: value.inside_from, reverse=True)
@@ -250,7 +265,7 @@ def _in_queue_order(values: Sequence[_QueuedValue], budget: Budget) -> list[_Que
     by_dequeue_call = sorted(leaving, key=lambda value: value.inside_until, reverse=True)
     budget.check()
     half_ready: set[_QueuedValue] = set()
-    """Values of which one operation, enqueue or dequeue, needn't wait for another value."""
+    """The values for which the enqueue or the dequeue no longer has to wait for another value."""
     ready: list[_QueuedValue] = []
     order: list[_QueuedValue] = []
     done: set[_QueuedValue] = set()

@@ -1,4 +1,4 @@
-"""Counts the acknowledged operations of a queue or stack that are lost, according to the final reads."""
+"""Counts the acknowledged enqueues or pushes that the final reads show to be lost."""
 
 from __future__ import annotations
 
@@ -17,7 +17,10 @@ def count_gone(
     last_reads: Sequence[HistoryOperation],
     model: Model,
 ) -> Found:
-    """Values that never came out, though the queue was empty in the end. One of unknown outcome may have taken one value."""
+    """Count the values that were never removed, although the container was empty in the end.
+
+    Each indeterminate dequeue or pop may have removed one such value, and so reduces the count by one.
+    """
     takes = [operation for operation in operations if operation.f in READ_FUNCTIONS]
     taken = [take for take in takes if take.type == "ok" and take.result is not None]
     last_taken = max(map(end_of, taken), default=-1.0)

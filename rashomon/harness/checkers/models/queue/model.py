@@ -1,8 +1,4 @@
-"""The model `queue`: first in, first out, empty at first.
-
-`dequeue` returns the value that it takes out, or null if there is none. So null can't be put in. Results of `enqueue` are
-ignored.
-"""
+"""The `queue` model."""
 
 from __future__ import annotations
 
@@ -11,6 +7,12 @@ from rashomon.harness.checkers.models.traits import ModelTraits
 
 
 class Queue(QueueOrStack):
+    """A first-in, first-out queue that is initially empty.
+
+    `dequeue` removes and returns the oldest value, or returns null if the queue is empty. For that reason, null cannot
+    be enqueued. The result of `enqueue` is ignored.
+    """
+
     name = "queue"
     put, take, end = "enqueue", "dequeue", 0
     functions = {

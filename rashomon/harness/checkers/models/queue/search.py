@@ -1,20 +1,23 @@
-"""Queues with equal values: a search that never looks at what is inside.
+"""A search for queues with duplicate values that never has to store the contents of the queue.
 
-The value that is taken out as the i-th was put in as the i-th. So the enqueues are one row, the dequeues another one, and the
-search goes along both at once: each step takes the next enqueue and the next dequeue, which must have the same value.
+In a FIFO queue, the i-th value dequeued is the i-th value enqueued. The search therefore orders the enqueues and the
+dequeues as two sequences, and extends both at once. Each step chooses the next enqueue and the next dequeue, which must
+have the same value.
 
     enqueue 1    |==|                             enqueues: 1, then 2
     enqueue 2      |=====|                        dequeues: 1, then 2
     dequeue -> 1      |==|
-    dequeue -> 2             |==|                 both rows have the same values: linearizable
+    dequeue -> 2             |==|                 both sequences have the same values: linearizable
 
-A dequeue must return after its enqueue and all enqueues before that were called. Nothing else connects the two rows. So a
-configuration is what is left of each row, however much is inside. The idea is that of Lee and Mathur ("Fixed parameter
-tractable linearizability monitoring", 2026), extended to operations of unknown outcome (crashed ones):
+The only other link between the two sequences is that a dequeue must return after the invocation of its enqueue and of
+all earlier enqueues. A search configuration thus consists of the operations that remain in each sequence, regardless of
+the length of the queue. The idea is from Lee and Mathur ("Fixed parameter tractable linearizability monitoring", 2026).
+It is extended here to indeterminate operations and empty dequeues:
 
-- A crashed enqueue is only used for a value that is taken out. Of equal ones, the one that was called first is used first.
-- A crashed dequeue takes out whatever comes next. The one that was called first is used first.
-- A dequeue that found nothing comes between two steps: after all enqueues and dequeues so far, and before all other enqueues.
+- An indeterminate enqueue is used only for a value that is dequeued. Among those with equal values, the first invoked
+  is used first.
+- An indeterminate dequeue removes whichever value comes next. The first invoked is used first.
+- An empty dequeue comes between two steps: after all operations chosen so far, and before all remaining enqueues.
 """
 
 from __future__ import annotations
@@ -35,17 +38,26 @@ from rashomon.harness.history.operations import NEVER, HistoryOperation, end_of
 from rashomon.harness.history.values import canonical
 
 Frontier = tuple[int, tuple[int, ...]]
-"""What is left of a row, in the order of calls: everything from this place on, and these places before it."""
+"""The operations that the search has not yet ordered, as `(start, skipped)`. These are indexes into a list sorted by
+invocation: all indexes from `start` on, and the smaller indexes in `skipped`.
+"""
 
 _Costs = tuple[int, ...]
-"""The less, the better: the last call of all enqueues so far, and that of all operations so far; how many crashed dequeues were
-used, and how many crashed enqueues of each value."""
+"""The costs of a partial order, where lower is better in every component.
+
+The components are the last invocation among the chosen enqueues, the last invocation among all chosen operations, the
+number of indeterminate dequeues used, and then the number of indeterminate enqueues used for each value.
+"""
 
 _Configuration = tuple[Frontier, Frontier, _Costs]
-"""What is left of the enqueues and of the dequeues, and what it cost."""
+"""A state of the search: the remaining enqueues, the remaining dequeues, and the costs so far."""
 
 _Choice = tuple[int, int]
-"""The places of the next enqueue and of the next dequeue; or `_CRASHED`, or `_NONE` if the dequeue found nothing."""
+"""A step of the search: the indexes of the next enqueue and the next dequeue.
+
+`_INDETERMINATE` in place of an index stands for an indeterminate operation. `_NONE` in place of the enqueue means that
+the dequeue found the queue empty.
+"""
 _CRASHED, _NONE = -1, -2
 
 
@@ -55,12 +67,14 @@ def search_queue(
     progress: SearchProgress | None = None,
     is_relaxed: bool = False,
 ) -> Turns:
-    """Search for an order that explains a queue, empty at first. The arguments and errors are those of `search_any`."""
+    """Search for a linearization of an initially empty queue. The arguments and exceptions are the same as for
+    `search_any`.
+    """
     yield from _QueueSearch(operations, budget, progress or SearchProgress(), is_relaxed).turns()
 
 
 class CompletedOperations:
-    """Completed operations of one function, in the order of their calls."""
+    """The completed operations of one function, such as all enqueues, in the order of invocation."""
 
     def __init__(self, operations: Sequence[HistoryOperation], values: Sequence[Hashable]) -> None:
         self.operations = operations
@@ -70,10 +84,11 @@ class CompletedOperations:
         self.known: dict[Frontier, tuple[dict[Hashable, list[int]], float]] = {}
 
     def next(self, frontier: Frontier) -> tuple[dict[Hashable, list[int]], float]:
-        """Return the places that may come next, by value, and the first return of all that are left.
+        """Return the indexes of the operations that may come next, grouped by value, and the earliest return in the
+        frontier.
 
-        Values and places are in the order of returns. A place is left out if one with an equal value was called and returned
-        earlier: then that one can come first.
+        Both the values and the indexes are ordered by return. An operation is omitted if another operation with the
+        same value was both invoked earlier and returned earlier, because that other operation can always go first.
         """
         known = self.known.get(frontier)
         if known is not None:
@@ -97,7 +112,7 @@ class CompletedOperations:
         return by_value, first
 
     def without(self, frontier: Frontier, place: int) -> Frontier:
-        """Return what is left after this operation."""
+        """Return the frontier that remains after removing the operation with this index."""
         start, skipped = frontier
         if place < start:
             return start, tuple([one for one in skipped if one != place])
@@ -128,11 +143,11 @@ class _QueueSearch:
         self.dequeues = CompletedOperations(dequeues, [canonical(one.result) for one in dequeues])
         self.counter_of = {value: place for place, value in enumerate(self.crashed_enqueues, start=3)}
         self.path: list[tuple[_Configuration, list[_Choice], _Choice]] = []
-        """Configurations on the way, what else can be tried there, and what was chosen."""
+        """The search's stack. Each entry has a configuration, its untried choices, and the choice that was taken."""
         self.left: Frontier = (0, ())
-        """The enqueues that are left after the path."""
+        """The enqueues that remain at the end of a successful path. Their values are never dequeued."""
         self.furthest: float = -1
-        """The latest position such that an order explains all operations that returned before."""
+        """The furthest event position for which the search has linearized all operations that returned earlier."""
 
     def turns(self) -> Turns:
         if self.is_relaxed and not (self.crashed_dequeues or self.crashed_enqueues):
@@ -175,8 +190,10 @@ class _QueueSearch:
     def _choices(
         self, configuration: _Configuration, takes: dict[Hashable, list[int]], first_dequeue: float
     ) -> list[_Choice]:
-        """Return what may come next, the most likely at the end. `takes` and `first_dequeue` are those of
-        `CompletedOperations.next`."""
+        """Return the possible next steps, with the most promising last.
+
+        `takes` and `first_dequeue` are the result of `CompletedOperations.next` for the remaining dequeues.
+        """
         enqueues, _, costs = configuration
         puts, first_enqueue = self.enqueues.next(enqueues)
         enqueue_calls, last_enqueue = self.enqueues.calls, costs[0]
@@ -201,9 +218,9 @@ class _QueueSearch:
         return choices
 
     def _after(self, configuration: _Configuration, choice: _Choice) -> _Configuration:
-        """Return the next configuration."""
+        """Return the configuration that results from taking this choice."""
         put, take = choice
-        if put >= 0 and take >= 0:  # the same as below, but faster, which counts
+        if put >= 0 and take >= 0:  # fast path for the common case
             enqueues, dequeues, costs = configuration
             began = max(costs[0], self.enqueues.operations[put].began)
             last_call = max(costs[1], began, self.dequeues.operations[take].began)
@@ -226,7 +243,7 @@ class _QueueSearch:
     def _operations(
         self, configuration: _Configuration, choice: _Choice
     ) -> tuple[HistoryOperation | None, HistoryOperation]:
-        """Return the enqueue and the dequeue of a choice. If the queue was empty, there is only the dequeue."""
+        """Return the enqueue and the dequeue of a choice. The enqueue is None if the dequeue found the queue empty."""
         (put, take), costs = choice, configuration[2]
         if take == _CRASHED:
             return self.enqueues.operations[put], self.crashed_dequeues[costs[2]]
@@ -237,9 +254,11 @@ class _QueueSearch:
         return (None if put == _NONE else self.enqueues.operations[put]), dequeue
 
     def _order(self) -> list[HistoryOperation]:
-        """Return the order that was found: each operation takes effect right after the last call among those before it."""
+        """Return the linearization that was found. Each operation takes effect as early as its predecessors allow."""
         entries: list[tuple[int, int, int, int, HistoryOperation]] = []
-        """Moment; how often the queue was found empty before; enqueues before dequeues; place in the row; operation."""
+        """Tuples that sort into linearization order: (linearization point, number of earlier empty dequeues, rank,
+        position in the sequence, operation). The rank is 0 for an enqueue, 1 for a dequeue and 2 for an empty dequeue.
+        """
         enqueued = dequeued = -1
         times_empty = 0
         for place, (configuration, _, choice) in enumerate(self.path):

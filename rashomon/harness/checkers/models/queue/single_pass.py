@@ -1,21 +1,4 @@
-"""The checker `queue`: was every enqueued value dequeued once and in order, and no other value?
-
-It finds four kinds of violations, on each key:
-
-- **dequeued twice**: a value came out more often than it was enqueued (enqueues of unknown outcome included).
-- **value from nowhere**: nobody enqueued the value.
-- **lost element**: a value was acknowledged and never dequeued, although a later dequeue found the queue empty. If there are
-  dequeues of unknown outcome, each of them may have taken one such value; only the others are lost.
-- **out of order**: a value that was enqueued later came out first::
-
-    enqueue a   |===|
-    enqueue b         |===|
-    dequeue b                |===|
-    dequeue a                      |===|
-
-Statistics: `enqueued`, `dequeued`, `lost`, `unaccounted` (acknowledged and not dequeued, but perhaps still in the queue or
-taken by a dequeue of unknown outcome), `repeated`, `from_nowhere`, `reordered`.
-"""
+"""The `queue` checker."""
 
 from __future__ import annotations
 
@@ -29,10 +12,32 @@ from rashomon.harness.history.operations import HistoryOperation, precedes
 from rashomon.harness.history.values import canonical, show
 
 _Enqueues = dict[Hashable, list[HistoryOperation]]
-"""By value."""
+"""The enqueues that may have taken effect, grouped by value."""
 
 
 class QueueChecker(SinglePassChecker):
+    """Checks that every enqueued value is dequeued once and in order, and that no other value is dequeued.
+
+    Each key is checked separately. The anomalies are:
+
+    - **dequeued twice**: a value was dequeued more often than it was enqueued, counting enqueues with an unknown
+      outcome.
+    - **value from nowhere**: a dequeued value was never enqueued.
+    - **failed write seen**: a value was dequeued although its enqueue had failed.
+    - **lost element**: an acknowledged value was never dequeued, although a later dequeue found the queue empty. Each
+      dequeue with an unknown outcome may have removed one such value, so only the excess counts as lost.
+    - **out of order**: a value was dequeued before a value that had been enqueued earlier, as in this example:
+
+        enqueue a   |===|
+        enqueue b         |===|
+        dequeue b                |===|
+        dequeue a                      |===|
+
+    The statistics are `enqueued`, `dequeued`, `lost`, `repeated`, `from_nowhere`, `reordered` and `unaccounted`. The
+    last counts acknowledged values that were not dequeued, but may still be in the queue or may have been removed by a
+    dequeue with an unknown outcome.
+    """
+
     name = "queue"
     question = "Was every enqueued value dequeued once and in order, and no other value?"
 
@@ -66,7 +71,7 @@ class QueueChecker(SinglePassChecker):
     def _find_repeated(self, history: KeyHistory, dequeues: list[HistoryOperation], enqueues: _Enqueues) -> None:
         """Find values that were dequeued too often, or never enqueued."""
         earlier: defaultdict[Hashable, list[HistoryOperation]] = defaultdict(list)
-        """By value: at most as many dequeues as there were enqueues."""
+        """The dequeues of each value so far, up to the number of times that the value was enqueued."""
         for dequeue in dequeues:
             value = canonical(dequeue.result)
             possible = enqueues.get(value, [])
@@ -97,10 +102,10 @@ class QueueChecker(SinglePassChecker):
         self.add_finding("value from nowhere", f"{seen} nobody had enqueued it", history, [dequeue])
 
     def _find_lost(self, history: KeyHistory, dequeues: list[HistoryOperation]) -> None:
-        """Find acknowledged values that never came out, although the queue was empty later."""
+        """Find acknowledged values that were never dequeued, although the queue was later found empty."""
         out = Counter(canonical(dequeue.result) for dequeue in dequeues)
         missing = []
-        # Of equal values the ones enqueued first count as dequeued: so the missing ones were enqueued as late as possible.
+        # Among equal values, the earliest enqueues count as dequeued, so the missing enqueues are the latest possible.
         for enqueue in sorted(history.ok("enqueue"), key=lambda enqueue: enqueue.ended or 0):
             value = canonical(enqueue.value)
             if out[value]:
@@ -131,7 +136,8 @@ class QueueChecker(SinglePassChecker):
             sentence += f"; so it is with {len(gone)} values of this queue"
         if unknown:
             sentence += f", of which {len(unknown)} may have gone to dequeues of unknown outcome"
-        # Equal values that were enqueued before belong to the proof: somebody may have dequeued one of them.
+        # Earlier enqueues of equal values are part of the proof, because a dequeue of that value may belong to one of
+        # them.
         shown = gone[: len(unknown) + 1]
         values = {canonical(enqueue.value) for enqueue in shown}
         equal = [one for one in history.ok("enqueue") if one not in shown and canonical(one.value) in values]
@@ -139,7 +145,7 @@ class QueueChecker(SinglePassChecker):
         self.add_finding("lost element", sentence, history, [*shown, last, *earlier, *unknown])
 
     def _find_reordered(self, history: KeyHistory, dequeues: list[HistoryOperation], enqueues: _Enqueues) -> None:
-        """Find values that overtook others. Looks only at values that were enqueued once and dequeued once."""
+        """Find values that were dequeued out of order. Considers only values that were enqueued once and dequeued once."""
         times = Counter(canonical(dequeue.result) for dequeue in dequeues)
         pairs = []
         for dequeue in dequeues:
@@ -147,7 +153,7 @@ class QueueChecker(SinglePassChecker):
             if times[value] == 1 and len(enqueues.get(value, [])) == 1:
                 pairs.append((enqueues[value][0], dequeue))
         pairs.sort(key=lambda pair: pair[0].began)
-        # For each pair: among this pair and all with a later enqueue, the pair whose dequeue returned first.
+        # `earliest[i]` is the pair in `pairs[i:]` whose dequeue returned first.
         earliest: list[tuple[HistoryOperation, HistoryOperation]] = []
         for pair in reversed(pairs):
             if not earliest or (pair[1].ended or 0) < (earliest[-1][1].ended or 0):

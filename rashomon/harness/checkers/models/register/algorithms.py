@@ -1,4 +1,6 @@
-"""Decides the history of a register: the fast algorithm, else a stale value, else a search in each ambiguous window."""
+"""Checks the history of a register in three stages: the fast algorithm, a scan for stale values, and a search in each
+window that has duplicate values.
+"""
 
 from __future__ import annotations
 
@@ -33,7 +35,7 @@ class RegisterAlgorithms(ModelAlgorithms[Register]):
 
 
 def prove_stale_value(operations: Sequence[HistoryOperation], initial: State, budget: Budget) -> PartitionResult | None:
-    """Return the violation if an operation of a register or key saw a value that was certainly gone, else None."""
+    """Return a violation if an operation on a register or key saw a value that had certainly been overwritten, else None."""
     proof = find_stale_value(operations, initial, budget)
     return PartitionResult(False, "near-linear", proof, proof[-1], is_minimal=True) if proof else None
 
@@ -45,9 +47,10 @@ def decide_windows(
     budget: Budget,
     progress: SearchProgress,
 ) -> PartitionResult:
-    """Decide window by window, and search only those with ambiguous values. Returns the first violation.
+    """Check the history window by window, and return the first violation, or a linearizable result if there is none.
 
-    `originals` maps the index of each operation to the operation that is reported if it fails.
+    Only the windows that the fast algorithm cannot verify are searched. `originals` maps the index of each operation to
+    the operation that a finding should report in its place.
     """
     for window in split_into_windows(operations, initial):
         budget.check()

@@ -1,28 +1,39 @@
-"""Registers whose values are written once: decided in O(n log n), however many operations are concurrent or crashed.
+"""Checks a register in O(n log n) if each value is written only once, regardless of concurrency and indeterminate
+operations.
 
-After Gibbons and Korach, "Testing shared memories" (1997), extended to compare-and-set (cas) and to crashed operations.
+The algorithm is from Gibbons and Korach, "Testing shared memories" (1997), extended to compare-and-set (cas) and to
+indeterminate operations. It uses three terms:
 
-- A CLUSTER is the write of one value, and the operations that saw this value. No other write can take effect in between.
-- A successful cas from a to b puts the cluster of b right after the cluster of a. Clusters joined like this are a CHAIN.
-- The ZONE of a chain lies between its first return and its last call. If the first return comes first, the zone is FORWARD: the
-  register surely holds values of this chain all that time. If not, it is BACKWARD: the whole chain fits into any moment of it.
+- A *cluster* is the write of a value together with the operations that saw that value. The operations of a cluster must
+  be contiguous in a linearization.
+- A *chain* is a sequence of clusters linked by successful cas operations. A cas from a to b places the cluster of b
+  directly after the cluster of a.
+- The *zone* of a chain is the interval between its first return and its last invocation. If the first return is
+  earlier, the zone is *forward*, and the register certainly holds values of this chain throughout the zone. Otherwise
+  the zone is *backward*, and the whole chain can take effect at any single point in the zone.
 
-      write 1     |==|                          value 1: forward zone from 3 to 13
-      write 2          |==|                     value 2: backward zone from 5 to 8, inside
-      read -> 1                |==|             the read is stale: not linearizable
-                  0  3 5  8    13 16
+For example:
 
-- Two chains contradict each other if each has a return before a call of the other. That is the case if two forward zones
-  overlap, or if a backward zone lies inside a forward one. Sorting the zones finds such a pair.
-- Inside a chain the order is given. It is contradicted if something returned before an earlier cluster of the chain, or the
-  write of its own cluster, was called.
+    write 1     |==|                          value 1: forward zone from 3 to 13
+    write 2          |==|                     value 2: backward zone from 5 to 8, inside the first zone
+    read -> 1                |==|             the read is stale: not linearizable
+                0  3 5  8    13 16
 
-Pairs of chains are enough: if "must come before" has a cycle, it has one of two chains. Take the chain M of the cycle that
-returned first, and P, which must come before M. Something that must come before P returned before P's last call. M returned
-even earlier, so M must come before P too.
+There are two kinds of contradictions:
 
-A crashed write whose value nobody saw is left out. If the value was seen, the write took effect, and never returned. So there
-are no cases to try. What failed compare-and-sets require is checked in `failed_cas`.
+- Two chains conflict if each has an operation that returns before an operation of the other is invoked. This happens
+  when two forward zones overlap, or when a backward zone lies inside a forward zone. Sorting the zones finds such a
+  pair.
+- The order within a chain is fixed. It is violated if an operation returns before the invocation of its own cluster's
+  write, or of any operation in an earlier cluster of the chain.
+
+Comparing pairs of chains suffices, because any cycle in the relation "must come before" implies a cycle of two chains.
+Let M be the chain in the cycle with the earliest return, and P its predecessor. P's own predecessor has a return before
+P's last invocation. M's first return is no later than that, so M must also come before P.
+
+Indeterminate writes need no case analysis. If no operation saw the value, the write is left out. Otherwise it took
+effect, and is treated as a write that never returned. The module `failed_cas` checks the constraints from failed cas
+operations.
 """
 
 from __future__ import annotations
@@ -39,7 +50,7 @@ from rashomon.harness.history.values import canonical, show
 
 
 class ValueCluster:
-    """One value: the operation that wrote it, and when it was seen. Times are positions of events in the history."""
+    """The write of one value, and the times at which operations saw that value. Times are event positions in the history."""
 
     __slots__ = (
         "began",
@@ -58,7 +69,7 @@ class ValueCluster:
     )
 
     def __init__(self, writer: HistoryOperation | None, replaced_value: Hashable, is_cas: bool) -> None:
-        """`writer` is None for the initial value. `replaced_value` is what a cas expected to find."""
+        """`writer` is None for the initial value. If the writer is a cas, `replaced_value` is the value that it expected."""
         self.writer = writer
         self.replaced_value = replaced_value
         self.is_cas = is_cas
@@ -66,26 +77,32 @@ class ValueCluster:
         self.last_call: int = self.began
         self.first_return: float = -1 if writer is None else end_of(writer)
         self.happened: bool = self.first_return < NEVER
-        """Whether the write certainly took effect: it returned, or its value was seen."""
+        """Whether the write certainly took effect, because it returned or because its value was seen."""
         self.successor: ValueCluster | None = None
-        """The cluster right after this one in the chain."""
+        """The next cluster in the chain, whose cas replaced this cluster's value."""
         self.chain: Chain | None = None
         self.place_in_chain: int = 0
         self.begins_after: int = self.began
-        """The write takes effect after this: its own call, and each call in earlier clusters of the chain."""
+        """A lower bound for the write's linearization point: the last invocation among the write and all operations in
+        earlier clusters of the chain.
+        """
         self.begins_before: float = NEVER
-        """The write takes effect before this: each return in this cluster and in later ones of the chain."""
+        """An upper bound for the write's linearization point: the first return in this cluster and the later clusters
+        of the chain.
+        """
         self.last_call_so_far: int = self.began
-        """The last call in this cluster and in earlier ones of the chain."""
+        """The last invocation among the operations of this cluster and of the earlier clusters in the chain."""
 
 
 class Chain:
-    """Clusters joined by compare-and-sets. A chain begins before `first_return`, and ends after `last_call`."""
+    """A sequence of clusters linked by compare-and-sets. In any linearization, it starts before `first_return` and ends
+    after `last_call`.
+    """
 
     __slots__ = ("clusters", "first_return", "is_forward", "last_call", "number")
 
     def __init__(self, clusters: list[ValueCluster], number: int) -> None:
-        """`number` is different for each chain."""
+        """`number` uniquely identifies the chain."""
         self.clusters = clusters
         self.number = number
         self.first_return: float = clusters[0].begins_before
@@ -99,7 +116,9 @@ class Chain:
 
 @dataclass(slots=True, eq=False)
 class FailedCas:
-    """A cas that returned false. Between `call` and `returned` the register once held another value than that of `cluster`."""
+    """A cas that returned false. At some point between `call` and `returned`, the register did not hold the value of
+    `cluster`.
+    """
 
     operation: HistoryOperation
     cluster: ValueCluster
@@ -118,12 +137,15 @@ class RegisterHistory:
         self.failed_cas: list[FailedCas] = []
         self.chains: list[Chain] = []
         self.forward: list[Chain] = []
-        """Sorted by first return. Their zones don't overlap."""
+        """The chains with a forward zone, sorted by first return. Their zones do not overlap."""
         self.backward: list[Chain] = []
-        """Sorted by last call. None lies inside a forward one."""
+        """The chains with a backward zone, sorted by last invocation. None of their zones lies inside a forward zone."""
 
     def build(self) -> None:
-        """Raises `Contradiction` if the clusters can't be ordered, and `Undecided` if a value was written twice."""
+        """Group the operations into clusters and chains.
+
+        Raises `Contradiction` if the clusters cannot be ordered, and `Undecided` if a value was written twice.
+        """
         self._collect_writers()
         self._collect_observers()
         self._link_successors()
@@ -136,7 +158,7 @@ class RegisterHistory:
         for operation in self.budget.checking(self.operations):
             if operation.f == "write":
                 value = operation.value
-                if type(value) is not int:  # a call takes longer
+                if type(value) is not int:  # skip the function call for the common case
                     value = canonical(value)
                 cluster = ValueCluster(operation, None, False)
             elif operation.f == "cas" and operation.result is not False:
@@ -178,7 +200,10 @@ class RegisterHistory:
                 cluster.last_call = operation.began
 
     def _link_successors(self) -> None:
-        """Put the cluster of each successful cas after that of the value it replaced, which was then written too."""
+        """Link the cluster of each successful cas to the cluster of the value that it replaced.
+
+        This also proves that the write of the replaced value took effect.
+        """
         todo = [cluster for cluster in self.cluster_of.values() if cluster.happened and cluster.is_cas]
         while todo:
             cluster = todo.pop()
@@ -211,7 +236,7 @@ class RegisterHistory:
 
     def _chain(self, clusters: list[ValueCluster]) -> Chain:
         if len(clusters) == 1 and clusters[0].first_return >= clusters[0].began:
-            cluster = clusters[0]  # most chains: the same as below, but faster
+            cluster = clusters[0]  # fast path for the common case of a single cluster
             cluster.begins_before = cluster.first_return
             cluster.last_call_so_far = cluster.last_call
             cluster.chain = Chain(clusters, len(self.chains))
@@ -252,7 +277,9 @@ class RegisterHistory:
                 raise self._mutual(self.forward[place], chain)
 
     def dissolve(self) -> None:
-        """Drop the chains. Without reference cycles the memory is free at once, not only after garbage collection."""
+        """Drop the chains. This breaks the reference cycles, so the memory is freed without waiting for garbage
+        collection.
+        """
         for chain in self.chains:
             for cluster in chain.clusters:
                 cluster.chain = None
@@ -263,14 +290,15 @@ class RegisterHistory:
         return Contradiction("two values each precede the other", proof)
 
     def operations_at(self, *positions: float) -> list[HistoryOperation]:
-        """Return the operations that were called or returned at these positions."""
+        """Return the operations whose invocation or return is at one of these event positions."""
         wanted = set(positions)
         return [operation for operation in self.operations if operation.began in wanted or operation.ended in wanted]
 
     def _evidence_for(self, cluster: ValueCluster) -> list[HistoryOperation]:
-        """Return operations that show that the value was written.
+        """Return operations that prove that the cluster's value was written.
 
-        That is the write if it returned, else the first operation that saw the value, else the evidence for the next cluster.
+        If the write returned, it is the proof. Otherwise the proof also has the first operation that saw the value or,
+        if there is none, the evidence for the next cluster in the chain.
         """
         proof: list[HistoryOperation] = []
         seen: set[int] = set()
@@ -288,7 +316,9 @@ class RegisterHistory:
         return proof
 
     def with_evidence(self, operations: Iterable[HistoryOperation]) -> list[HistoryOperation]:
-        """Add the writes of all values that the operations saw, and for crashed writes the evidence that they took effect."""
+        """Extend a proof with the writes of all values that its operations saw, and with evidence that indeterminate
+        writes took effect.
+        """
         todo, kept = list(operations), set[HistoryOperation]()
         while todo:
             operation = todo.pop()
@@ -306,7 +336,7 @@ class RegisterHistory:
 
 
 def observed_values(operation: HistoryOperation) -> list[Hashable]:
-    """Return the value that the operation read, or that a cas expected, as a list: empty if there is none."""
+    """Return a list with the value that a read returned or a cas expected. The list is empty for other operations."""
     if operation.f == "read":
         return [canonical(operation.result)] if operation.type == "ok" else []
     if operation.f == "cas":
@@ -324,7 +354,7 @@ def is_failed_cas(operation: HistoryOperation) -> bool:
 
 
 def is_writer(operation: HistoryOperation) -> bool:
-    """Return whether the register may hold another value after the operation than before."""
+    """Return whether the operation may change the value of the register."""
     if operation.f != "cas":
         return operation.f == "write"
     return not is_failed_cas(operation) and observed_values(operation)[0] != written_value(operation)

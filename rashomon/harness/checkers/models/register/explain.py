@@ -1,4 +1,4 @@
-"""Explains the violations of a register. This file finds small proofs; `sentences.py` describes them."""
+"""Finds small proofs for violations of a register. `sentences.py` describes them in words."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from rashomon.harness.checkers.models.shared.one_value import OneValueExplainer
 from rashomon.harness.history.operations import HistoryOperation, end_of
 
 _FIRST_WIDTH = 200
-"""Of a register, the core is looked for among the last so many operations first, then among ten times as many."""
+"""The search for a small proof first considers this many of the latest operations, then ten times as many, and so on."""
 
 
 class RegisterExplainer(OneValueExplainer[Register]):
@@ -33,7 +33,8 @@ class RegisterExplainer(OneValueExplainer[Register]):
     ) -> tuple[float, ...]:
         if not is_named:
             return super().rank_candidate(operation, failing, is_named)
-        # The first write that replaced a value is the plainest, and needs no other operation to be understood.
+        # Prefer the first write that replaced a value. It is the simplest evidence, and needs no other operation to
+        # explain it.
         return operation is not failing, bool(observed_values(operation)), end_of(operation)
 
     def find_core(
@@ -46,11 +47,15 @@ class RegisterExplainer(OneValueExplainer[Register]):
     def operations_around(
         self, named: Sequence[HistoryOperation], operations: Sequence[HistoryOperation]
     ) -> Sequence[HistoryOperation] | None:
-        """Requires that every value was written once."""
+        """Return the operations that overlap the named ones, and the writes of the values that they saw.
+
+        Requires that every value was written only once.
+        """
         since, until = interval_of(named)
         near = [operation for operation in operations if operation.began < until and end_of(operation) > since]
         written = {written_value(operation) for operation in near if is_writer(operation) and operation.began >= since}
-        # A failed cas may have met any value since that of the cas was written.
+        # A failed cas may have seen any value written after its expected value, so keep it only if all such writes are
+        # included.
         near = [
             operation
             for operation in near
@@ -71,11 +76,11 @@ class RegisterExplainer(OneValueExplainer[Register]):
         weakened = super().weaken(failing, after_end)
         if failing.f != "cas":
             return weakened
-        return replace(weakened, f="write", value=failing.value[1])  # it may replace any value
+        return replace(weakened, f="write", value=failing.value[1])  # a write can replace any value
 
 
 class _AbstractRegister(Register):
-    """A register for which all values that are not `mentioned` are one state."""
+    """A register that merges all values outside `mentioned` into a single state."""
 
     def __init__(self, mentioned: Collection[Hashable]) -> None:
         super().__init__()
@@ -91,7 +96,10 @@ class _AbstractRegister(Register):
 def _find_core_of_register(
     operations: Sequence[HistoryOperation], certain: Sequence[HistoryOperation], model: Model, budget: Budget
 ) -> Core | None:
-    """Look for the core among the last operations. Before these, the register may hold any value that was written by then."""
+    """Search the latest operations for a small set that contradicts itself, and widen the range until one is found.
+
+    At the start of the range, the register may hold any value that had been written by then.
+    """
     width = _FIRST_WIDTH
     calls = sorted(one.began for one in certain)
     while True:

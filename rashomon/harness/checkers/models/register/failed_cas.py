@@ -1,30 +1,37 @@
-"""Failed compare-and-sets of a register: at some moment of its interval, each found another value than it expected.
+"""Checks the failed compare-and-sets of a register. Each must have seen a value other than the expected one.
 
-`clusters` has shown that the chains of clusters can be ordered. Now the order must also suit each failed cas: the
-cluster of the value that it expected must not cover its whole interval.
+The module `clusters` defines clusters and chains, and has already shown that the chains can be ordered. The order must
+also satisfy each failed cas: the cluster of the expected value must not cover the whole interval of the cas.
 
     write 1              |==|
-    cas 1 -> 2: false          |=======|             here the register once held another value than 1,
+    cas 1 -> 2: false          |=======|             at some point here, the register did not hold 1,
     write 3                       |===========|      so write 3 takes effect before the cas returns,
-    read -> 1                              |==|      and this read contradicts it: not linearizable
+    read -> 1                              |==|      and this read contradicts that: not linearizable
 
-1. Most failed cas suit every order of the chains: the cluster surely begins after the call, or surely ends before the return.
-2. If the cluster surely covers the whole interval, as above, that is a contradiction.
-3. For the others a schedule is built, which says when each cluster begins, and then verified.
+There are three cases:
 
-The schedule is built in a sweep through time. Each chain begins as late as possible, when its first operation returns. Two
-events leave a choice, and each choice makes another partial schedule:
+1. Most failed cas operations are satisfied by every order of the chains, because the cluster certainly begins after the
+   invocation, or certainly ends before the return.
+2. If the cluster certainly covers the whole interval, as in the example, the history is not linearizable.
+3. For the rest, the algorithm builds a *schedule*, which says when each cluster begins, and then verifies it.
 
-- A chain whose calls are all in the past reaches its deadline. It begins now, or it is inserted right before the current chain.
-- A failed cas is about to return, and its own cluster has covered its whole interval so far. Another cluster must begin: the
-  next one of the same chain, else a chain whose calls are all in the past, else a crashed write that nobody saw, else a chain
-  that still has calls to come.
+The schedule is built in a sweep through time. Each chain begins as late as possible, at its *deadline*, which is the
+first return of its operations. Two kinds of events offer a choice, and each alternative creates another partial
+schedule:
 
-Only the most promising partial schedules are kept, so the sweep may miss a schedule. If none is left, and no other cluster
-could begin in the interval at all, that is a contradiction. Otherwise the algorithm is `Undecided`, and the search decides.
+- A chain reaches its deadline, and all its operations have been invoked. It either begins now, or is inserted directly
+  before the current chain.
+- A failed cas is about to return, and the cluster of its expected value has covered its whole interval so far. Another
+  cluster must begin. The candidates, in order of preference, are the next cluster of the same chain, a chain whose
+  operations have all been invoked, an indeterminate write whose value was never seen, and a chain with invocations
+  still to come.
 
-Clusters begin in GAPS between events. Gap g lies just before event g: a cluster that begins there can contain operations that
-return at g or later, and the cluster before it those that were called before g.
+The sweep is a beam search: it keeps only the most promising partial schedules, so it may miss a valid schedule. If none
+is left and no other cluster can begin in the interval, the history is not linearizable. Otherwise the algorithm raises
+`Undecided`, and the general search takes over.
+
+Clusters begin in *gaps* between events. Gap g lies just before event g. A cluster that begins there can contain
+operations that return at g or later, and the previous cluster can contain operations that were invoked before g.
 """
 
 from __future__ import annotations
@@ -51,15 +58,18 @@ from rashomon.harness.checkers.models.register.late_schedule import late_schedul
 from rashomon.harness.history.operations import NEVER, HistoryOperation
 
 _WIDTHS = (1, 4, 64)
-"""How many partial schedules a sweep keeps. The first sweep is the fastest, and finds a schedule for most histories."""
+"""The number of partial schedules that each successive sweep keeps. The first sweep is the fastest, and usually succeeds."""
 _ALWAYS_THERE = "a cas failed although its expected value was there all the time"
 
 Schedule = list[tuple[Any, ValueCluster]]
-"""The gap in which each cluster begins, in order. The first cluster is that of the initial value."""
+"""The clusters in linearization order, each with the gap in which it begins. The cluster of the initial value is first."""
 
 
 def check_failed_cas(history: RegisterHistory) -> None:
-    """Raise `Contradiction` if no order of the chains suits the failed cas, and `Undecided` if none was found."""
+    """Verify that some order of the chains satisfies every failed cas.
+
+    Raises `Contradiction` if no such order exists, and `Undecided` if none was found.
+    """
     if not history.failed_cas or _late_schedule(history) is not None:
         return
     failed_cas = _depending_on_order(history)
@@ -70,7 +80,7 @@ def check_failed_cas(history: RegisterHistory) -> None:
 
 
 def linearize_clusters(history: RegisterHistory) -> list[HistoryOperation]:
-    """Return the operations in an order that explains them. Call `check_failed_cas` first. Raises `Undecided`."""
+    """Return a linearization of the operations. Call `check_failed_cas` first. May raise `Undecided`."""
     schedule = _late_schedule(history) or _find_schedule(history, _depending_on_order(history))
     place_of = {cluster: place for place, (_, cluster) in enumerate(schedule)}
     gaps = [gap for gap, _ in schedule]
@@ -92,22 +102,23 @@ def linearize_clusters(history: RegisterHistory) -> list[HistoryOperation]:
 
 
 def _place_of_failed_cas(failed: HistoryOperation, expected: int | None, gaps: Sequence[int]) -> int:
-    """Return a place in the schedule at which the cas finds another value than that at the place `expected`."""
+    """Return the index of a scheduled cluster in which the cas can fail. `expected` is the index of its expected value."""
     place = bisect_right(gaps, failed.began + 1) - 1
     if place != expected:
         return place
-    # `verify` ensures: the cluster before it is still there right after the call, or the next one begins before the return.
+    # `verify` guarantees that the previous cluster lasts until just after the invocation, or that the next cluster
+    # begins before the return.
     return place - 1 if gaps[place] == failed.began + 1 else place + 1
 
 
 def _late_schedule(history: RegisterHistory) -> Schedule | None:
-    """Return a verified schedule if the first attempt finds one."""
+    """Try the cheap algorithm in `late_schedule`. Return its schedule if that passes verification, else None."""
     schedule = late_schedule(history)
     return schedule if schedule is not None and verify(history, schedule) is None else None
 
 
 def _find_schedule(history: RegisterHistory, failed_cas: Sequence[FailedCas]) -> Schedule:
-    """Return a verified schedule. Raises `Contradiction` or `Undecided`."""
+    """Run increasingly wide sweeps until one yields a verified schedule. May raise `Contradiction` or `Undecided`."""
     problem = ""
     for width in _WIDTHS:
         try:
@@ -121,10 +132,11 @@ def _find_schedule(history: RegisterHistory, failed_cas: Sequence[FailedCas]) ->
 
 
 def _depending_on_order(history: RegisterHistory) -> list[FailedCas]:
-    """Return the failed cas that some order of the chains might contradict.
+    """Return the failed cas operations that some order of the chains might contradict.
 
-    The others suit every order. Either their cluster surely begins after the call, or it surely ends before the return, because
-    the next cluster of its chain, or a chain that surely comes later, begins before that.
+    Every order satisfies the others, for one of two reasons. Either the cluster of the expected value certainly begins
+    after the invocation of the cas. Or it certainly ends before the return, because the next cluster of its chain, or a
+    chain that must come later, begins before then.
     """
     chains = sorted((c for c in history.chains if c.head.writer is not None), key=lambda c: c.head.begins_after)
     begins_after = [chain.head.begins_after for chain in chains]
@@ -144,7 +156,9 @@ def _depending_on_order(history: RegisterHistory) -> list[FailedCas]:
 
 
 def _is_impossible(failed: FailedCas) -> bool:
-    """Return whether the cluster surely began before the call, and surely ended after the return."""
+    """Return whether the register certainly held the expected value from before the cas was invoked until after it
+    returned.
+    """
     cluster = failed.cluster
     if not cluster.happened or cluster.begins_before >= failed.call:
         return False
@@ -153,10 +167,11 @@ def _is_impossible(failed: FailedCas) -> bool:
 
 
 def _proof(history: RegisterHistory, failed: FailedCas) -> list[HistoryOperation]:
-    """Return operations that prove that the cas can't have failed.
+    """Return operations that prove that the cas cannot have failed.
 
-    They are the cas, all operations from the write of the expected value to the return of the cas, later operations that saw
-    this value, and for each value seen in these operations the first return that shows it.
+    The proof contains the cas, all operations from the write of the expected value to the return of the cas, and later
+    operations that saw that value. For each value in these operations, it also contains the first operation of the
+    value's chain to return.
     """
     writer = failed.cluster.writer
     since = -1 if writer is None else writer.began
@@ -188,58 +203,62 @@ def _written(operation: HistoryOperation) -> list[Hashable]:
 
 
 _Entries = tuple[Any, int, ValueCluster] | None
-"""The entries (gap, cluster) of a schedule as a linked list, from the last to the first. Schedules share beginnings."""
+"""A schedule as a linked list of (previous entries, gap, cluster), newest first, so that schedules can share prefixes."""
 
 _Event = tuple[Any, int, int, Callable[[Any, int], None], Any]
-"""Position, rank and number, to sort by; then the method to call, and its first argument."""
+"""An event of the sweep: three sort keys (position, rank and serial number), the handler, and the handler's first
+argument.
+"""
 
 
 @dataclass(slots=True, eq=False)
 class _PartialSchedule:
-    """A schedule of everything up to now."""
+    """A schedule of the clusters up to the sweep's current position."""
 
     cluster: ValueCluster
-    """The current cluster: its value is what the register holds now."""
+    """The current cluster, whose value the register holds at the sweep's current position."""
     since: int
     """The gap in which the current cluster began."""
     chain_since: int
     """The gap in which the current chain began."""
     earlier: _Entries
-    """The entries of earlier chains."""
+    """The schedule entries of all chains before the current chain."""
     current: _Entries
-    """The entries of the current chain."""
+    """The schedule entries of the current chain."""
     ahead: frozenset[Chain]
-    """Chains that began before their deadline, which is still to come."""
+    """The chains that were scheduled early, and whose deadline the sweep has not reached yet."""
     fillers: frozenset[ValueCluster]
-    """Crashed writes and cas whose value nobody saw, used only to let a failed cas find another value."""
+    """Indeterminate writes and cas operations whose value was never seen, scheduled only so that a failed cas sees
+    another value.
+    """
 
     def enter(self, cluster: ValueCluster, gap: int) -> _PartialSchedule:
-        """Go on to a cluster of the current chain."""
+        """Return a schedule that continues with a later cluster of the current chain."""
         current = (self.current, gap, cluster)
         return _PartialSchedule(cluster, gap, self.chain_since, self.earlier, current, self.ahead, self.fillers)
 
     def begin(self, head: ValueCluster, gap: int) -> _PartialSchedule:
-        """Finish the current chain, and begin another one with its first cluster."""
+        """Return a schedule that finishes the current chain, and begins the chain whose first cluster is `head`."""
         done = self.finish(gap)
         earlier = _join(done.earlier, done.current)
         return _PartialSchedule(head, gap, gap, earlier, (None, gap, head), done.ahead, done.fillers)
 
     def finish(self, gap: int) -> _PartialSchedule:
-        """Go through all clusters that are left of the current chain."""
+        """Return a schedule in which all remaining clusters of the current chain begin in this gap."""
         schedule = self
         while schedule.cluster.successor is not None:
             schedule = schedule.enter(schedule.cluster.successor, gap)
         return schedule
 
     def insert(self, chain: Chain) -> _PartialSchedule:
-        """Put a whole chain right before the current one."""
+        """Return a schedule with the whole `chain` inserted directly before the current chain."""
         earlier = self.earlier
         for cluster in chain.clusters:
             earlier = (earlier, self.chain_since, cluster)
         return replace(self, earlier=earlier)
 
     def is_locked(self, gap: int) -> bool:
-        """Return whether the current chain has calls still to come, so that no other chain may begin."""
+        """Return whether the current chain has invocations still to come, in which case no other chain may begin."""
         chain = self.cluster.chain
         return chain is not None and chain.last_call >= gap
 
@@ -265,7 +284,7 @@ def _join(earlier: _Entries, current: _Entries) -> _Entries:
 
 
 class _Sweep:
-    """Builds a schedule as the module describes, keeping at most `width` partial schedules."""
+    """Builds a schedule in one sweep through time, keeping at most `width` partial schedules. See the module docstring."""
 
     def __init__(self, history: RegisterHistory, failed_cas: Sequence[FailedCas], width: int) -> None:
         self.history = history
@@ -275,7 +294,7 @@ class _Sweep:
         first = _PartialSchedule(initial, -1, -1, None, (None, -1, initial), frozenset(), frozenset())
         self.schedules = [first]
         self.waiting: set[Chain] = set()
-        """Chains that may begin now, and whose deadline is still to come."""
+        """The chains that may begin now, and whose deadline has not been reached."""
         self.by_deadline = sorted(history.chains, key=attrgetter("first_return"))
         self.deadlines = [chain.first_return for chain in self.by_deadline]
         self.future_fillers = sorted(
@@ -283,7 +302,9 @@ class _Sweep:
             key=attrgetter("began"),
             reverse=True,
         )
-        """Crashed writes and cas whose value nobody saw and whose call is still to come. The next one is last."""
+        """Indeterminate writes and cas operations whose value was never seen, and whose invocation the sweep has not
+        reached. The next one to be invoked is last.
+        """
         self.spare_writes: list[ValueCluster] = []
         self.spare_cas: dict[ValueCluster, list[ValueCluster]] = {}
 
@@ -303,7 +324,7 @@ class _Sweep:
     def _events(self) -> list[_Event]:
         events: list[_Event] = []
         number = count()
-        # Bound once: each access to a method makes an object.
+        # Bind the methods once, because each attribute access creates a new object.
         may_begin, deadline, successor = self._on_may_begin, self._on_deadline, self._on_successor
         for chain in self.history.budget.checking(self.history.chains):
             if chain.head.writer is not None:
@@ -315,7 +336,7 @@ class _Sweep:
                     events.append((cluster.begins_before, 2, next(number), successor, cluster))
         for failed in self.failed_cas:
             events.append((failed.returned, 3, next(number), self._on_failed_cas, failed))
-        events.sort()  # the numbers differ, so methods are never compared
+        events.sort()  # serial numbers are unique, so handlers are never compared
         return events
 
     def _on_may_begin(self, chain: Chain, gap: int) -> None:
@@ -355,7 +376,9 @@ class _Sweep:
         self._remove_used_fillers()
 
     def _remove_used_fillers(self) -> None:
-        """If only one schedule is left, remove the fillers that it used for good, which saves looking through them again."""
+        """If only one schedule is left, permanently remove the fillers that it used, so that later steps need not skip
+        them.
+        """
         (schedule, *others) = self.schedules
         if schedule.fillers and not others:
             for cluster in schedule.fillers:
@@ -371,7 +394,10 @@ class _Sweep:
         self.schedules = schedules
 
     def _keep_best(self) -> None:
-        """Of schedules that differ only in when their cluster began, keep the latest. Of the rest, keep the `width` best."""
+        """Prune the partial schedules to the best `width`.
+
+        Among schedules that differ only in when the current cluster began, only the latest is kept.
+        """
         latest: dict[tuple[ValueCluster, frozenset[Chain], frozenset[ValueCluster]], _PartialSchedule] = {}
         for schedule in self.schedules:
             key = (schedule.cluster, schedule.ahead, schedule.fillers)
@@ -384,7 +410,9 @@ class _Sweep:
         self.schedules = kept
 
     def _begin(self, schedule: _PartialSchedule, chain: Chain, gap: int) -> _PartialSchedule:
-        """Begin a chain now. If it has calls still to come, chains with a deadline before its last call go first."""
+        """Begin a chain in this gap. If it has invocations still to come, first schedule the chains that are due before
+        the last of them.
+        """
         if chain.last_call < gap:
             return schedule.begin(chain.head, gap).finish(gap)
         for other in sorted(self.waiting, key=attrgetter("first_return")):
@@ -399,7 +427,7 @@ class _Sweep:
         return schedule.begin(chain.head, gap)
 
     def _with_another_cluster(self, schedule: _PartialSchedule, gap: int) -> Iterator[_PartialSchedule]:
-        """Yield the schedules in which another cluster begins now."""
+        """Yield each extension of the schedule in which another cluster begins in this gap."""
         successor = schedule.cluster.successor
         if successor is not None:
             if successor.begins_after < gap:
@@ -436,7 +464,11 @@ class _Sweep:
         return None
 
     def _may_begin_early(self, schedule: _PartialSchedule, chain: Chain, gap: int) -> bool:
-        """Return whether each chain with a deadline before the last call of this one has begun, or can go first."""
+        """Return whether `chain` may begin before its deadline.
+
+        Every other chain that is due before the last invocation in `chain` must have begun already, or must be able to
+        go first.
+        """
         first = bisect_left(self.deadlines, gap)
         end = bisect_left(self.deadlines, chain.last_call)
         return all(
@@ -444,7 +476,9 @@ class _Sweep:
         )
 
     def _raise_if_impossible(self, failed: FailedCas) -> None:
-        """Raise `Contradiction` if no other cluster at all can begin between that of the failed cas and its return."""
+        """Raise `Contradiction` if no cluster can begin between the cluster of the expected value and the return of the
+        failed cas.
+        """
         cluster, chain, gap = failed.cluster, failed.cluster.chain, failed.returned
         if chain is None or cluster.begins_before >= failed.call or cluster.successor is not None:
             return
@@ -460,7 +494,7 @@ class _Sweep:
 
 
 def verify(history: RegisterHistory, schedule: Schedule) -> str | None:
-    """Return None if each operation can take effect in its cluster as scheduled, else a sentence that says why not."""
+    """Return None if every operation can take effect in its cluster as scheduled, and otherwise the reason why not."""
     begins: dict[ValueCluster, int] = {}
     ends: dict[ValueCluster, float] = {}
     previous: ValueCluster | None = None

@@ -1,4 +1,7 @@
-"""Registers whose values are written once: see `clusters`, and `failed_cas` for failed compare-and-sets."""
+"""The entry points of the fast algorithm for registers whose values are written only once.
+
+`clusters` has the main algorithm, and `failed_cas` handles failed compare-and-sets.
+"""
 
 from __future__ import annotations
 
@@ -13,9 +16,10 @@ from rashomon.harness.history.operations import HistoryOperation
 
 
 def decide(operations: Sequence[HistoryOperation], initial: Hashable, budget: Budget) -> Decision:
-    """Decide a register that holds `initial` at first, in O(n log n).
+    """Check a register with the initial value `initial`, in O(n log n).
 
-    Undecided if a value was written twice, and for a few histories with failed compare-and-sets. Raises `Stopped`.
+    The result is undecided if a value was written twice, and for a few histories with failed compare-and-sets. May
+    raise `Stopped`.
     """
     with garbage_collection_paused():
         history = RegisterHistory(operations, initial, budget)
@@ -32,7 +36,7 @@ def decide(operations: Sequence[HistoryOperation], initial: Hashable, budget: Bu
 
 
 def linearize(operations: Sequence[HistoryOperation], initial: Hashable, budget: Budget) -> list[HistoryOperation]:
-    """Return the operations in an order that explains them. Raises `Contradiction`, `Undecided`, `Stopped`."""
+    """Return a linearization of the operations. May raise `Contradiction`, `Undecided` or `Stopped`."""
     history = RegisterHistory(operations, initial, budget)
     try:
         history.build()

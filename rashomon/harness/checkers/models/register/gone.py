@@ -1,4 +1,4 @@
-"""Counts the acknowledged operations of a register, write-once register or key that are lost, according to the final reads."""
+"""Counts the acknowledged writes to a register, write-once register or key that the final reads show to be lost."""
 
 from __future__ import annotations
 
@@ -17,7 +17,10 @@ def count_gone(
     last_reads: Sequence[HistoryOperation],
     model: Model,
 ) -> Found:
-    """What was written after the value that is read in the end. Nothing if it isn't known who wrote that value."""
+    """Count the acknowledged writes that began after the value returned by the final reads had been written.
+
+    Reports no loss if the writer of that value is unknown, or if the key has appends.
+    """
     if any(change.f == "append" for change in changes):
         return 0, []
     writers: dict[Hashable, list[HistoryOperation]] = {}
@@ -28,7 +31,7 @@ def count_gone(
         if operation.type == "ok" and (value := _seen(operation)) is not _NOTHING:
             seen_by[value] = min(seen_by.get(value, NEVER), end_of(operation))
     cutoff = -1.0
-    """By this position the value that is read in the end had certainly been written."""
+    """The event position by which the values returned by the final reads had certainly been written."""
     for value in {canonical(read.result) for read in last_reads}:
         written = writers.get(value, [])
         is_initial = value == model.initial()
@@ -52,7 +55,7 @@ def _written(change: HistoryOperation, model: Model) -> Hashable:
 
 
 def _seen(operation: HistoryOperation) -> Any:
-    """Return the value that an operation found in the register, or `_NOTHING`."""
+    """Return the value that a read or a successful cas saw in the register, or `_NOTHING` for other operations."""
     if operation.f in READ_FUNCTIONS:
         return canonical(operation.result)
     return canonical(operation.value[0]) if operation.f == "cas" and operation.result is True else _NOTHING

@@ -1,19 +1,20 @@
-"""A schedule of a register's clusters by one sort, changed only where a failed compare-and-set needs it.
+"""Builds a schedule of a register's clusters by sorting, and repairs it where a failed compare-and-set requires.
 
-This is the first attempt of `failed_cas`, which says what a schedule is. It takes a third of the time of the sweep there, and
-succeeds for nearly every history of a working register.
+`failed_cas` defines schedules, and tries this algorithm first. It takes a third of the time of the sweep in that
+module, and succeeds for nearly every history of a correct register.
 
-Each chain begins as late as it can: when its first operation returns. If the register surely holds a value of a forward chain
-then, it begins right before that chain:
+Each chain begins as late as possible, when its first operation returns. If the register certainly holds a value of a
+forward chain at that time, the chain instead begins directly before that forward chain:
 
     write 1          |==|                 1 begins in gap 6
-    write 2    |============|             2 would begin in gap 13, but the register holds 1 from 6 to 17: so in gap 6, before 1
-    read -> 1                  |==|
+    write 2    |============|             2 would begin in gap 13, but the register holds 1 from 6 to 17,
+    read -> 1                  |==|       so 2 begins in gap 6, before 1
                0     3  6   13    17
 
-The register may now hold the value that a failed cas expected during all of its interval. Then something else begins before
-the cas returns: the next cluster of the chain; if there is none, a chain that was to begin later, or a write that nobody saw.
-It should not take away the other value that another failed cas found. If nothing will do, the attempt has failed.
+In this schedule, the register may hold the expected value of a failed cas throughout the interval of that cas. The
+repair makes another cluster begin before the cas returns. It uses the next cluster of the chain or, if there is none, a
+chain that was scheduled later or a write whose value was never seen. A repair should not make another failed cas
+impossible. If no repair works, the algorithm gives up.
 """
 
 from __future__ import annotations
@@ -32,14 +33,18 @@ from rashomon.harness.checkers.models.register.clusters import (
 from rashomon.harness.history.operations import NEVER
 
 _MOST_CHAINS = 100
-"""How many later chains are considered for one failed cas."""
+"""The maximum number of later chains that the repair of one failed cas considers."""
 
 _Place = tuple[float, bool, int, Chain]
-"""The gap in which a chain begins, whether it is forward (it comes last in its gap), its number, and the chain."""
+"""The slot of a chain in the schedule: the gap in which it begins, whether it is forward, its number, and the chain
+itself. A forward chain sorts last within its gap.
+"""
 
 
 def late_schedule(history: RegisterHistory) -> list[tuple[float, ValueCluster]] | None:
-    """Return the gap in which each cluster begins, in order; None if the attempt has failed. The result must be verified."""
+    """Return the clusters in order, each with the gap in which it begins, or None on failure. The caller must verify
+    the result.
+    """
     return _LateSchedule(history).find()
 
 
@@ -49,9 +54,11 @@ class _LateSchedule:
         self._begins: dict[ValueCluster, float] = {}
         self._budget = history.budget
         self._failed_cas: defaultdict[ValueCluster, list[FailedCas]] = defaultdict(list)
-        """By the cluster of the value that they expected, in the order of their calls."""
+        """The failed cas operations in the order of invocation, grouped by the cluster of their expected value."""
         self._first_returns: dict[ValueCluster, list[int]] = {}
-        """By the same clusters, the first return of the last failed cas, of the last two, and so on."""
+        """For each cluster, item i is the earliest return among the last i + 1 failed cas operations that expected its
+        value.
+        """
         for failed in history.failed_cas:
             self._failed_cas[failed.cluster].append(failed)
         self._unseen_writes = sorted(
@@ -59,9 +66,11 @@ class _LateSchedule:
             key=lambda cluster: cluster.began,
             reverse=True,
         )
-        """The one called first is last."""
+        """The indeterminate writes whose value was never seen, the most recently invoked first."""
         self._impossible: list[tuple[int, FailedCas]] = []
-        """A heap of failed cas, by their returns, whose expected value is there during all of their intervals."""
+        """The failed cas operations that need a repair, because the register holds their expected value throughout
+        their interval. This is a heap, ordered by return.
+        """
         end = NEVER
         for gap, _, _, chain in history.budget.checking(reversed(self._places)):
             for cluster in reversed(chain.clusters):
@@ -79,13 +88,13 @@ class _LateSchedule:
         return [(begins[cluster], cluster) for _, _, _, chain in self._places for cluster in chain.clusters]
 
     def _add_impossible(self, cluster: ValueCluster, begin: float, end: float) -> None:
-        """Add the failed cas that could not have failed if the value that they expected, the cluster's, is there so long."""
+        """Queue a repair for each failed cas that could not have failed if the cluster lasted from `begin` to `end`."""
         for failed in self._failed_cas.get(cluster, ()):
             if begin <= failed.call and failed.returned < end:
                 heappush(self._impossible, (failed.returned, failed))
 
     def _covers(self, cluster: ValueCluster, begin: float, end: float) -> bool:
-        """Whether some cas could not have failed if the value that it expected, the cluster's, was there from begin to end."""
+        """Return whether some failed cas could not have failed if the cluster lasted from `begin` to `end`."""
         failed_cas = self._failed_cas.get(cluster)
         if failed_cas is None:
             return False
@@ -96,7 +105,7 @@ class _LateSchedule:
         return called_later > 0 and self._first_returns[cluster][called_later - 1] < end
 
     def _make_possible(self, failed: FailedCas) -> bool:
-        """Let something else begin before the cas returns. Return False if nothing can."""
+        """Repair the schedule so that another cluster begins before the failed cas returns. Returns False if none can."""
         self._budget.check()
         cluster, gap, begins = failed.cluster, failed.returned, self._begins
         chain = cluster.chain
@@ -107,7 +116,8 @@ class _LateSchedule:
             if begins[successor] > gap:
                 if successor.begins_after >= gap:
                     return False
-                # Nothing else can follow. Other failed cas that this makes impossible return later, and come next.
+                # Only the successor can come next. Any failed cas that this move makes impossible returns later, and is
+                # repaired later.
                 begins[successor] = gap
                 self._add_impossible(successor, gap, self._end_of(successor, place))
             return True
@@ -137,7 +147,11 @@ class _LateSchedule:
         return False
 
     def _begin_early(self, cluster: ValueCluster, place: int, gap: float) -> bool:
-        """Let the cluster, of the chain at `place`, begin in the gap and end as before. Return False if it can't."""
+        """Move the start of a cluster to the earlier `gap`, leaving its end unchanged. Returns False if that is
+        impossible.
+
+        `place` is the index of the cluster's chain in the schedule.
+        """
         if cluster.begins_after >= gap or self._covers(cluster, gap, self._end_of(cluster, place)):
             return False
         self._begins[cluster] = gap
@@ -150,7 +164,9 @@ class _LateSchedule:
         return self._places[place][0] if place < len(self._places) else NEVER
 
     def _can_move(self, later: int, gap: float, end: float) -> bool:
-        """Whether the chain at `later` can last from the gap to `end` instead, without harm to failed cas."""
+        """Return whether the chain at index `later` can be moved to last from `gap` to `end` without making a failed
+        cas impossible.
+        """
         before, last = self._places[later - 1][3].clusters[-1], self._places[later][3].clusters[-1]
         return not self._covers(last, gap, end) and not self._covers(
             before, self._begins[before], self._begin_of(later + 1)
@@ -158,7 +174,7 @@ class _LateSchedule:
 
 
 def _latest_places(history: RegisterHistory) -> list[_Place]:
-    """Return the places of all chains, in order, if each begins as late as it can."""
+    """Return the slots of all chains in order, with each chain beginning as late as possible."""
     forward, begins = history.forward, [chain.first_return for chain in history.forward]
     places: list[_Place] = []
     for chain in history.chains:

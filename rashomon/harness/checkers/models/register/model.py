@@ -1,9 +1,4 @@
-"""The model `register`: one value, null at first.
-
-`read` returns the value, `write` replaces it. `cas` (compare-and-set) with the value `[from, to]` replaces `from` by `to`
-and returns true; if the register holds another value, it changes nothing and returns false. So a `cas` that returned false
-is an observation, like a read: at some moment of its interval the register did not hold `from`.
-"""
+"""The `register` model, and the base class of all models whose state is a single value."""
 
 from __future__ import annotations
 
@@ -17,10 +12,10 @@ from rashomon.harness.history.values import canonical, describe_unexpected_value
 
 
 class OneValue(Model):
-    """The base class of models whose state is one JSON value, which a `cas` may replace."""
+    """The base class of models whose state is a single JSON value, which a `cas` may replace."""
 
     def __init__(self, initial: Any = None) -> None:
-        """`initial` is the JSON value that is held at first: by a register, or by a missing key."""
+        """`initial` is the JSON value that a register or a key holds before the first write."""
         self.initial_value = json_value(initial)
         self._initial = canonical(self.initial_value)
 
@@ -35,6 +30,16 @@ class OneValue(Model):
 
 
 class Register(OneValue):
+    """A register that holds a single value, initially null.
+
+    `read` returns the value, and `write` replaces it. `cas` (compare-and-set) takes the value `[from, to]`. If the
+    register holds `from`, the `cas` replaces it with `to` and returns true. Otherwise it changes nothing and returns
+    false.
+
+    A `cas` that returns false is therefore an observation, like a read: at some point during the operation, the
+    register did not hold `from`.
+    """
+
     name = "register"
     functions = {
         "read": "the result is the value held, null at first",
@@ -73,7 +78,7 @@ class Register(OneValue):
 
 
 def compare_and_set(state: State, operation: HistoryOperation) -> Sequence[State] | str:
-    """The step of a `cas`, for models whose state is one value."""
+    """Apply a `cas` to a state that is a single value. The result is the same as for `Model.step`."""
     expected, new = map(canonical, operation.value)
     if operation.type == "info":
         return [new if state == expected else state]

@@ -1,4 +1,4 @@
-"""Sentences for violations of a register: stale reads, lost writes, wrong compare-and-sets."""
+"""Describes violations of a register in words: stale reads, lost writes, and wrong results of compare-and-sets."""
 
 from __future__ import annotations
 
@@ -41,10 +41,10 @@ def explain(
     original: Callable[[HistoryOperation], HistoryOperation] = lambda one: one,
     read_of: Callable[[HistoryOperation], HistoryOperation | None] = lambda one: None,
 ) -> Explanation:
-    """Explain which results of a register contradict each other. The first explanation that fits is returned.
+    """Explain which operations on a register contradict each other. Returns the first explanation that applies.
 
-    A key of a key-value store is explained as a register too. Then `original` returns the operation of the key, and `read_of`
-    the read that shows what an append was appended to.
+    A key of a key-value store is also explained as a register. In that case, `original` maps a register operation back
+    to the key's operation, and `read_of` maps an append to the read that shows which value the append followed.
     """
     explainer = _Explainer(violation, original, read_of)
     attempts = [
@@ -67,10 +67,10 @@ def explain(
 
 
 class _Explainer:
-    """Explains one violation of a register. Each public method is named after what it explains, and returns None if it was
-    something else.
+    """Explains one violation of a register.
 
-    An OBSERVER is an operation that saw a value: a read, or a cas that was carried out.
+    Each public method is named after the anomaly that it explains, and returns None if the violation is of another
+    kind. An *observer* is an operation that saw a value: a read or a successful cas.
     """
 
     def __init__(
@@ -97,16 +97,18 @@ class _Explainer:
             for one in self.proof
             if observed_values(one) and not is_failed_cas(one) and self._shown_by(one) is not None
         ]
-        """Also cas of unknown outcome, if what they wrote was seen."""
+        """The reads and successful cas operations in the proof. An indeterminate cas counts if the value that it wrote
+        was seen.
+        """
         self.writers_of: dict[Hashable, list[HistoryOperation]] = {}
-        """Of the whole history."""
+        """All writers in the whole history, grouped by the value that they wrote."""
         for operation in self.history:
             if is_writer(operation):
                 self.writers_of.setdefault(written_value(operation), []).append(operation)
         self.repeated = {value for value, writers in self.writers_of.items() if len(writers) > 1}
         """The values that were written more than once."""
         self.first_seen: dict[Hashable, float] = {}
-        """By value: when the first operation returned that saw it."""
+        """For each value, the earliest return of an operation that saw it."""
         for operation in self.history:
             if _is_observer(operation):
                 (value,) = observed_values(operation)
@@ -124,7 +126,10 @@ class _Explainer:
     def _shown_by(
         self, operation: HistoryOperation, path: tuple[HistoryOperation, ...] = ()
     ) -> HistoryOperation | None:
-        """The operation whose return first shows that this one happened: itself, or one that saw what it wrote."""
+        """Return the operation whose return first proves that `operation` took effect, or None if there is none.
+
+        That is the operation itself or, for a cas, an operation that saw the value that the cas wrote.
+        """
         known = [operation] if operation.type == "ok" else []
         if operation.f == "cas" and operation not in path:
             for other in self.proof:
@@ -147,13 +152,13 @@ class _Explainer:
         return f"{self._did(operation)}, for {self._did(shown_by)} by {returned(shown_by)}"
 
     def is_ambiguous(self) -> bool:
-        """Whether a value that was seen may have been written by several operations."""
+        """Return whether a value that the proof's operations saw has more than one possible source."""
         places = Counter(written_value(operation) for operation in self.proof if is_writer(operation))
         places[self.initial] += 1
         return any(places[value] > 1 for operation in self.observers for value in observed_values(operation))
 
     def from_nowhere(self) -> Explanation | None:
-        """A value was seen that nobody wrote."""
+        """Explain a value that was seen although no successful operation wrote it."""
         for observer in self.observers:
             (value,) = observed_values(observer)
             if value == self.initial or value in self.writers_of:
@@ -168,7 +173,9 @@ class _Explainer:
         return None
 
     def _explain_unwritten(self, observer: HistoryOperation, value: Hashable) -> Explanation:
-        """Nobody wrote the value, but a cas that was refused may have been carried out all the same."""
+        """Explain a value that was never written, and point to a likely cause, such as a rejected cas that took effect
+        anyway.
+        """
         attempts = [
             one
             for one in self.history
@@ -192,7 +199,7 @@ class _Explainer:
         return Explanation("value from nowhere", f"{said}, but nobody wrote {shown}: {refused}", (first,))
 
     def from_the_future(self) -> Explanation | None:
-        """A value was seen before its write was called."""
+        """Explain a value that was seen before its write was invoked."""
         for observer in self.observers:
             (value,) = observed_values(observer)
             writers = self._writers_in_history(value)
@@ -223,7 +230,9 @@ class _Explainer:
     def _appended_too_early(
         self, append: HistoryOperation, shown_by: HistoryOperation, writer: HistoryOperation, reader: HistoryOperation
     ) -> Explanation:
-        """A read shows an append behind a value whose write was called only after the append had returned."""
+        """Explain a read that shows an append after a value whose write was invoked only after that append had taken
+        effect.
+        """
         late = f"{self._what(writer)} began only at {called(writer)}"
         read = f"{did(reader)} by {returned(reader)}"
         if precedes(reader, writer):
@@ -237,7 +246,7 @@ class _Explainer:
         return Explanation("order reversed", f"{read}, {behind}, but {there}, and {late}", (writer, reader))
 
     def stale_read_of_repeated_value(self, core: Sequence[HistoryOperation]) -> Explanation | None:
-        """The later of two operations saw an old value, which was written several times."""
+        """Explain a proof of two operations in which the later one saw a stale value that was written several times."""
         if len(core) != 2:
             return None
         early, late = sorted(core, key=lambda operation: operation.began)
@@ -264,7 +273,7 @@ class _Explainer:
         return Explanation("cas on a stale value" if late.f == "cas" else "stale read", sentence)
 
     def cas_refused_wrongly(self) -> Explanation | None:
-        """A cas was refused, though the value that it expected was there all the time."""
+        """Explain a cas that was rejected although the register held its expected value throughout."""
         refusal = next((operation for operation in reversed(self.proof) if is_failed_cas(operation)), None)
         if refusal is None:
             return None
@@ -278,7 +287,7 @@ class _Explainer:
         return Explanation("cas refused wrongly", sentence)
 
     def two_cas_from_one_value(self) -> Explanation | None:
-        """Two cas replaced the same value, which was there only once."""
+        """Explain two cas operations that both replaced a value that was written only once."""
         first_from: dict[Hashable, HistoryOperation] = {}
         for operation in self.proof:
             if operation.f != "cas" or is_failed_cas(operation):
@@ -294,7 +303,9 @@ class _Explainer:
         return None
 
     def cas_in_a_circle(self) -> Explanation | None:
-        """Each cas of a circle replaced what another one of them wrote: 1 -> 2, 2 -> 1."""
+        """Explain a cycle of cas operations in which each replaced the value written by another, such as 1 -> 2 and 2
+        -> 1.
+        """
         for operation in self.observers:
             ring = [operation]
             while (writer := self.writer_of.get(observed_values(ring[-1])[0])) is not None and writer.f == "cas":
@@ -316,7 +327,9 @@ class _Explainer:
         return Explanation("cas in a circle", sentence, tuple(ring) if known is None else (*ring, known))
 
     def _for_appends(self, of_cas: Anomaly, of_append: Anomaly, operation: HistoryOperation) -> Anomaly:
-        """Choose the name of the anomaly: an append that a read showed is explained as a cas."""
+        """Return the anomaly `of_append` if the operation is an append that was translated to a cas, and `of_cas`
+        otherwise.
+        """
         return of_append if self.original(operation).f == "append" else of_cas
 
     def _cas_succeeded(self, operation: HistoryOperation) -> str:
@@ -331,7 +344,7 @@ class _Explainer:
         return self.writers_of.get(value, [])
 
     def stale_value_or_reversed_order(self) -> Explanation | None:
-        """A value was seen after another one had taken its place."""
+        """Explain a value that was seen after another value had replaced it."""
         for late in sorted(self.observers, key=lambda operation: operation.began, reverse=True):
             (old,) = observed_values(late)
             for writer in reversed(self.proof):
@@ -356,7 +369,10 @@ class _Explainer:
         return [o for o in self.observers if observed_values(o)[0] == value]
 
     def _cas_chain(self, value: Hashable) -> list[Hashable]:
-        """The value, then the value that a cas replaced by it, and so on: 3, 2, 1 after write 1, cas 1 -> 2, cas 2 -> 3."""
+        """Return the value and its predecessors along successful cas operations.
+
+        After write 1, cas 1 -> 2 and cas 2 -> 3, the result for the value 3 is `[3, 2, 1]`.
+        """
         chain = [value]
         while (writer := self.writer_of.get(chain[-1])) is not None and writer.f == "cas":
             (replaced,) = observed_values(writer)
@@ -366,20 +382,20 @@ class _Explainer:
         return chain
 
     def _is_older_than(self, value: Hashable, writer: HistoryOperation) -> bool:
-        """Whether the writes alone show that the value was there before that of `writer`."""
+        """Return whether the writes alone prove that the register held `value` before the value written by `writer`."""
         older = self.writer_of.get(value)
         if (value == self.initial and older is None) or (older is not None and precedes(older, writer)):
             return True
         return value in self._cas_chain(written_value(writer))[1:]
 
     def _was_seen_before(self, value: Hashable, writer: HistoryOperation) -> bool:
-        """Whether a read that had returned before `writer` was called saw the value."""
+        """Return whether a read saw the value and returned before `writer` was invoked."""
         return any(precedes(observer, writer) for observer in self._observers_of(value) if not is_writer(observer))
 
     def _find_opposite_order(
         self, chain: Sequence[Hashable], writer: HistoryOperation
     ) -> tuple[HistoryOperation, HistoryOperation] | None:
-        """Find two operations that show that a value of the chain was there before that of `writer`."""
+        """Find two operations that prove that the register held a value of the chain before the value written by `writer`."""
         for value in chain:
             older = self.writer_of.get(value)
             for first in [*self._observers_of(value), *([] if older is None else [older])]:
@@ -396,9 +412,10 @@ class _Explainer:
         writer: HistoryOperation,
         shown_by: HistoryOperation,
     ) -> Explanation:
-        """`late` saw `old` after the value of `writer` had taken its place.
+        """Explain that `late` saw the value `old` after `writer` had replaced it.
 
-        `older` is `old`, or a value from which cas led to `old`. `shown_by` shows that the newer value was there before `late`.
+        `older` is either `old`, or a value from which a sequence of cas operations led to `old`. `shown_by` is the
+        operation that proves that `writer` took effect before `late` was invoked.
         """
         new = written_value(writer)
         if shown_by is writer:
@@ -442,17 +459,20 @@ class _Explainer:
         return writer.f == "cas" and observed_values(writer)[0] == written_value(older_writer)
 
     def _first_observer(self, value: Hashable, late: HistoryOperation) -> HistoryOperation | None:
-        """The first operation of the whole history that saw the value and had returned before `late` was called."""
+        """Return the first operation in the whole history that saw the value and returned before `late` was invoked, if
+        any.
+        """
         observers = [o for o in self.history if precedes(o, late) and _sees(o, value)]
         return min(observers, key=lambda operation: operation.ended or 0, default=None)
 
     def _name_stale_value(self, late: HistoryOperation, old: Hashable, writer: HistoryOperation) -> tuple[Anomaly, str]:
-        """Choose between the names of a stale value, and say why:
+        """Return the anomaly for a stale value, and a line that justifies it, which may be empty.
 
-        lost write    from then on only old values were seen, also by the final reads if there are any, whether anybody had
-                      seen the new one before or not
-        stale read    anything else: the new value, or one that may have replaced it, was seen at the same time or later; or
-                      too few looked, so that it isn't known what would have been seen
+        - It is a `lost write` if only old values were seen from then on, including by the final reads, if any. It does
+          not matter whether the new value had been seen earlier.
+        - Otherwise it is a `stale read`. Either the new value or a possible successor was seen concurrently or later,
+          or there were too few later reads to tell.
+        - A cas or an append that acted on a stale value has an anomaly of its own.
         """
         new = written_value(writer)
         if late.f == "cas":
@@ -478,10 +498,12 @@ class _Explainer:
         return "lost write", f"; {show(_seen_json(newer[-1]))}, which was newer still, was never seen again"
 
     def _order_of_values(self, writer: HistoryOperation) -> Callable[[Hashable], bool | None]:
-        """Return a function that compares values with that of `writer`, which was written only once.
+        """Return a function that tells whether a value is at least as new as the value of `writer`, which was written
+        only once.
 
-        It returns True for this value and for those that certainly came after it; False for those that were there before, and
-        for those that cas put in the place of these; None if it isn't known.
+        The function returns True for the writer's own value and for values that certainly came after it. It returns
+        False for values that came before it, and for values derived from those by cas. It returns None if the order is
+        unknown.
         """
         known: dict[Hashable, bool | None] = {written_value(writer): True}
         before: HistoryOperation | None = writer
@@ -497,7 +519,7 @@ class _Explainer:
                 if all(precedes(one, writer) for one in writers):
                     known[value] = False if writers or value == self.initial else None
                 elif only is not None and only.f == "cas":
-                    known[value] = None  # if cas lead back to it
+                    known[value] = None  # in case the cas operations form a cycle
                     chain.append((value, only))
                     (value,) = observed_values(only)
                 elif value != self.initial and all(precedes(writer, one) for one in writers):
@@ -513,7 +535,9 @@ class _Explainer:
         return came_after
 
     def _only_writer(self, value: Hashable) -> HistoryOperation | None:
-        """Return the operation that wrote the value, if it is known: the value was written once, and wasn't there at first."""
+        """Return the only possible source of a value, or None if the value was not written exactly once or is the
+        initial value.
+        """
         writers = self._writers_in_history(value)
         return writers[0] if len(writers) == 1 and value != self.initial else None
 
@@ -524,7 +548,9 @@ class _Explainer:
         early: HistoryOperation,
         opposite: tuple[HistoryOperation, HistoryOperation],
     ) -> Explanation:
-        """`early` and `late` saw two values in one order, and the operations of `opposite` in the other order."""
+        """Explain two values that were observed in both orders: by `early` and `late` in one, and by `opposite` in the
+        other.
+        """
         first, second = opposite
         (old,) = observed_values(late)
         mine = show(_seen_json(late))
@@ -538,7 +564,7 @@ class _Explainer:
         return Explanation("order reversed", sentence)
 
     def no_order(self) -> Explanation:
-        """List the operations, if nothing else explains the violation."""
+        """List the operations of the proof. This is the fallback when no more specific explanation applies."""
         parts = [f"{self._did(operation)} ({span(operation)})" for operation in self.proof[:6]]
         more = f" and {len(self.proof) - 6} more" if len(self.proof) > 6 else ""
         return Explanation("no order", f"no order explains what these saw: {'; '.join(parts)}{more}")
@@ -549,22 +575,22 @@ def _sees(operation: HistoryOperation, value: Hashable) -> bool:
 
 
 def _is_observer(operation: HistoryOperation) -> bool:
-    """Whether the operation certainly saw a value. Of a cas of unknown outcome that isn't known."""
+    """Return whether the operation certainly saw a value. That is never certain for an indeterminate cas."""
     return operation.type == "ok" and not is_failed_cas(operation) and bool(observed_values(operation))
 
 
 def _seen_json(operation: HistoryOperation) -> Any:
-    """The value that the operation saw, as JSON."""
+    """Return the value that a read returned or a cas expected, in its original JSON form."""
     return operation.result if operation.f == "read" else operation.value[0]
 
 
 def _written_json(operation: HistoryOperation) -> Any:
-    """The value that the operation wrote, as JSON."""
+    """Return the value that a write or a cas wrote, in its original JSON form."""
     return operation.value if operation.f == "write" else operation.value[1]
 
 
 def _json_in(operation: HistoryOperation, value: Hashable) -> Any:
-    """The value, which the operation wrote or saw, as JSON."""
+    """Return the original JSON form of a canonical `value` that the operation wrote or saw."""
     if is_writer(operation) and canonical(_written_json(operation)) == value:
         return _written_json(operation)
     return _seen_json(operation)

@@ -1,23 +1,25 @@
-"""Splits the history of a register into windows that are independent, so that only windows with ambiguous values are searched.
+"""Splits the history of a register into independent windows, so that only windows with duplicate values need a search.
 
-A history can be cut after an event if no completed operation is open there, and if it is certain what the register holds: the
-operation called last wrote or saw a value, and all operations concurrent with it only saw this value.
+The history can be cut after an event if two conditions hold. No operation that later completes is pending at that
+event. And the register's value is certain, because the most recently invoked operation wrote or saw a value, and all
+operations concurrent with it only saw that same value.
 
     write 1         |====|
     write 2           |====|
     read -> 2                 |==|
-                                  x                      cut here: the register surely holds 2
-    write 1                        |====|                the second window begins with 2, and writes 1 only once
+                                  x                      cut here: the register certainly holds 2
+    write 1                        |====|                the second window starts with 2, and writes 1 only once
     read -> 1                         |====|             both windows are linearizable
 
-Crashed writes are open for ever, across every cut. A crashed write of a value is no obstacle if it is needed on one side at
-most:
+An indeterminate write stays pending forever, so it spans every later cut. It does not prevent a cut if it is needed on
+at most one side:
 
-- If nobody saw the value after the cut, the write can take effect before the cut, or never.
-- If no operation that returned after the call of the write saw the value before the cut, the write can take effect after the
-  cut.
+- If no operation saw its value after the cut, the write can take effect before the cut, or never.
+- If no operation before the cut both saw its value and returned after its invocation, the write can take effect after
+  the cut.
 
-A failed compare-and-set may need a write that nobody saw. So if there are any, no cut is made after the first crashed write.
+A failed compare-and-set may need a write whose value was never seen. So if the history has a failed compare-and-set, no
+cut is made after the first indeterminate write.
 """
 
 from __future__ import annotations
@@ -38,14 +40,16 @@ from rashomon.harness.history.operations import NEVER, HistoryOperation, end_of
 
 @dataclass
 class Window:
-    """Operations of a register that holds `initial` at first, in the order of their invocations."""
+    """A part of a register's history that can be checked on its own: its initial value, and its operations in
+    invocation order.
+    """
 
     initial: Hashable
     operations: list[HistoryOperation]
 
 
 class WithInitialState(Model):
-    """A model that begins in another state."""
+    """Wraps a model to give it a different initial state."""
 
     name = "with initial state"
     functions = {}
@@ -65,7 +69,7 @@ class WithInitialState(Model):
 
 
 def split_into_windows(operations: Sequence[HistoryOperation], initial: Hashable) -> list[Window]:
-    """Return the windows in order. The history is linearizable exactly if each of them is."""
+    """Split the history into consecutive windows. The history is linearizable if and only if every window is."""
     crashed = [one for one in operations if one.type == "info" and is_writer(one)]
     seen = _TimesSeen(operations)
     has_failed_cas = any(is_failed_cas(one) for one in operations)
@@ -91,20 +95,20 @@ def split_into_windows(operations: Sequence[HistoryOperation], initial: Hashable
 def _cuts(
     operations: Sequence[HistoryOperation], obstacles: Sequence[tuple[float, float]]
 ) -> list[tuple[int, Hashable]]:
-    """Return the positions of events right after which the history can be cut, and what the register holds there.
+    """Return each event position after which the history can be cut, with the register's value at that point.
 
-    `obstacles` are intervals in which no cut can be made, sorted.
+    `obstacles` is a sorted list of intervals in which no cut is allowed.
     """
     cuts: list[tuple[int, Hashable]] = []
     held: Hashable = None
-    """What the operation called last wrote or saw."""
+    """The value that the most recently invoked operation wrote or saw."""
     last_call = last_return = -1
     writer_return = -1
-    """The return of the operation called last, if it wrote."""
+    """The return of the most recently invoked operation if it was a writer, and -1 otherwise."""
     agreeing_return = -1
-    """The last return of operations that only saw `held`."""
+    """The latest return among the operations that only saw the value `held`."""
     other_return = -1
-    """The last return of operations that wrote or saw something else."""
+    """The latest return among the earlier operations that wrote a value, or saw a value other than `held`."""
     blocked_until, next_obstacle = -1.0, 0
     for operation in operations:
         if operation.ended is None:
@@ -122,7 +126,7 @@ def _cuts(
         value = written_value(operation) if writes else observed_values(operation)[0]
         if writes or value != held or last_call < 0:
             other_return, agreeing_return = max(other_return, agreeing_return), -1
-        # For operations that are called later, a writer counts as one that wrote something else.
+        # Once a later operation is invoked, the previous writer counts as a conflicting operation.
         other_return = max(other_return, writer_return)
         writer_return = operation.ended if writes else -1
         if not writes:
@@ -132,12 +136,14 @@ def _cuts(
 
 
 class _TimesSeen:
-    """When each value was seen: read, or expected by a compare-and-set."""
+    """Records when each value was seen, meaning that a read returned it or a compare-and-set expected it."""
 
     def __init__(self, operations: Sequence[HistoryOperation]) -> None:
         self.returns: dict[Hashable, list[float]] = {}
         self.first_call_from: dict[Hashable, list[int]] = {}
-        """For each of these returns, the earliest call of operations that returned then or later."""
+        """Parallel to `returns`: for each return, the earliest invocation among the operations that returned then or
+        later.
+        """
         intervals: dict[Hashable, list[tuple[float, int]]] = {}
         for operation in operations:
             for value in observed_values(operation):
@@ -151,9 +157,10 @@ class _TimesSeen:
             self.first_call_from[value] = first_calls[::-1]
 
     def interval(self, value: Hashable, since: int) -> tuple[float, float]:
-        """Return the first call, but no earlier than `since`, and the last return of operations that saw the value.
+        """Return the interval in which operations that returned after `since` saw the value.
 
-        Only operations that returned after `since` count. Without any, the interval ends before it begins.
+        The interval starts at their first invocation, but not before `since`, and ends at their last return. If there
+        are no such operations, it ends before it starts.
         """
         returns = self.returns.get(value, [])
         place = bisect_right(returns, since)
