@@ -101,7 +101,9 @@ class _Queue:
         left_over = self._assign_crashed_dequeues()
         for value, crashed in zip(self.remaining, left_over, strict=False):
             value.take(crashed)
-        occupied += [(one.inside_from, one.inside_until, one) for one in self.values.values() if one.dequeue is None]
+        occupied += [
+            (value.inside_from, value.inside_until, value) for value in self.values.values() if value.dequeue is None
+        ]
         self._check_empty_dequeues(occupied, is_certain=not self.crashed_dequeues)
 
     def _collect_values(self) -> None:
@@ -223,7 +225,7 @@ def _linearize(
     points divide the values into groups. Every value that can be dequeued before such a point is dequeued before it,
     and all other values are enqueued after it.
     """
-    moments = first_empty_moments(empty_dequeues, ((one.inside_from, one.inside_until, one) for one in values))
+    moments = first_empty_moments(empty_dequeues, ((value.inside_from, value.inside_until, value) for value in values))
     borders = sorted(set(moments))
     groups: list[list[_QueuedValue]] = [[] for _ in range(len(borders) + 1)]
     for value in budget.checking(values):

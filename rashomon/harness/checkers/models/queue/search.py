@@ -96,7 +96,7 @@ class CompletedOperations:
         place, skipped = frontier
         calls, returns, values = self.calls, self.returns, self.values
         places = list(skipped)
-        first = min([returns[one] for one in skipped]) if skipped else NEVER
+        first = min([returns[index] for index in skipped]) if skipped else NEVER
         while calls[place] < first:
             places.append(place)
             if returns[place] < first:
@@ -104,10 +104,10 @@ class CompletedOperations:
             place += 1
         places.sort(key=returns.__getitem__)
         by_value: dict[Hashable, list[int]] = {}
-        for one in places:
-            equals = by_value.setdefault(values[one], [])
-            if not equals or calls[one] < calls[equals[-1]]:
-                equals.append(one)
+        for candidate in places:
+            equals = by_value.setdefault(values[candidate], [])
+            if not equals or calls[candidate] < calls[equals[-1]]:
+                equals.append(candidate)
         self.known[frontier] = by_value, first
         return by_value, first
 
@@ -115,7 +115,7 @@ class CompletedOperations:
         """Return the frontier that remains after removing the operation with this index."""
         start, skipped = frontier
         if place < start:
-            return start, tuple([one for one in skipped if one != place])
+            return start, tuple([other for other in skipped if other != place])
         return place + 1, skipped if place == start else (*skipped, *range(start, place))
 
 

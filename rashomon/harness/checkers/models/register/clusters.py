@@ -267,9 +267,9 @@ class RegisterHistory:
     def _compare_chains(self) -> None:
         self.forward = sorted((chain for chain in self.chains if chain.is_forward), key=lambda c: c.first_return)
         self.backward = sorted((chain for chain in self.chains if not chain.is_forward), key=lambda c: c.last_call)
-        for one, other in pairwise(self.forward):
-            if other.first_return < one.last_call:
-                raise self._mutual(one, other)
+        for earlier, later in pairwise(self.forward):
+            if later.first_return < earlier.last_call:
+                raise self._mutual(earlier, later)
         begins = [chain.first_return for chain in self.forward]
         for chain in self.backward:
             place = bisect_left(begins, chain.last_call) - 1
@@ -285,8 +285,8 @@ class RegisterHistory:
                 cluster.chain = None
         self.chains, self.forward, self.backward = [], [], []
 
-    def _mutual(self, one: Chain, other: Chain) -> Contradiction:
-        proof = self.operations_at(one.first_return, one.last_call, other.first_return, other.last_call)
+    def _mutual(self, first: Chain, second: Chain) -> Contradiction:
+        proof = self.operations_at(first.first_return, first.last_call, second.first_return, second.last_call)
         return Contradiction("two values each precede the other", proof)
 
     def operations_at(self, *positions: float) -> list[HistoryOperation]:

@@ -388,9 +388,9 @@ class _Sweep:
                     self.spare_writes.remove(cluster)
             self.schedules = [replace(schedule, fillers=frozenset())]
 
-    def _go_on(self, schedules: list[_PartialSchedule], otherwise: str) -> None:
+    def _go_on(self, schedules: list[_PartialSchedule], reason_if_empty: str) -> None:
         if not schedules:
-            raise Undecided(otherwise)
+            raise Undecided(reason_if_empty)
         self.schedules = schedules
 
     def _keep_best(self) -> None:
