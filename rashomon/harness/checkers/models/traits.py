@@ -1,6 +1,6 @@
-"""`ModelTraits`: the one record through which the checkers find everything that is specific to a built-in model.
+"""Defines `ModelTraits`, the record through which the checkers find everything that is specific to a built-in model.
 
-A model declares the record as its class attribute `traits`::
+A model declares the record as its class attribute `traits`:
 
     class Queue(Model):
         traits = ModelTraits(
@@ -8,10 +8,11 @@ A model declares the record as its class attribute `traits`::
             explainer="rashomon.harness.checkers.models.queue.explain:QueueExplainer",
         )
 
-Every field is optional, and so is the record: the defaults are correct for any model. Code is named as `package.module:name`
-and imported on first use, so a check loads the algorithms of one model only, and a valid check loads no explanations.
+The record and all its fields are optional, because the defaults are correct for any model. Code is referenced as
+`package.module:name` and imported on first use. A check thus loads the algorithms of only one model, and loads no
+explainer unless it finds a violation.
 
-The record is not inherited. A subclass may change `step`, and the algorithms of its parent would then give wrong verdicts.
+The record is not inherited. A subclass may change `step`, and its parent's algorithms would then give wrong verdicts.
 """
 
 from __future__ import annotations
@@ -24,40 +25,50 @@ from rashomon.harness.checkers.models.model import Model
 
 
 class ModelTraits(NamedTuple):
-    """What the checkers know about a model beyond its sequential specification."""
+    """The properties of a model, beyond its sequential specification, that the checkers use."""
 
     algorithms: str | None = None
-    """A subclass of `linearizable.algorithms.ModelAlgorithms`. Default: the generic search."""
+    """The import path of the model's `ModelAlgorithms` subclass. If None, histories are checked by the generic search."""
     explainer: str | None = None
-    """A subclass of `linearizable.explain.explainer.ModelExplainer`. Default: a minimal proof, with the reason from `step`."""
+    """The import path of the model's `ModelExplainer` subclass. If None, a finding lists a minimal proof with the
+    reason from `step`.
+    """
     gone_rule: str | None = None
-    """A `linearizable.explain.gone.GoneRule`, which counts lost operations after the final reads. Default: none are counted."""
+    """The import path of the function that counts lost operations after the final reads. If None, losses are not counted."""
     doubt_guess: str | None = None
-    """A function `(record, limits)`, called if the model was guessed from the functions of a history and is violated.
-    If a variant of the model explains the history, it returns the sentence for the verdict `unknown`; otherwise None."""
+    """The import path of a function `(record, limits)` that gives a second opinion on a violation when the model was
+    guessed.
+
+    If a variant of the model explains the history, the function returns a message, and the verdict becomes `unknown`.
+    Otherwise it returns None.
+    """
     is_preferred_guess: bool = False
-    """Whether the model is chosen when other models have all functions of a history too."""
+    """Whether this model is preferred when the model is guessed and several models have all the functions in the history."""
     has_initial_value: bool = False
-    """Whether the constructor takes the value that every key holds at first. File formats have a default for that value."""
+    """Whether the model's constructor takes the initial value of every key. Each history file format has a default for
+    that value.
+    """
     write_may_be_rejected: bool = False
-    """Whether false is a normal result of the function `write`, and not the sign of an error."""
+    """Whether false is a normal result of the model's `write` function, rather than a sign of an error."""
     supports_causal_check: bool = False
-    """Whether each key is a read-write register, as the checker `causal` requires."""
+    """Whether each key is a read-write register, as the `causal` checker requires."""
     is_faster_with_unique_values: bool = False
-    """Whether a search that reaches a limit should advise writing every value only once."""
+    """Whether the model is faster to check if each value is written only once. If so, a search that hits a limit
+    suggests that.
+    """
 
 
 DEFAULT_TRAITS = ModelTraits()
 
 
 def traits_of(model: Model | type[Model]) -> ModelTraits:
-    """Return the record that exactly this class declares, or the defaults."""
+    """Return the traits that exactly this model class declares, ignoring its base classes, or else the defaults."""
     traits = vars(model if isinstance(model, type) else type(model)).get("traits")
     return traits if isinstance(traits, ModelTraits) else DEFAULT_TRAITS
 
 
 @cache
 def load_part(path: str) -> Any:
-    """Import the class or function that a field of the record names."""
+    """Import and return the class or function with the import path `package.module:name`."""
     module, _, name = path.partition(":")
     return getattr(import_module(module), name)

@@ -1,13 +1,4 @@
-"""The model `transactions`: the keys of a store, which each transaction finds as the one before has left them.
-
-A transaction is a list of steps, of which later ones see earlier ones: `r` reads a key, `w` replaces what it holds, and
-`append` adds a value to its list. A key that was never written holds null, and so does one to which null was written.
-`append` makes a list of anything else that a key holds: null becomes the empty list, and any other value its first element.
-The result is the list of steps with what was read.
-
-Transactions use any keys, so all of them are judged together, which takes long if many overlap. The checker `isolation` is
-much faster, and knows weaker isolation levels.
-"""
+"""The `transactions` model."""
 
 from __future__ import annotations
 
@@ -19,11 +10,11 @@ from rashomon.harness.history.operations import TRANSACTION, HistoryOperation
 from rashomon.harness.history.values import canonical, show
 
 _ARRAY: Final = "array"
-"""How `canonical` begins an array."""
+"""The first item of the tuple by which `canonical` represents an array."""
 
 
 class StoreState:
-    """What the keys hold, except for those that hold null. It never changes."""
+    """An immutable mapping from keys to their values, with an incrementally updated hash. Keys that hold null are omitted."""
 
     __slots__ = ("_hash", "values")
 
@@ -50,6 +41,20 @@ class StoreState:
 
 
 class Transactions(Model):
+    """A key-value store on which transactions run one at a time. Checking it for linearizability checks strict
+    serializability.
+
+    A transaction is a list of steps, and each step sees the effects of earlier steps. `r` reads a key, `w` replaces its
+    value, and `append` adds a value to its list. The result of a transaction is the same list of steps, with the values
+    that were read filled in.
+
+    A key that was never written holds null, which is indistinguishable from a written null. If a key does not hold a
+    list, `append` first converts it: null becomes the empty list, and any other value becomes the list's first element.
+
+    A transaction may use any keys, so all transactions are checked together, which is slow if many overlap. The
+    `isolation` checker is much faster, and also supports weaker isolation levels.
+    """
+
     name = "transactions"
     functions = {
         TRANSACTION: "value is a list of steps: [r, key, null], [w, key, value] or [append, key, value]; the result is the "
@@ -102,7 +107,7 @@ def _is_step(step: Any) -> bool:
 
 
 def _is_answer(steps: Sequence[Any], results: Sequence[Any]) -> bool:
-    """Return whether the results belong to these steps: only what was read may differ."""
+    """Return whether the results correspond to these steps. Only the values of reads may differ."""
     return len(steps) == len(results) and all(
         f == answered and key == of and (f == "r" or value is seen or canonical(value) == canonical(seen))
         for (f, key, value), (answered, of, seen) in zip(steps, results, strict=True)
@@ -116,5 +121,5 @@ def _as_array(holds: Hashable) -> tuple[Hashable, ...]:
 
 
 def _plain(holds: Hashable) -> Any:
-    """Return a value that people can read, for a sentence."""
+    """Convert a canonical value back to nested lists, for display in a message."""
     return list(map(_plain, holds[1:])) if isinstance(holds, tuple) and holds[0] == _ARRAY else holds

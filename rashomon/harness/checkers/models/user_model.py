@@ -1,4 +1,4 @@
-"""Loading a user's own model, and guarding against its mistakes: they become error messages, never a verdict."""
+"""Loads a user's own model, and guards against bugs in it. Such bugs are reported as errors, and never affect a verdict."""
 
 from __future__ import annotations
 
@@ -18,18 +18,19 @@ from rashomon.harness.history.values import show
 from rashomon.node.registry import UnknownName, unknown_name
 
 _RAISED = (Exception, SystemExit)
-"""Errors of a model's code. It may also try to end the program."""
+"""The exceptions that are caught from a user's model. `SystemExit` is included because the model may call `sys.exit`."""
 _UNHASHABLE = "which can't be hashed: use tuples and frozensets, not lists, dicts and sets"
 
 
 class ModelError(BadInput):
-    """A model broke its contract. The message says which model, how, and on which operation."""
+    """A user's model violated the `Model` interface. The message names the model, the problem and the operation."""
 
 
 def model_by_name(name: str, initial: Any = None) -> Model:
-    """Create a model by its name: a registered one, `package.module:Class` (also in the working folder) or `file.py:Class`.
+    """Create a model from a registered name, from `package.module:Class`, or from `file.py:Class`.
 
-    `initial` is the initial value, for models that take one. Raises `BadInput` if there is no such model, or if it takes none.
+    Modules are also looked up in the working directory. `initial` is the initial value, for models that accept one.
+    Raises `BadInput` if the model does not exist or does not accept `initial`.
     """
     if ":" not in name and name not in MODELS:
         unknown = unknown_name("model", name, [*MODELS, *MODEL_NAMES])
@@ -46,7 +47,10 @@ def model_by_name(name: str, initial: Any = None) -> Model:
 
 
 def model_from_class(kind: object, name: str, initial: Any = None) -> Model:
-    """Create a model from its class. `name` is for error messages. Raises `BadInput` as `model_by_name` does."""
+    """Instantiate a model class. `name` is used in error messages.
+
+    Raises `BadInput` if the class is not a `Model`, or if its constructor fails.
+    """
     if not (isinstance(kind, type) and issubclass(kind, Model)):
         raise BadInput(f"{name} is not a model: derive the class from rashomon.harness.checkers.models.model.Model")
     make: Callable[..., Model] = kind
@@ -60,7 +64,9 @@ def model_from_class(kind: object, name: str, initial: Any = None) -> Model:
 
 
 def _make_importable(name: str) -> str:
-    """Return `folder/file.py:Class` as `file:Class`, and make it importable, also for other processes."""
+    """Turn `directory/file.py:Class` into `file:Class`, and extend `sys.path` so that this and child processes can
+    import it.
+    """
     place, _, kind = name.rpartition(":")
     if not place.endswith(".py"):
         _search_in(Path.cwd())
@@ -76,25 +82,30 @@ def _make_importable(name: str) -> str:
 
 
 def _search_in(folder: Path) -> None:
-    """Add the folder at the end of Python's path, so that a file `queue.py` doesn't replace the standard module."""
+    """Add the directory to the end of `sys.path`, so that a file such as `queue.py` does not shadow a standard module."""
     if str(folder) not in sys.path:
         sys.path.append(str(folder))
 
 
 def guard_model(model: Model) -> Model:
-    """Return a built-in model as it is, any other with a guard around it."""
+    """Wrap a user's model in a `GuardedModel`. Built-in and already guarded models are returned unchanged."""
     is_built_in = type(model).__module__.startswith(f"{__package__}.")
     return model if is_built_in or isinstance(model, GuardedModel) else GuardedModel(model)
 
 
 def limit_guarded_model(model: Model, budget: Budget) -> Model:
-    """Make a guarded model check the budget after each step, which may be slow. Other models are returned unchanged."""
+    """Make a guarded model check the budget after each step, since a user's `step` may be slow. Other models are
+    unchanged.
+    """
     return GuardedModel(model.model, budget) if isinstance(model, GuardedModel) else model
 
 
 class GuardedModel(Model):
-    """A model whose answers are checked. Raises `ModelError` if the model breaks its contract; with a budget, `Stopped`
-    after the step that exceeds it."""
+    """Wraps a user's model and validates everything that it returns.
+
+    Raises `ModelError` if the model violates the `Model` interface. If a budget is given, raises `Stopped` after the
+    step that exceeds it.
+    """
 
     name = "guarded"
     functions = {}

@@ -1,7 +1,8 @@
-"""The base of checkers that look for a few kinds of violations, key by key, in one pass over the operations.
+"""The base class of checkers that look for a few specific anomalies, key by key, in one pass over the operations.
 
-They find fewer kinds of violations than `linearizable`, but measure more: how many elements were lost, how late others were
-seen. What they report is always a violation, in whatever order the concurrent operations took effect.
+These checkers detect fewer kinds of violations than `linearizable`, but they measure more, such as how many elements
+were lost and how late others became visible. Everything that they report is a violation under every order of the
+concurrent operations.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from rashomon.harness.history.operations import HistoryOperation, PairedOperatio
 
 MOST_FINDINGS = 20
 _MOST_SHOWN = 20
-"""Of a finding that needs more operations, only so many are shown."""
+"""The maximum number of operations that one finding shows. A longer proof is truncated."""
 
 
 @dataclass
@@ -29,29 +30,35 @@ class KeyHistory:
 
     key: str
     operations: list[HistoryOperation] = field(default_factory=list)
-    """The operations that are `ok` or `info`, in order of invocation."""
+    """The operations with the outcome `ok` or `info`, in the order of invocation."""
     failed: list[HistoryOperation] = field(default_factory=list)
 
     def ok(self, f: str) -> list[HistoryOperation]:
-        """Return the operations with this function that happened."""
+        """Return the acknowledged operations of the function `f`."""
         return [operation for operation in self.operations if operation.f == f and operation.type == "ok"]
 
     def possible(self, f: str) -> list[HistoryOperation]:
-        """Return the operations with this function that happened, or may have."""
+        """Return the operations of the function `f` that took effect or may have: the acknowledged and the
+        indeterminate ones.
+        """
         return [operation for operation in self.operations if operation.f == f]
 
 
 class SinglePassChecker(Checker):
-    """Checks each key by itself: `check_key` of the subclass adds findings and counts, `summary` puts them into words."""
+    """A checker that examines each key separately.
+
+    A subclass implements `check_key`, which adds findings and statistics, and `summary`, which describes the
+    statistics.
+    """
 
     def __init__(self) -> None:
         self.findings: list[Finding] = []
-        """At most `MOST_FINDINGS`."""
+        """The violations found so far, at most `MAX_FINDINGS`."""
         self.statistics: dict[str, Any] = {}
 
     @abstractmethod
     def check_key(self, history: KeyHistory) -> None:
-        """Look for violations, add them with `add_finding`, and count in `statistics`."""
+        """Check the operations on one key. Report violations with `add_finding`, and update `statistics`."""
 
     @abstractmethod
     def summary(self) -> str:
@@ -77,7 +84,7 @@ class SinglePassChecker(Checker):
         return CheckResult(self.name, verdict, self.summary(), findings, {"keys": keys, **self.statistics})
 
     def _check_keys(self, record: PairedOperations, budget: Budget) -> int:
-        """Check each key, and return how many there are."""
+        """Check each key in this part of the history, and return the number of keys."""
         keys = _split_by_key(record)
         for key in keys:
             budget.check()
@@ -87,7 +94,9 @@ class SinglePassChecker(Checker):
     def add_finding(
         self, anomaly: Anomaly, sentence: str, history: KeyHistory, proof: Sequence[HistoryOperation]
     ) -> None:
-        """Add a violation that these operations prove, the most important ones first."""
+        """Record a violation. `proof` lists the operations that prove it, the most important first, since it may be
+        truncated.
+        """
         if len(self.findings) >= MOST_FINDINGS:
             return
         in_order = sorted(proof[:_MOST_SHOWN], key=lambda operation: operation.began)
@@ -99,7 +108,7 @@ class SinglePassChecker(Checker):
         )
 
     def count(self, name: str, more: int = 1) -> None:
-        """Add to one of the statistics."""
+        """Increase the statistic `name` by the given amount."""
         self.statistics[name] = self.statistics.get(name, 0) + more
 
 

@@ -1,4 +1,4 @@
-"""Keeps the path `single_pass.counter:CounterChecker` working. The checker is in `models/counter/single_pass.py`."""
+"""Re-exports `CounterChecker` from `models/counter/single_pass.py`, so that its old import path keeps working."""
 
 from __future__ import annotations
 

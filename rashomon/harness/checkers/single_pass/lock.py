@@ -1,4 +1,4 @@
-"""Keeps the path `single_pass.lock:LockChecker` working. The checker is in `models/lock/single_pass.py`."""
+"""Re-exports `LockChecker` from `models/lock/single_pass.py`, so that its old import path keeps working."""
 
 from __future__ import annotations
 

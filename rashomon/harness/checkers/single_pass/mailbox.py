@@ -1,4 +1,4 @@
-"""Keeps the path `single_pass.mailbox:MailboxChecker` working. The checker is in `models/mailbox/single_pass.py`."""
+"""Re-exports `MailboxChecker` from `models/mailbox/single_pass.py`, so that its old import path keeps working."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Keeps the path `single_pass.queue:QueueChecker` working. The checker is in `models/queue/single_pass.py`."""
+"""Re-exports `QueueChecker` from `models/queue/single_pass.py`, so that its old import path keeps working."""
 
 from __future__ import annotations
 

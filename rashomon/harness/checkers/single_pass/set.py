@@ -1,4 +1,4 @@
-"""Keeps the path `single_pass.set:SetChecker` working. The checker is in `models/set/single_pass.py`."""
+"""Re-exports `SetChecker` from `models/set/single_pass.py`, so that its old import path keeps working."""
 
 from __future__ import annotations
 

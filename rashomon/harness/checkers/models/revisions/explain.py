@@ -1,6 +1,7 @@
-"""Sentences for violations of a store that numbers its changes: revisions that don't fit, and answers that disagree on a key.
+"""Explains violations of the `revisions` model: impossible revision numbers, and responses that disagree about a key.
 
-They name a key with its value and the revision of its last change: `p2 read a = 5 of revision 3 (n2) at revision 8`.
+Findings give a key's value together with the revision of its last change, and then the revision of the store: `p2 read
+a = 5 of revision 3 (n2) at revision 8`.
 """
 
 from __future__ import annotations
@@ -41,15 +42,15 @@ class RevisionsExplainer(ModelExplainer[Revisions]):
         if failing.f != "txn":
             return weakened
         _, f, *new = failing.value
-        return replace(weakened, f=f, value=new[0] if new else None)  # whatever was there before
+        return replace(weakened, f=f, value=new[0] if new else None)  # apply it whatever the key's revision was
 
     def model_after_violation(self) -> Model:
-        """Allow gaps: a revision that is missing would be found again in every later answer."""
+        """Allow gaps from now on. Otherwise every later response would report the same missing revision again."""
         return Revisions(self.model.first_revision, gaps=True)
 
 
 def _too_low(violation: Violation) -> Explanation | None:
-    """A revision that the store had before the history began."""
+    """Explain a revision that is too low for the revision that the store had at the start of the history."""
     model, one = violation.model, violation.last
     if not isinstance(model, Revisions) or revision_of(one) >= model.first_revision + is_change(one):
         return None
@@ -58,7 +59,7 @@ def _too_low(violation: Violation) -> Explanation | None:
 
 
 def _missing_revision(violation: Violation) -> Explanation | None:
-    """A revision that was shown although too few changes can have been made before."""
+    """Explain a revision that is higher than the number of possible earlier changes allows."""
     model, one = violation.model, violation.last
     if not isinstance(model, Revisions) or model.gaps or len(violation.core) > 1:
         return None
@@ -82,7 +83,7 @@ def _missing_revision(violation: Violation) -> Explanation | None:
 
 
 def _went_back(violation: Violation) -> Explanation | None:
-    """An answer with a lower revision than one that had been given before."""
+    """Explain a response whose revision is too low, given a response that returned earlier."""
     for early, late in permutations(violation.core, 2):
         if precedes(early, late) and revision_of(early) > revision_of(late) - is_change(late):
             sentence = f"{_saw(early)} by {returned(early)}, but later, called at {called(late)}, {_saw(late)}"
@@ -98,7 +99,7 @@ def _given_twice(violation: Violation) -> Explanation | None:
 
 
 def _unwritten_value(violation: Violation) -> Explanation | None:
-    """A value that was read, and that nobody had put by then."""
+    """Explain a read of a value that had not been written by then, or that was written at a different revision."""
     if len(violation.core) > 1:
         return None
     (one,) = violation.core
@@ -117,7 +118,10 @@ def _unwritten_value(violation: Violation) -> Explanation | None:
 
 
 def _disagreement(violation: Violation) -> Explanation | None:
-    """Two operations that can't both be right about a key. Others may show that nothing was changed in between."""
+    """Explain two operations that contradict each other about a key.
+
+    The other operations in the proof, if any, show that the key cannot have changed in between.
+    """
     keys = [set(_keys(one)) for one in violation.core]
     shared = sorted(set.union(*keys)) if len(keys) > 1 else []
     for key in shared:
@@ -135,7 +139,10 @@ def _disagreement(violation: Violation) -> Explanation | None:
 
 
 def _agree(first: HistoryOperation, second: HistoryOperation, key: str, others: int) -> bool:
-    """Whether both can be right about the key. `others` operations may show that it wasn't changed in between."""
+    """Return whether two operations are consistent about the key.
+
+    `others` is the number of further operations in the proof, which may show that the key did not change in between.
+    """
     (value, modified), (later_value, later_modified) = _seen(first, key), _seen(second, key)
     if second.f == "put" or later_modified > revision_of(first):
         return True
@@ -155,12 +162,12 @@ def _name(violation: Violation, key: str, first: HistoryOperation, second: Histo
         return "value changed" if was_put else "value from nowhere"
     others = [one for one in history if one.type == "ok" and one is not first and _is_about(one, key)]
     if any(_seen(one, key)[1] >= changed or (is_change(one) and revision_of(one) > changed) for one in others):
-        return "stale read"  # somebody saw this change, or another one that came after it
+        return "stale read"  # another operation saw this change or a later one
     return "lost write" if final_reads is None or are_enough(others, final_reads) else "stale read"
 
 
 def _too_few_changes(violation: Violation) -> Explanation | None:
-    """Missing revisions, none of which contradicts anything by itself. The operations show who can't have made them."""
+    """Explain revisions that are missing, where no single operation is a contradiction on its own."""
     model = violation.model
     if not isinstance(model, Revisions) or model.gaps:
         return None
@@ -190,14 +197,17 @@ def _keys(one: HistoryOperation) -> Sequence[str]:
 
 
 def _is_about(one: HistoryOperation, key: str) -> bool:
-    """Whether an answer says something of the key."""
+    """Return whether the operation addresses the key, directly or as part of its range."""
     if one.f == "range":
         return one.key <= key and (one.value is None or key < one.value)
     return one.key == key
 
 
 def _seen(one: HistoryOperation, key: str) -> tuple[Hashable, int]:
-    """Return the value, in its canonical form, and the revision of the key's last change. A change shows its own revision."""
+    """Return the canonical value and the last-modified revision that the operation shows for the key.
+
+    A put shows its own value and revision. Other operations show the state of the key just before they took effect.
+    """
     if one.f == "range":
         value, modified = one.result[0].get(key, (None, 0))
         return canonical(value), modified
@@ -214,7 +224,7 @@ def _values_read(one: HistoryOperation) -> list[tuple[str, object, int]]:
 
 
 def _saw(one: HistoryOperation, key: str | None = None) -> str:
-    """Say what the operation did, and at which revision; of a range, what it showed of the key."""
+    """Describe what the operation did, and at which revision. For a range, `key` selects the key whose value is shown."""
     f, value, result = one.f, one.value, one.result
     at = f"{via(one)} at revision {revision_of(one)}"
     if f == "put":

@@ -1,26 +1,33 @@
-"""Stores with one revision for all keys (the model `revisions`), decided in O(n log n), n including the size of all reads.
+"""Checks the `revisions` model, a store with one revision counter for all keys, in O(n log n). Here n includes the
+total size of all reads.
 
-Every answer shows the revision of the store, and so the place of the operation in the order: the change that made this revision
-comes first, then the operations that saw it. Only changes of unknown outcome have no place. They are needed where a revision is
-missing, and where a key was read that nobody else can have changed:
+Every response contains the store's revision, which fixes the operation's position in the linearization: first comes the
+change that created the revision, and then the operations that saw it. Only indeterminate changes have no known
+position. They are needed to fill *missing revisions*, which no acknowledged change created, and to explain reads of
+keys that no other operation can have changed:
 
     put a 1 -> 2         |==|
-    put a 5 (unknown)       |===========>     revision 3: the read shows that it put 5
+    put a 5 (unknown)       |===========>     revision 3: the read shows that this put took effect
     put b 1 -> 4                |==|
     get a -> [5, 3, 4]               |==|
 
-1. Two operations contradict each other if the one with the higher revision had returned before the other one was called, or if
-   they disagree on a key: each answer says what its key held since a certain revision.
-2. A missing revision has a DEADLINE: the first return of an operation with a higher one. If there are more missing revisions
-   than unknown changes that were called before the deadline, there is no order. (With gaps, none has to be filled.)
-3. The store is executed in the order of revisions. Each missing one is filled by an unknown change that was called before the
-   deadline and fits what is read of its key next. A change that the next read needs goes first. If this ends with the last
-   operation, it is the order that explains the history.
-4. If no change is left for a revision, missing revisions and unknown changes are matched, which shows whether there are too few
-   that fit. If there are enough, the changes that were used too early are spared in another attempt. After a few attempts the
-   algorithm is undecided.
+The algorithm has four steps:
 
-Contradictions hold whatever others may have changed, except where the sentence says that nobody did.
+1. Look for two operations that contradict each other. Either the operation with the higher revision returned before the
+   other was invoked, or they disagree about a key. Each response says which value its key has held since a certain
+   revision.
+2. Give each missing revision a *deadline*, which is the first return of an operation with a higher revision. The
+   history is not linearizable if more revisions are missing than indeterminate changes were invoked before the
+   deadline. If the model allows gaps, missing revisions need not be filled.
+3. Replay the operations in revision order. Fill each missing revision with an indeterminate change that was invoked
+   before the deadline and agrees with the next read of its key. Prefer a change that the next read requires. If the
+   replay reaches the end, it is a linearization.
+4. If the replay gets stuck, compute a bipartite matching between missing revisions and indeterminate changes, which
+   shows whether too few changes fit. If enough do, replay again, and defer the changes that were used too early. After
+   a few attempts, raise `Undecided`.
+
+The contradictions hold even if clients outside the history changed the store, except where a finding says that no
+operation can have made a change.
 """
 
 from __future__ import annotations
@@ -43,21 +50,23 @@ from rashomon.harness.history.values import canonical
 
 _ATTEMPTS = 10
 _MISSING = 0
-"""Instead of the revision of a key's last change: there is no such key."""
+"""A special value for a key's last-modified revision, meaning that the key does not exist."""
 _PRESENT = -1
-"""The same: there is such a key, its last change isn't known."""
+"""A special value for a key's last-modified revision, meaning that the key exists but the revision is unknown."""
 _NOTHING = -2
-"""The same: nothing is known of the key."""
+"""A special value for a key's last-modified revision, meaning that nothing is known about the key."""
 _ANY: Hashable = ("any value",)
 
 
 def decide(operations: Sequence[HistoryOperation], model: Revisions, budget: Budget) -> Decision:
-    """Decide a store. Undecided if it isn't found which changes of unknown outcome took effect. Raises `Stopped`."""
+    """Check a store. The result is undecided if no consistent outcome is found for the indeterminate changes. May raise
+    `Stopped`.
+    """
     return to_decision(lambda: linearize(operations, model, budget))
 
 
 def linearize(operations: Sequence[HistoryOperation], model: Revisions, budget: Budget) -> list[HistoryOperation]:
-    """Return the operations in an order that explains them. Raises `Contradiction`, `Undecided`, `Stopped`."""
+    """Return a linearization of the operations. May raise `Contradiction`, `Undecided` or `Stopped`."""
     history = _ObservedRevisions(operations, model, budget)
     history.compare_times()
     known = history.compare_contents()
@@ -80,14 +89,16 @@ def linearize(operations: Sequence[HistoryOperation], model: Revisions, budget: 
 
 
 def written(operation: HistoryOperation) -> Hashable | None:
-    """Return the value that the operation puts if it changes the store; None if it deletes the key."""
+    """Return the value that the operation writes if it takes effect, or None if it deletes the key."""
     if operation.f == "txn":
         return canonical(operation.value[2]) if operation.value[1] == "put" else None
     return canonical(operation.value)
 
 
 def claim(operation: HistoryOperation) -> tuple[Hashable, int]:
-    """Return what an acknowledged operation shows of its key right before it: the value, and the last change."""
+    """Return the value and the last-modified revision that the key had just before an acknowledged operation, according
+    to its result.
+    """
     f, result = operation.f, operation.result
     if f == "get":
         return canonical(result[0]), result[1]
@@ -100,7 +111,9 @@ def claim(operation: HistoryOperation) -> tuple[Hashable, int]:
 
 @dataclass(frozen=True)
 class _Reading:
-    """A missing revision that was read: the key that it changed, the value, and the first operation that showed it."""
+    """An observation of a missing revision: the key that it changed, the new value, and the first operation that showed
+    this.
+    """
 
     key: str
     value: Hashable
@@ -108,7 +121,7 @@ class _Reading:
 
 
 class _ObservedRevisions:
-    """What the answers of a store show, and the best contradiction among them."""
+    """The facts that the store's responses reveal, and the earliest contradiction found among them."""
 
     def __init__(self, operations: Sequence[HistoryOperation], model: Revisions, budget: Budget) -> None:
         self.model = model
@@ -119,7 +132,7 @@ class _ObservedRevisions:
         known = [(revision_of(one), not is_change(one), one.began, one) for one in operations if one.type == "ok"]
         known.sort(key=lambda entry: entry[:3])
         self.order = [entry[3] for entry in known]
-        """The acknowledged operations."""
+        """The acknowledged operations, sorted by revision. Each change comes before the reads at its revision."""
         self.revisions = [entry[0] for entry in known]
         self.changes: dict[int, HistoryOperation] = {}
         """The acknowledged changes, by revision."""
@@ -129,37 +142,45 @@ class _ObservedRevisions:
             elif not only_read and self.changes.setdefault(revision, one) is not one:
                 self.contradict("two changes had one revision", self.changes[revision], one)
         self.first_returns: list[HistoryOperation] = list(self.order)
-        """By place in `order`: the operation that returned first of this one and all later ones."""
+        """`first_returns[i]` is the operation in `order[i:]` that returned first."""
         for place in range(len(self.order) - 2, -1, -1):
             self.first_returns[place] = min(self.order[place], self.first_returns[place + 1], key=end_of)
         self.readings: dict[int, _Reading] = {}
-        """What was read of the missing revisions."""
+        """For each missing revision that a response shows as a key's last change, the key and the value that were
+        observed.
+        """
         self.writers: dict[tuple[str, Hashable], list[HistoryOperation]] = defaultdict(list)
-        """By key and value, and by key and `_ANY`: the unknown changes that may have put it."""
+        """The indeterminate changes that may have written each `(key, value)`. The entry `(key, _ANY)` lists them for
+        all values.
+        """
         for one in self.unknown:
             if written(one) is not None:
                 self.writers[one.key, written(one)].append(one)
                 self.writers[one.key, _ANY].append(one)
         self.calls: dict[tuple[str, bool], int] = {}
-        """The first call of an unknown change, by key and whether the key was there afterwards."""
+        """The earliest invocation of an indeterminate change, by `(key, whether the key exists after the change)`."""
         for one in self.unknown:
             self.calls.setdefault((one.key, written(one) is not None), one.began)
         self._claims: dict[str, list[tuple[float, int]]] = defaultdict(list)
-        """By key: when something is seen of it (by a change half a revision earlier), and the last change that is seen."""
+        """The observations of each key, as (revision of the store, last-modified revision seen). A change observes the
+        key half a revision before its own revision.
+        """
         self._ranges: list[tuple[int, HistoryOperation]] = []
         keys = {one.key for one in operations if one.f != "range"}
         keys.update(key for one in self.order if one.f == "range" for key in one.result[0])
         self._keys = sorted(keys)
 
     def contradict(self, reason: str, *operations: HistoryOperation) -> None:
-        """Keep the contradiction if it shows earlier than the one that is known, or at the same time by fewer operations."""
+        """Record a contradiction if it is better than the current one: if it ends earlier, or ends at the same time
+        with fewer operations.
+        """
         end = (max(map(end_of, operations)), len(operations))
         if self.contradiction is None or end < self._end_of_contradiction:
             self.contradiction = Contradiction(reason, operations, is_minimal=True)
             self._end_of_contradiction = end
 
     def claims(self, one: HistoryOperation) -> Iterator[tuple[str, Hashable, int]]:
-        """Yield what an acknowledged operation shows: key, value, and revision of the key's last change."""
+        """Yield (key, value, last-modified revision) for each key that an acknowledged operation observed."""
         if one.f == "range":
             found = one.result[0]
             end = len(self._keys) if one.value is None else bisect_left(self._keys, one.value)
@@ -170,11 +191,11 @@ class _ObservedRevisions:
             yield one.key, *claim(one)
 
     def first_return(self, revision: int) -> HistoryOperation:
-        """Return the operation that returned first of those that showed this revision or a higher one."""
+        """Return the first operation to return among all that showed this revision or a higher one."""
         return self.first_returns[bisect_left(self.revisions, revision)]
 
     def compare_times(self) -> None:
-        """Find operations that saw less than others that had returned before, and revisions that nobody can have made."""
+        """Find revisions that contradict real-time order, and missing revisions that no operation can have created."""
         calls = sorted(one.began for one in self.unknown)
         missing, last = 0, self.model.first_revision
         for one, revision, first in zip(
@@ -190,7 +211,7 @@ class _ObservedRevisions:
                 return
 
     def compare_contents(self) -> Mapping[str, Sequence[_Known]]:
-        """Find operations that disagree on what a key held. Returns what is known of each key, in the order of revisions."""
+        """Find operations that disagree about the value of a key. Returns the known states of each key, in revision order."""
         for one, revision in zip(self.budget.checking(self.order), self.revisions, strict=True):
             limit = revision - is_change(one)
             if one.f == "txn" and not one.result[0] and one.result[2] == one.value[0]:
@@ -227,7 +248,7 @@ class _ObservedRevisions:
             self.readings[modified] = _Reading(key, value, one)
 
     def find_writers(self) -> None:
-        """Find values that were read and that nobody can have put."""
+        """Find values that were read although no operation can have written them."""
         readers: dict[tuple[str, Hashable], list[HistoryOperation]] = defaultdict(list)
         for revision, reading in sorted(self.readings.items()):
             what = reading.key, reading.value
@@ -242,7 +263,7 @@ class _ObservedRevisions:
                 self.contradict("what was put once had several revisions", *readers[what])
 
     def collect_claims(self) -> None:
-        """Collect what `next_claim` returns."""
+        """Index the observations of each key, for use by `next_claim`."""
         for one, revision in zip(self.order, self.revisions, strict=True):
             if one.f == "range":
                 self._ranges.append((revision, one))
@@ -257,7 +278,9 @@ class _ObservedRevisions:
             insort(self._claims[reading.key], (revision - 0.5, expected.pop() if len(expected) == 1 else _NOTHING))
 
     def next_claim(self, key: str, revision: int) -> tuple[float, int]:
-        """Return what the first operation after this revision shows of a key: when, and the revision of the last change."""
+        """Return the next observation of a key from this revision on, as (revision of the store, last-modified revision
+        seen).
+        """
         claims = self._claims.get(key, [])
         place = bisect_left(claims, (revision, _NOTHING))
         found = claims[place] if place < len(claims) else (math.inf, _NOTHING)
@@ -271,32 +294,32 @@ class _ObservedRevisions:
 
 
 class _Known(NamedTuple):
-    """What is known of a key at one revision."""
+    """The known state of a key over a range of revisions."""
 
     changed: int
-    """The revision of its last change. If there is no such key, it wasn't there at this revision."""
+    """The revision of the key's last change. If the key does not exist, a revision at which it is known to be absent."""
     is_there: bool
     shown_by: HistoryOperation | None
-    """Shows both. None: the key was never there."""
+    """The operation that revealed this state of the key. None for the initial state, in which the key does not exist."""
     seen_at: int
-    """The last revision at which the key was seen like this, by `seen_by`."""
+    """The latest revision at which an operation, `seen_by`, saw the key in this state."""
     seen_by: HistoryOperation | None
 
 
 class _Comparison:
-    """Compares what operations show of a key, revision by revision."""
+    """Walks through the revisions in order, and compares each observation of a key with the key's known state."""
 
     def __init__(self, history: _ObservedRevisions) -> None:
         self._history = history
         self._readings = sorted(history.readings, reverse=True)
         self._taken: list[tuple[int, HistoryOperation]] = []
-        """The revisions so far whose changes are known, and the operations that show them."""
+        """The revisions so far whose change is known, each with the operation that revealed the change."""
         first = history.model.first_revision
         self.known: dict[str, list[_Known]] = defaultdict(lambda: [_Known(first, False, None, first, None)])
-        """What is known of each key, in the order of revisions."""
+        """The known states of each key, in revision order."""
 
     def advance(self, revision: int) -> None:
-        """Add the missing revisions that were read, up to this one."""
+        """Record the changes at all missing revisions up to `revision` that some operation observed."""
         while self._readings and self._readings[-1] <= revision:
             number = self._readings.pop()
             reading = self._history.readings[number]
@@ -307,12 +330,12 @@ class _Comparison:
             self.add(number, reading.key, reading.value, reading.shown_by)
 
     def add(self, revision: int, key: str, value: Hashable | None, shown_by: HistoryOperation) -> None:
-        """Add a change of the key."""
+        """Record that the key changed at this revision. A value of None means that it was deleted."""
         self.known[key].append(_Known(revision, value is not None, shown_by, revision, shown_by))
         self._taken.append((revision, shown_by))
 
     def compare(self, one: HistoryOperation, key: str, modified: int) -> None:
-        """Compare what an operation shows of a key with what is known."""
+        """Compare the last-modified revision that an operation saw for a key with the key's known state."""
         known = self.known[key][-1]
         revision = revision_of(one) - is_change(one)
         if modified > 0:
@@ -328,9 +351,10 @@ class _Comparison:
             self.known[key].append(_Known(revision, False, one, revision, one))
 
     def _look_for_change(self, one: HistoryOperation, known: _Known, call: float, revision: int) -> None:
-        """The key was put or deleted since it was last seen: by an unknown change, the first of which was called at `call`.
+        """Verify that an indeterminate change can have created or deleted the key since it was last seen.
 
-        The latest missing revision has the latest deadline.
+        `call` is the earliest invocation of such a change. It suffices to try the latest missing revision, which has
+        the latest deadline.
         """
         if call > end_of(one):
             self._contradict("nobody can have put or deleted the key", known.seen_by, one)
@@ -352,25 +376,26 @@ class _Comparison:
 
 
 def _is_past(modified: int, known: _Known) -> bool:
-    """Whether a key can't have been last changed at this revision any more."""
+    """Return whether `modified` is outdated as the key's last-modified revision, given the key's known state."""
     return modified < known.changed or (modified == known.changed and not known.is_there)
 
 
 class _Matching:
-    """Matches missing revisions with unknown changes, to prove that there are too few that fit.
+    """Matches missing revisions with indeterminate changes, to prove that too few changes fit.
 
-    What unknown changes need of each other is ignored. So a matching proves nothing, but where there is none, there is no order
-    (Hall's theorem).
+    Dependencies between indeterminate changes are ignored. A complete matching therefore does not prove
+    linearizability, but the absence of one disproves it. The proof is a set of revisions that violates the condition of
+    Hall's theorem.
     """
 
     def __init__(self, history: _ObservedRevisions, known: Mapping[str, Sequence[_Known]]) -> None:
         self._history = history
         self._known = known
         self._left_out: set[HistoryOperation] = set()
-        """Operations that are not used as obstacles."""
+        """Operations that are ignored as obstacles to a match, in order to minimize the proof."""
 
     def find_contradiction(self) -> None:
-        """Raise `Contradiction` if some missing revisions can't all be made. Its proof needs all of its operations."""
+        """Raise `Contradiction`, with a minimal proof, if the indeterminate changes cannot fill all missing revisions."""
         proof = self._find_proof()
         for one in proof:
             self._left_out.add(one)
@@ -396,7 +421,10 @@ class _Matching:
         return []
 
     def _match(self, revision: int, made: dict[HistoryOperation, int]) -> list[HistoryOperation]:
-        """Find a change for the revision; others may get another revision for it. If there is none, return the proof."""
+        """Find a change for the revision along an augmenting path, which may reassign other changes.
+
+        Returns an empty list on success, and otherwise the operations that prove that no change is available.
+        """
         proof: dict[HistoryOperation, None] = {}
         came_from: dict[HistoryOperation, int] = {}
         revisions = [revision]
@@ -415,7 +443,7 @@ class _Matching:
                     revisions.append(made[one])
                     continue
                 change: HistoryOperation | None = one
-                while change is not None:  # pass the revisions on along the path
+                while change is not None:  # reassign the revisions along the augmenting path
                     number = came_from[change]
                     before = next((other for other, its in made.items() if its == number), None)
                     made[change] = number
@@ -424,7 +452,9 @@ class _Matching:
         return list(proof)
 
     def _obstacle(self, one: HistoryOperation, revision: int) -> Sequence[HistoryOperation] | None:
-        """Return None if an unknown change may have made the revision, else the operations that show that it didn't."""
+        """Return None if the indeterminate change may have created the revision, and otherwise the operations that rule
+        that out.
+        """
         history, value = self._history, written(one)
         reading = history.readings.get(revision)
         if reading is not None and (reading.key != one.key or value is None or reading.value not in (_ANY, value)):
@@ -457,34 +487,37 @@ class _Matching:
             return (other,) if other is not None and other.key != one.key else None
         must_be_there = value is None
         if expected == 0 and must_be_there:
-            return ()  # it deletes a key that isn't there
+            return ()  # deleting a missing key changes nothing
         if (expected == 0 or must_be_there) and before.is_there is not must_be_there:
             return None if (one.key, must_be_there) in history.calls else seen_before
         return None
 
 
 class _Execution:
-    """One attempt to execute all operations in the order of their revisions."""
+    """One attempt to replay all operations in revision order, filling missing revisions with indeterminate changes."""
 
     def __init__(self, history: _ObservedRevisions, spared: Mapping[HistoryOperation, int]) -> None:
         self.order: list[HistoryOperation] = []
         self.used_too_early: list[HistoryOperation] = []
-        """If the attempt failed: unknown changes that would have been needed later."""
+        """After a failed attempt, the indeterminate changes that were already used but may have been needed later."""
         self._history = history
         self._spared = spared
-        """Of several unknown changes, the one with the lowest number is used first."""
+        """How often each indeterminate change was deferred. Among several candidates, the change with the lowest count
+        is used first.
+        """
         self._held: dict[str, int] = {}
-        """The revision of the last change of each key that is there."""
+        """The last-modified revision of each key that currently exists."""
         self._waiting = history.unknown[::-1]
-        """The unknown changes that can't take effect yet."""
+        """The indeterminate changes that were invoked too late to take effect at the current revision."""
         self._called: dict[str, dict[tuple[bool, int], list[tuple[int, int, HistoryOperation]]]] = defaultdict(dict)
-        """The others, by key, then by whether they put something and the revision that they expect: heaps with the one to use
-        first on top."""
+        """The indeterminate changes that can take effect now, grouped by key and then by (whether the change is a put,
+        its expected revision). Each group is a heap with the preferred change on top.
+        """
         self._used: dict[HistoryOperation, None] = {}
         self._readings = sorted(history.readings)
 
     def run(self) -> bool:
-        """Execute all operations. Returns whether that was possible."""
+        """Replay all operations, and return whether that succeeded."""
         history = self._history
         last = history.model.first_revision
         for one, revision, first in zip(
@@ -518,7 +551,10 @@ class _Execution:
             self._held[one.key] = revision
 
     def _fill(self, revision: int, last: int, deadline: float) -> bool:
-        """Let unknown changes make the revisions up to `last`; with gaps, only those that are needed."""
+        """Fill the revisions from `revision` to `last` with indeterminate changes, and return whether that succeeded.
+
+        If the model allows gaps, only the revisions that reads require are filled.
+        """
         history = self._history
         while revision <= last:
             reading = history.readings.get(revision)
@@ -543,12 +579,12 @@ class _Execution:
         return True
 
     def _is_possible(self, one: HistoryOperation) -> bool:
-        """Whether an unknown change would change the store now."""
+        """Return whether an indeterminate change would modify the store in its current state."""
         held = self._held.get(one.key, _MISSING)
         return (one.f != "txn" or one.value[0] == held) and (held != _MISSING or written(one) is not None)
 
     def _best(self, revision: int) -> HistoryOperation | None:
-        """Return the unknown change that should make a revision that nobody read, if there is one."""
+        """Return the best indeterminate change to fill a revision that no read observed, or None if none fits."""
         best: tuple[tuple[float, ...], HistoryOperation] | None = None
         for key, heaps in self._called.items():
             claim_of_key = self._history.next_claim(key, revision)
@@ -563,14 +599,15 @@ class _Execution:
         return None if best is None else best[1]
 
     def _rank(self, one: HistoryOperation, revision: int, when: float, claimed: int) -> tuple[float, ...] | None:
-        """Return a lower rank for an unknown change that is better used now; None if it contradicts the next read of its key.
+        """Rank an indeterminate change as a candidate for this revision, where lower is better.
 
-        `when` and `claimed` are what `next_claim` returned.
+        Returns None if the change should not be used, for example because it contradicts the next read of its key.
+        `when` and `claimed` are the result of `next_claim`.
         """
         held, after = self._held.get(one.key, _MISSING), _MISSING if written(one) is None else revision
         preference = self._spared.get(one, 0), one.f != "txn"
         if not _fits(held, claimed) and _fits(after, claimed):
-            return 0, when, *preference  # the next read needs it
+            return 0, when, *preference  # the next read requires this change
         if self._history.model.gaps:
             return None
         if _fits(after, claimed):

@@ -1,23 +1,4 @@
-"""The model `revisions`: a key-value store that numbers its changes, as etcd does. All keys share one revision.
-
-The store is empty at revision 1, and every change adds 1. Each answer ends with the revision of the store right after the
-operation. `modified` is the revision at which the key was last changed: 0 if there is no such key.
-
-| function | value | result |
-|---|---|---|
-| `put` | the new value, not null | `revision` |
-| `get` | | `[value, modified, revision]`; `[null, 0, revision]` if there is no such key |
-| `range` | the key where it ends, null for no end | `[{key: [value, modified], ...}, revision]` |
-| `delete` | | `[true, revision]`; `[false, revision]` if there was no such key |
-| `txn` | `[expected, "put", new value]` | `[true, revision]` if `modified` was `expected` |
-| | `[expected, "delete"]` | else `[false, value, modified, revision]`, as a `get` |
-
-A range begins with the `key` of the operation, and doesn't include its end. Keys are compared as strings. An operation that
-didn't change anything doesn't change the revision.
-
-`Revisions(gaps=True)` is a store whose revisions may jump, for example since others change other keys. Each change has a higher
-revision than the one before, and a read may show any revision from that of the last change on.
-"""
+"""The `revisions` model."""
 
 from __future__ import annotations
 
@@ -32,31 +13,60 @@ from rashomon.harness.history.values import canonical, describe_unexpected_value
 
 
 class _Change(NamedTuple):
-    """The last change of a key that is there. With gaps, its revision may only be known to lie between two numbers."""
+    """The last change of an existing key. If gaps are allowed, its revision may only be known to lie between `lowest`
+    and `highest`.
+    """
 
     key: str
     value: Hashable
     lowest: int
     highest: float
     distance: int
-    """Its revision is at least so much higher than that of the change before in the state: others came in between."""
+    """The minimum difference between this change's revision and that of the previous entry in `_Store.changes`. It
+    exceeds 1 if changes in between have since been overwritten.
+    """
 
 
 class _Store(NamedTuple):
-    """The state."""
+    """The state of the `revisions` model."""
 
     revision: int
-    """With gaps: the lowest that is possible."""
+    """The revision of the store. If gaps are allowed, the lowest revision that it can have."""
     distance: int
-    """It is at least so much higher than the revision of the last change."""
+    """The minimum difference between the store's revision and that of the last entry in `changes`."""
     changes: tuple[_Change, ...]
-    """In the order of their revisions."""
+    """The last change of each existing key, in revision order."""
 
     def find(self, key: str) -> _Change | None:
         return next((change for change in self.changes if change.key == key), None)
 
 
 class Revisions(Model):
+    """A key-value store that numbers its changes, as etcd does. All keys share one revision counter.
+
+    The store starts empty at revision 1, and every change increments the revision. Each result ends with the store's
+    revision directly after the operation. `modified` is the revision at which the key was last changed, or 0 if the key
+    does not exist.
+
+    | function | value | result |
+    |---|---|---|
+    | `put` | the new value, not null | `revision` |
+    | `get` | | `[value, modified, revision]`, or `[null, 0, revision]` if the key does not exist |
+    | `range` | the end key, or null for no end | `[{key: [value, modified], ...}, revision]` |
+    | `delete` | | `[true, revision]`, or `[false, revision]` if the key did not exist |
+    | `txn` | `[expected, "put", new value]` or `[expected, "delete"]` | see below |
+
+    A `txn` applies its change and returns `[true, revision]` if the key's `modified` equals `expected`. Otherwise it
+    reads the key like a `get`, and returns `[false, value, modified, revision]`.
+
+    A range starts at the operation's `key` and excludes its end key. Keys are compared as strings. An operation that
+    changes nothing does not increment the revision.
+
+    `Revisions(gaps=True)` models a store whose revisions may jump, for example because other clients change other keys.
+    Each change then has a higher revision than the previous change, and a read may return any revision from that of the
+    last change on.
+    """
+
     name = "revisions"
     functions = {
         "put": "value is that of the key from now on; the result is the revision of the store",
@@ -72,7 +82,10 @@ class Revisions(Model):
     )
 
     def __init__(self, initial: int | None = None, gaps: bool = False) -> None:
-        """`initial`: the revision at first, 1 by default. `gaps`: whether revisions may jump; then it is 0 by default."""
+        """`initial` is the store's first revision, and `gaps` says whether revisions may jump.
+
+        The first revision defaults to 1, or to 0 if `gaps` is true.
+        """
         if initial is not None and not _is_number(initial):
             raise ValueError(f"the revision of the store at first is a whole number, not {show(initial)}")
         self.first_revision = (0 if gaps else 1) if initial is None else initial
@@ -101,7 +114,9 @@ class Revisions(Model):
         return self._read(state, keys, result)
 
     def _transact(self, state: _Store, operation: HistoryOperation) -> Sequence[State] | str:
-        """With gaps, the revision of the key's last change may not be known: then it may be the expected one or not."""
+        """Apply a `txn`. If gaps are allowed, the key's last-modified revision may be uncertain, so each possibility is
+        a branch.
+        """
         key, result, known = operation.key, operation.result, operation.type == "ok"
         expected, _, *new = operation.value
         after: list[State] = []
@@ -126,7 +141,9 @@ class Revisions(Model):
         return after or refusal
 
     def _change(self, state: _Store, key: str, value: Any, revision: int | None) -> Sequence[State] | str:
-        """Put the value, or delete the key if it is None. `revision` is what the store answered, if that is known."""
+        """Put the value, or delete the key if the value is None. `revision` is the revision that the store returned, if
+        known.
+        """
         if value is None and state.find(key) is None:
             return [state] if revision is None else self._pass(state, revision)
         lowest = state.revision + 1
@@ -150,7 +167,9 @@ class Revisions(Model):
         return "more was changed by then" if after is None else [after]
 
     def _pass(self, state: _Store, revision: int) -> list[_Store] | str:
-        """Return the state if the store showed this revision, and nothing changed."""
+        """Return the next state for an operation that changed nothing and returned this revision, or the reason why it
+        cannot have.
+        """
         if revision < state.revision or (revision > state.revision and not self.gaps):
             return f"the store was at revision {state.revision}{' or later' if self.gaps else ''}, not {revision}"
         if not self.gaps:
@@ -164,7 +183,9 @@ class Revisions(Model):
         return self._read(state, set() if state.find(key) is None else {key}, [found, revision])
 
     def _read(self, state: _Store, keys: set[str], result: Sequence[Any]) -> Sequence[State] | str:
-        """Return the state if the result, which is that of a range, shows what these keys hold, and no others."""
+        """Apply a read whose `result` has the format of a range. The result must contain exactly `keys`, with their
+        current values.
+        """
         found, revision = result
         answer = self._pass(state, revision)
         if isinstance(answer, str):
@@ -182,7 +203,7 @@ class Revisions(Model):
     def pure(self, operation: HistoryOperation) -> bool:
         if operation.type == "info":
             return operation.f in ("get", "range")
-        return not self.gaps and not is_change(operation)  # with gaps, a read shows that the next revision is higher
+        return not self.gaps and not is_change(operation)  # with gaps, a read raises the revision's lower bound
 
     def partition(self, operation: HistoryOperation) -> str:
         return ""  # all keys share one revision
@@ -205,15 +226,15 @@ class Revisions(Model):
 
 
 def revision_of(operation: HistoryOperation) -> int:
-    """Return the revision of the store that an acknowledged operation showed."""
+    """Return the store's revision, as given in the result of an acknowledged operation."""
     result = operation.result
     return result if operation.f == "put" else result[-1]  # type: ignore[no-any-return]
 
 
 def is_change(operation: HistoryOperation) -> bool:
-    """Whether an acknowledged operation changed the store, so that its revision is that of the change."""
+    """Return whether an acknowledged operation changed the store, and so created the revision that it returned."""
     f, value, result = operation.f, operation.value, operation.result
-    if f == "txn":  # to delete a key that isn't there changes nothing
+    if f == "txn":  # deleting a missing key changes nothing
         return result[0] is True and (value[0] > 0 or value[1] == "put")
     return f == "put" or (f == "delete" and result[0] is True)
 
@@ -223,7 +244,10 @@ def is_in_range(key: str, operation: HistoryOperation) -> bool:
 
 
 def _narrow(state: _Store, key: str, lowest: int, highest: float) -> _Store | None:
-    """Return the state if the key was last changed between these revisions (0: there is no such key); None if it wasn't."""
+    """Restrict the state so that the key's last-modified revision lies between `lowest` and `highest`.
+
+    A missing key has the revision 0. Returns None if the restriction is impossible.
+    """
     held = state.find(key)
     if held is None:
         return state if lowest <= 0 <= highest else None
@@ -235,8 +259,11 @@ def _narrow(state: _Store, key: str, lowest: int, highest: float) -> _Store | No
 
 
 def _consistent(lowest: int, highest: float, distance: int, changes: list[_Change]) -> _Store | None:
-    """Return the state at a revision between `lowest` and `highest`, with what follows from the distances; None if that is
-    impossible."""
+    """Build a state whose revision lies between `lowest` and `highest`, and tighten all bounds using the minimum
+    distances.
+
+    Returns None if the bounds contradict each other.
+    """
     for place, one in enumerate(changes):
         if place:
             one = one._replace(lowest=max(one.lowest, changes[place - 1].lowest + one.distance))
@@ -251,7 +278,7 @@ def _consistent(lowest: int, highest: float, distance: int, changes: list[_Chang
         limit = one.highest - one.distance
     if all(
         one.lowest == one.highest for one in changes
-    ):  # then the distances are known, and equal stores are equal states
+    ):  # All revisions are exact. Reset the distances, so that equal stores have equal states.
         return _Store(lowest, 0, tuple(one._replace(distance=1) for one in changes))
     return _Store(lowest, distance, tuple(changes))
 

@@ -1,4 +1,4 @@
-"""Decides the history of a set: element by element if it is never read as a whole, else as one history."""
+"""Checks the history of a set. If the whole set is never read, each element is checked separately."""
 
 from __future__ import annotations
 
@@ -46,7 +46,11 @@ class SetAlgorithms(ModelAlgorithms[Model]):
     def _search_element(
         self, operations: Sequence[HistoryOperation], budget: Budget, progress: SearchProgress
     ) -> HistoryOperation | None:
-        """Return the operation that no order explains by the time it returns; if that isn't known, the last one to return."""
+        """Check the operations on one element, and return None if they are linearizable.
+
+        Otherwise return the operation whose return first makes the history non-linearizable or, if that is unknown, the
+        last to return.
+        """
         try:
             return find_failing_operation(operations)
         except Undecided:
@@ -62,7 +66,7 @@ def _decide_elements(
     algorithm: Algorithm,
     budget: Budget,
 ) -> PartitionResult:
-    """Decide a set element by element. Returns the violation that shows first."""
+    """Check each element separately, and return the earliest violation, or a linearizable result if there is none."""
     result = PartitionResult(True, algorithm)
     for element in budget.checking(elements):
         failing = find_failing(element)

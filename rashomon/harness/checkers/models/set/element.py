@@ -1,20 +1,21 @@
-"""One element of a set that is never read as a whole: decided in O(n log n).
+"""Checks a single element of a set in O(n log n). This applies if the set is never read as a whole.
 
-The element is inside or not. Each operation needs one of the two, and some change it:
+The element is either present or absent. Each operation requires one of the two states, and some operations flip it:
 
-    add -> true         needs it outside, and puts it inside
-    remove -> true      needs it inside, and takes it out
-    add -> false, remove -> false, contains      only need it inside, or outside
+    add -> true         requires the element to be absent, and makes it present
+    remove -> true      requires the element to be present, and makes it absent
+    add -> false, remove -> false, contains      require one of the states, and leave it unchanged
 
-A change can always wait until an operation returns that needs it. If several can make this change, the one that returns first
-is best: the others can be used later. So there is never a choice:
+A greedy algorithm suffices. A flip can always be delayed until an operation that needs it returns. If several pending
+operations could make the flip, the best choice is the operation that returns first, because the others can still be
+used later.
 
     add -> true          |=====|
-    contains -> false       |=====|                 outside from the beginning
-    contains -> true               |==|             add -> true took effect by its return
-    contains -> false                   |==|        needs a remove, but none is open: not linearizable
+    contains -> false       |=====|                 the element is initially absent
+    contains -> true               |==|             the add took effect before it returned
+    contains -> false                   |==|        needs a remove, but none is pending: not linearizable
 
-An add or a remove of unknown outcome is one more operation that can make a change, and never returns.
+An indeterminate add or remove is treated as an operation that can make a flip and never returns.
 """
 
 from __future__ import annotations
@@ -27,14 +28,16 @@ from rashomon.harness.history.operations import HistoryOperation, end_of
 
 
 def find_failing_operation(operations: Sequence[HistoryOperation]) -> HistoryOperation | None:
-    """Return the operation whose result no order explains by the time it returns, or None if the history is linearizable.
+    """Return the operation whose return first makes the history non-linearizable, or None if the history is
+    linearizable.
 
-    The element is outside at first. Raises `Undecided` if an add or a remove was completed, but doesn't say what it changed.
+    The element is initially absent. Raises `Undecided` if a completed add or remove does not report whether it changed
+    the set.
     """
     changes: tuple[list[tuple[float, int]], list[tuple[float, int]]] = [], []
-    """The open operations that put the element inside, and those that take it out: the return and the place of each."""
+    """Two heaps of (return, index): the unused pending operations that add the element, and the ones that remove it."""
     last_seen = [-1, -1]
-    """When the element was outside, and when it was inside, for the last time before now."""
+    """The last event position at which the element was absent (index 0) and present (index 1), before its current state."""
     inside = place = 0
     for operation in sorted(operations, key=end_of):
         now = operation.ended
@@ -52,7 +55,7 @@ def find_failing_operation(operations: Sequence[HistoryOperation]) -> HistoryOpe
         is_change = operation.result is True and operation.f != "contains"
         if is_change:
             if not changes[needed] or changes[needed][0][0] != now:
-                continue  # it was used before
+                continue  # this operation has already made its flip
         elif needed == inside or last_seen[needed] > operation.began:
             continue
         if needed != inside:

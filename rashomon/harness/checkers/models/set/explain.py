@@ -1,4 +1,4 @@
-"""Sentences for violations of a set: lost, phantom and resurrected elements, stale reads."""
+"""Explains violations of a set: lost, phantom and resurrected elements, and stale reads."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from rashomon.harness.history.operations import NEVER, HistoryOperation, end_of,
 from rashomon.harness.history.values import canonical, show
 
 _MAX_TRIED = 20
-"""Of the elements in which two reads differ."""
+"""The maximum number of elements that are tried as an explanation when two reads differ."""
 
 
 class SetExplainer(ModelExplainer[Model]):
@@ -66,7 +66,7 @@ class SetExplainer(ModelExplainer[Model]):
 
 
 def _from_nowhere(violation: Violation, latest_first: Sequence[HistoryOperation]) -> Explanation | None:
-    """An element that was found though nobody had added it."""
+    """Explain an element that was found although it had not been added."""
     for one in latest_first:
         if one.f == "read":
             explanation = explain_unwritten_element(violation, [one], "add")
@@ -81,7 +81,7 @@ def _from_nowhere(violation: Violation, latest_first: Sequence[HistoryOperation]
 
 
 def _found(one: HistoryOperation, element: object) -> bool | None:
-    """Whether the operation found the element in the set; None if its result doesn't tell."""
+    """Return whether the operation found the element in the set, or None if its result does not say."""
     if one.f == "read":
         return element in map(canonical, one.result)
     if canonical(one.value) != element or one.result is None:
@@ -90,14 +90,16 @@ def _found(one: HistoryOperation, element: object) -> bool | None:
 
 
 def _is_there_after(one: HistoryOperation, element: object) -> bool | None:
-    """Whether the element is in the set right after the operation; None if the operation is about another element."""
+    """Return whether the element is in the set directly after the operation, or None if the operation concerns another
+    element.
+    """
     if one.f in ("read", "contains"):
         return _found(one, element)
     return one.f == "add" if canonical(one.value) == element else None
 
 
 def _two_that_differ(violation: Violation, latest_first: Sequence[HistoryOperation]) -> Explanation | None:
-    """An element that was there after one operation and missing in a later one, or the other way round."""
+    """Explain an element that was present after one operation and absent in a later operation, or vice versa."""
     for late in latest_first:
         for early in latest_first:
             if not precedes(early, late):
@@ -126,7 +128,9 @@ def _elements(operations: Iterable[HistoryOperation]) -> Iterator[object]:
 
 
 def _is_contradiction_about(violation: Violation, operations: Sequence[HistoryOperation], element: object) -> bool:
-    """Whether these operations contradict each other about this element, whatever the others did."""
+    """Return whether these operations contradict each other about this element, regardless of the other operations'
+    outcomes.
+    """
     history = project(violation.known, violation.model, {element})
     indexes = {one.index for one in operations}
     certain = [one for one in history if one.index in indexes]
@@ -149,7 +153,7 @@ def _explain_two(violation: Violation, early: HistoryOperation, late: HistoryOpe
 
 
 def _one_element(violation: Violation, latest_first: Sequence[HistoryOperation]) -> Explanation | None:
-    """More than two operations that contradict each other about one element."""
+    """Explain three or more operations that contradict each other about a single element."""
     for element in _elements(latest_first):
         if not _is_contradiction_about(violation, latest_first, element):
             continue
@@ -167,7 +171,7 @@ def _one_element(violation: Violation, latest_first: Sequence[HistoryOperation])
 
 
 def _skipped(violation: Violation, latest_first: Sequence[HistoryOperation]) -> Explanation | None:
-    """A read that found an element, but not one that had been added before it."""
+    """Explain a read that contains an element but lacks another element that was added earlier."""
     if any(one.f == "remove" for one in violation.known):
         return None
     adds = [one for one in violation.shown if one.f == "add"]
@@ -190,7 +194,7 @@ def _skipped(violation: Violation, latest_first: Sequence[HistoryOperation]) -> 
 
 
 def _two_reads(violation: Violation, latest_first: Sequence[HistoryOperation]) -> Explanation | None:
-    """Two reads, each of which found an element that the other one did not find."""
+    """Explain two reads that each contain an element that the other read lacks."""
     reads = [one for one in latest_first if one.f == "read"]
     if len(reads) != 2:
         return None
@@ -207,14 +211,16 @@ def _two_reads(violation: Violation, latest_first: Sequence[HistoryOperation]) -
 
 
 def _value(operations: Iterable[HistoryOperation], element: object) -> object:
-    """Return the element as JSON."""
+    """Return the original JSON form of a canonical element, as it occurs in these operations."""
     values = (value for one in operations for value in (one.result if one.f == "read" else [one.value]))
     return next(value for value in values if canonical(value) == element)
 
 
 def _stale_or_lost(violation: Violation, late: HistoryOperation, element: object) -> Anomaly:
-    """Choose the name for an element that `late` did not find. What was found after the element had been added again tells
-    nothing."""
+    """Classify an element that `late` did not find as a lost element or a stale read.
+
+    Operations that began after the element was added again are ignored, because they say nothing about the first add.
+    """
     concerned = [one for one in violation.history if one.f == "read" or canonical(one.value) == element]
     adds = [one for one in concerned if one.f == "add" and one.result is not False]
     added_again = min((one.began for one in adds[1:] if end_of(one) > late.began), default=NEVER)

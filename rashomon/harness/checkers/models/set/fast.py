@@ -1,19 +1,21 @@
-"""Sets: split by element, or ordered by the reads of the whole set.
+"""Fast checks for sets, which either split the history by element or order it by the reads of the whole set.
 
-If the whole set is never read, each element has a history of its own. `split_by_element` returns them, for `element` or the
-search.
+If the whole set is never read, each element has an independent history. `split_by_element` returns these histories,
+which the module `element` or the search then checks.
 
-If the whole set is read, and elements are added once and never removed, the set only grows. This is decided in O(n log n), n
-including the size of all that was read. Sorted by size, each read must include the one before:
+If the whole set is read, and each element is added once and never removed, the set only grows. That case is checked in
+O(n log n), where n includes the total size of all reads. When the reads are sorted by size, each must contain the
+previous one:
 
     add 1             |==|
     add 2                  |=======|
-    read -> {1, 2}              |=====|             the smaller read must come first,
-    read -> {1}                          |==|       but was called after the larger one had returned: not linearizable
+    read -> {1, 2}              |=====|             the smaller read must come first, but it was
+    read -> {1}                          |==|       invoked after the larger one returned: not linearizable
 
-A read takes effect after its own call, the calls of the adds that it saw, and the calls of smaller reads; and before its own
-return, the returns of the adds that it did not see, and the returns of larger reads. An add takes effect right before the first
-read that saw it. A crashed add took effect exactly if it was seen.
+A read must take effect after its own invocation, and after the invocations of all smaller reads and of the adds that it
+saw. It must take effect before its own return, and before the returns of all larger reads and of the adds that it did
+not see. An add takes effect directly before the first read that saw it. An indeterminate add took effect if and only if
+it was seen.
 """
 
 from __future__ import annotations
@@ -27,7 +29,7 @@ from rashomon.harness.history.values import canonical, show
 
 
 def split_by_element(operations: Sequence[HistoryOperation]) -> list[list[HistoryOperation]] | None:
-    """Return the operations of each element, or None if the whole set is read."""
+    """Group the operations by element. Returns None if the history has a read of the whole set."""
     elements: dict[Hashable, list[HistoryOperation]] = {}
     for operation in operations:
         if operation.f == "read":
@@ -37,12 +39,15 @@ def split_by_element(operations: Sequence[HistoryOperation]) -> list[list[Histor
 
 
 def decide(operations: Sequence[HistoryOperation], budget: Budget) -> Decision:
-    """Decide a set that only grows, empty at first. Undecided if elements are removed, asked for, or added twice."""
+    """Check a grow-only set that is initially empty.
+
+    The result is undecided if the history has a `remove` or a `contains`, or if an element is added twice.
+    """
     return to_decision(lambda: _GrowingSet(operations, budget).check())
 
 
 def linearize(operations: Sequence[HistoryOperation], budget: Budget) -> list[HistoryOperation]:
-    """Return the operations in an order that explains them. Raises `Contradiction`, `Undecided`, `Stopped`."""
+    """Return a linearization of the operations. May raise `Contradiction`, `Undecided` or `Stopped`."""
     growing = _GrowingSet(operations, budget)
     growing.check()
     return growing.order()
@@ -55,7 +60,7 @@ class _GrowingSet:
         self.budget = budget
         self.adds: dict[Hashable, HistoryOperation] = {}
         self.reads: list[tuple[frozenset[Hashable], HistoryOperation]] = []
-        """Sorted by size."""
+        """The acknowledged reads with the elements that each returned, sorted by size."""
         for operation in budget.checking(operations):
             self._collect(operation)
         self.reads.sort(key=lambda entry: (len(entry[0]), entry[1].began))
@@ -74,10 +79,10 @@ class _GrowingSet:
         self.adds[element] = operation
 
     def check(self) -> None:
-        """Raises `Contradiction` if a read can't take effect at any moment."""
+        """Raise `Contradiction` if some read has no possible linearization point."""
         earliest: float = -1
         last_called: HistoryOperation | None = None
-        """The read at hand takes effect after the call of this operation, at `earliest`."""
+        """The current read must take effect after the invocation of this operation, which is at position `earliest`."""
         unseen = set(self.adds)
         unseen_by_return = sorted(
             (add for add in self.adds.values() if add.ended is not None), key=end_of, reverse=True
@@ -108,7 +113,9 @@ class _GrowingSet:
             seen, previous = elements, read
 
     def order(self) -> list[HistoryOperation]:
-        """Return all operations in order, after `check`: each read right after the adds that it was the first to see."""
+        """Return a linearization, in which each read directly follows the adds that it was the first to see. Call
+        `check` first.
+        """
         order: list[HistoryOperation] = []
         seen: frozenset[Hashable] = frozenset()
         for elements, read in self.reads:
@@ -119,7 +126,7 @@ class _GrowingSet:
         return [*order, *sorted(rest, key=lambda add: add.began)]
 
     def _with_adds(self, reads: list[HistoryOperation]) -> list[HistoryOperation]:
-        """Return the reads, and the adds of what they saw."""
+        """Return the reads together with the adds of all elements that they returned."""
         proof = set(reads)
         for read in reads:
             proof |= {add for value in read.result if (add := self.adds.get(canonical(value))) is not None}

@@ -1,4 +1,4 @@
-"""Counts the acknowledged operations of a set that are lost, according to the final reads."""
+"""Counts the acknowledged adds and removes of a set that the final reads show to be lost."""
 
 from __future__ import annotations
 
@@ -16,7 +16,10 @@ def count_gone(
     last_reads: Sequence[HistoryOperation],
     model: Model,
 ) -> Found:
-    """Elements that no last read has, unless they may have been removed again; and removals of elements that all have."""
+    """Count the adds whose element is in no final read, and the removes whose element is in every final read.
+
+    An operation does not count if a later or concurrent operation on the same element may have undone it.
+    """
     contents = [frozenset(map(canonical, read.result)) for read in last_reads]
     found_by_any, found_by_all = frozenset().union(*contents), contents[0].intersection(*contents)
     last_end: dict[tuple[str, Hashable], float] = {}

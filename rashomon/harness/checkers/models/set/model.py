@@ -1,8 +1,4 @@
-"""The model `set`: elements of any JSON type, none at first.
-
-`add` and `remove` return nothing, or whether they changed the set; `contains` returns whether its value is in the set; `read`
-returns an array of all elements, in any order. Elements are the same if they are equal as JSON.
-"""
+"""The `set` model."""
 
 from __future__ import annotations
 
@@ -15,6 +11,12 @@ from rashomon.harness.history.values import canonical, describe_unexpected_value
 
 
 class Set(Model):
+    """A set of JSON values that is initially empty.
+
+    `add` and `remove` return either null, or whether they changed the set. `contains` returns whether its value is in
+    the set. `read` returns an array of all elements, in any order. Two elements are the same if they are equal as JSON.
+    """
+
     name = "set"
     functions = {
         "add": "value is in the set from now on; the result, if any, is whether it wasn't before",

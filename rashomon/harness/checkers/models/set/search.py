@@ -1,14 +1,16 @@
-"""Sets with many adds of unknown outcome: looks for an order in which each takes effect just before its element is seen.
+"""A heuristic search for sets with many indeterminate adds. It assumes that each add takes effect before its element is
+first seen.
 
-After a partition one read may show the elements of all adds that timed out. The search tries such adds last, and in every
-combination. But if an element is added only once, its add has taken effect by the first return of an operation that found it;
-and if none found it, the add may be left out:
+After a partition, a single read may show the elements of all adds that timed out. The generic search tries such adds
+last, and in every combination. But if an element is added only once, the add must have taken effect by the first return
+of an operation that found the element. If no operation found it, the add can be left out:
 
-    add 1, unknown     |===================>          as if it returned just before the read does
+    add 1, unknown     |===================>          treated as if it returned just before the read returns
     add 2, unknown        |================>          left out
     read -> {1}                       |==|
 
-An order of these operations is also one of the history. If there is none, this search gives up, and others find the proof.
+A linearization of the modified history is also a linearization of the original. If there is none, this search gives up,
+and leaves the proof to the other searches.
 """
 
 from __future__ import annotations
@@ -26,7 +28,7 @@ from rashomon.harness.history.values import canonical
 
 
 def search_set(operations: Sequence[HistoryOperation], model: Model, budget: Budget) -> Turns:
-    """Search for an order that explains the history of a set. Gives up if it finds none."""
+    """Search for a linearization of a set's history. Ends without a result if it finds none."""
     adds = Counter(canonical(one.value) for one in operations if one.f == "add")
     crashed = {
         element: one
@@ -40,7 +42,8 @@ def search_set(operations: Sequence[HistoryOperation], model: Model, budget: Bud
         for element in _found(one):
             if element in crashed and one.ended is not None and one.ended > crashed[element].began:
                 found_at.setdefault(element, []).append(one.ended)
-    # No two events have the same position: room is made for the new returns. What was found less often was added later.
+    # Event positions must be unique, so scale them up to make room for the new returns. An element that was found less
+    # often is assumed to have been added later.
     room = len(found_at) + 1
     by_rarity = sorted(found_at, key=lambda element: len(found_at[element]))
     returns = {crashed[element]: min(found_at[element]) * room - nth for nth, element in enumerate(by_rarity, 1)}
@@ -58,7 +61,7 @@ def search_set(operations: Sequence[HistoryOperation], model: Model, budget: Bud
 
 
 def _found(operation: HistoryOperation) -> Iterable[Hashable]:
-    """Return the elements that were in the set, as the result shows."""
+    """Return the elements that the operation's result shows to have been in the set."""
     if operation.type != "ok":
         return ()
     if operation.f == "read":

@@ -1,21 +1,4 @@
-"""The checker `set`: are all elements that were added to a set still in it, and all removed elements gone?
-
-A read (`read` or `contains`) must find every element that was added before the read was called, and never removed. If a
-read misses such an element, the last read decides what that was::
-
-    add a      |==|
-    read            |==| without a
-    read                            |==| with a            the first read was stale
-                                or: |==| without a         a is lost
-
-An element is **resurrected** if it was added once and removed, and a read that was called after that still finds it. An
-element that nobody added comes **from nowhere**. Lost and resurrected elements, and those from nowhere, are violations. Stale
-reads are only measured: whether a service may have them depends on what it promises, and `linearizable` judges that.
-
-Statistics: `added`, `seen`, `never_looked_for`, `lost`, `resurrected`, `from_nowhere`, `stale` (reads that missed an element
-that was found later), `stale_seconds` (median and largest time from the return of an add to the call of the last read without
-the element).
-"""
+"""The `set` checker."""
 
 from __future__ import annotations
 
@@ -36,12 +19,36 @@ class _ElementHistory:
     adds: list[HistoryOperation] = field(default_factory=list)
     removes: list[HistoryOperation] = field(default_factory=list)
     found_by: list[HistoryOperation] = field(default_factory=list)
-    """The reads that returned the element, in order of their calls."""
+    """The reads that found the element, in the order of invocation."""
     missed_by: list[HistoryOperation] = field(default_factory=list)
-    """The reads that did not return it."""
+    """The reads that did not find the element."""
 
 
 class SetChecker(SinglePassChecker):
+    """Checks that every element added to a set is still present, and that every removed element is absent.
+
+    A read (`read` or `contains`) must find every element that was added before the read was invoked and was never
+    removed. If a read misses such an element, the last read decides whether the element was lost:
+
+        add a      |==|
+        read            |==| without a
+        read                            |==| with a            the first read was stale
+                                    or: |==| without a         a is lost
+
+    The anomalies are:
+
+    - **lost element**: an acknowledged element is missing, and is never seen again.
+    - **resurrected element**: an element was added once and then removed, but a later read still finds it.
+    - **value from nowhere**: a read finds an element that was never added.
+
+    Stale reads are measured but are not violations here, because some services allow them. The `linearizable` checker
+    reports them.
+
+    The statistics are `added`, `seen`, `never_looked_for`, `lost`, `resurrected`, `from_nowhere`, `stale` (reads that
+    missed an element that was found later) and `stale_seconds` (the median and the maximum time from the return of an
+    add to the invocation of the last read without the element).
+    """
+
     name = "set"
     question = "Are all elements that were added to a set still in it, and all removed elements gone?"
 
@@ -108,7 +115,7 @@ class SetChecker(SinglePassChecker):
         self.add_finding("lost element", sentence, history, [add, *seen_before, last])
 
     def _check_removed(self, history: KeyHistory, element: _ElementHistory, add: HistoryOperation) -> None:
-        """Check an element that was added once: no read may find it after it was removed."""
+        """Check that no read finds an element after its removal. The element must have been added only once."""
         for remove in element.removes:
             if remove.type != "ok" or remove.result is False or not precedes(add, remove):
                 continue

@@ -1,10 +1,14 @@
 """Code that several models use.
 
-queue_or_stack                  the base class of `queue` and `stack`
-emptiness, duplicates           for queues and stacks: when they can be empty; which of several equal values was taken
-unique_values                   for queues and stacks: the fast algorithm on the values that don't repeat
-monotonic                       for counters and logs
-sequence_search                 for logs and mailboxes
-one_value                       the base class of the explainers for registers and keys
-stale_value, last_operations    for registers and keys whose values repeat
+| module | used by | purpose |
+|---|---|---|
+| `wording` | all models | builds the text of a finding |
+| `queue_or_stack` | queues, stacks | the base class of both models |
+| `emptiness` | queues, stacks | finds the times at which the container can be empty |
+| `duplicates` | queues, stacks | finds which of several equal values each operation removed |
+| `unique_values` | queues, stacks | runs the fast algorithm on the values that do not repeat |
+| `monotonic` | counters, logs | the fast algorithm for a state that only grows |
+| `sequence_search` | logs, mailboxes | a search that is guided by the longest read |
+| `one_value` | registers, keys | the base class of their explainers |
+| `stale_value`, `last_operations` | registers, keys | find violations when values repeat |
 """

@@ -1,29 +1,34 @@
-"""Queues and stacks with equal values: finds out which of the equal values each operation took.
+"""Checks queues and stacks with duplicate values, by searching for which copy of a value each operation removed.
+
+In this module, a *put* is an enqueue or a push, and a *taker* is a dequeue or a pop. A *matching* assigns to each taker
+the put whose value it removed. Given a matching, the values can be renamed to be unique, so that the fast algorithm for
+queues or stacks applies:
 
     enqueue 1       |==|                                   renamed to 1
     enqueue 2            |==|                              renamed to 2
     enqueue 1                 |==|                         renamed to 3
-    dequeue -> 1                   |==|                    first guess 3: contradicts the next dequeue, as 2 came before 3
+    dequeue -> 1                   |==|                    first guess 3: impossible, because 2 is ahead of 3
     dequeue -> 2                        |==|               2
     dequeue -> 1                             |==|          second guess 1, 2, 3: linearizable
 
-If it is known which operation took what another one had put in (a MATCHING), all values can be renamed such that they differ,
-and the fast algorithms for queues and stacks decide. The history is linearizable exactly if it is with some matching. So one
-is guessed, renamed and decided. A contradiction proves that a few pairs can't be together in any matching, which is verified
-by deciding their values alone. Then the last of these pairs is changed.
+The history is linearizable if and only if it is linearizable under some matching. The search guesses a matching,
+renames the values, and runs the fast algorithm. A contradiction points to a few pairs that cannot occur together in any
+matching, which is confirmed by checking their values alone. The search then changes the last of these pairs.
 
-This is conflict-directed backjumping (Prosser, "Hybrid algorithms for the constraint satisfaction problem", 1993; Ginsberg,
-"Dynamic backtracking", 1993). Each option that is ruled out keeps the earlier pairs that rule it out, and is allowed again
-when one of them changes. If an operation has no option left and no other pair is to blame, no matching explains the history.
+This is conflict-directed backjumping (Prosser, "Hybrid algorithms for the constraint satisfaction problem", 1993;
+Ginsberg, "Dynamic backtracking", 1993). Each eliminated option records the earlier pairs that eliminate it, and becomes
+available again when one of them changes. If a taker has no option left and no earlier pair is responsible, the history
+is not linearizable.
 
-Operations of unknown outcome are left to the fast algorithms. If these are `Undecided`, it is also guessed what each of them
-took: a value, as if it had returned at the very end, or nothing.
+Indeterminate operations are at first left to the fast algorithm. If that is undecided, the search also guesses the
+outcome of each indeterminate taker. It either removed nothing, or removed a value and is treated as returning at the
+very end.
 
-Fewer matchings have to be tried because some operations can be exchanged in every order that explains the history:
+Two symmetries reduce the number of matchings to try:
 
-- Of two operations that put equal values into a queue, or took equal values out, the one that was called and returned earlier
-  can come first, even if they overlap. So the first to take gets what was put in first.
-- Of operations of unknown outcome, the one called first can do whatever another one can.
+- In a queue, take two puts or two takers with equal values. If one of them was both invoked earlier and returned
+  earlier, it can come first, even if the two overlap. So the earlier taker is matched with the earlier put.
+- Among indeterminate takers, the first to be invoked can stand in for any other.
 """
 
 from __future__ import annotations
@@ -42,30 +47,33 @@ from rashomon.harness.history.operations import HistoryOperation, end_of, preced
 from rashomon.harness.history.values import canonical
 
 _EFFORT_PER_TURN = 200_000
-"""Comparisons of two pairs."""
+"""The work that this search does before it yields to the other searches, measured in comparisons of two pairs."""
 _EFFORT_OF_DECIDING = 20
-"""For each operation of a matching."""
-_MAX_EQUAL_VALUES = 200  # taken out; with more there are too many choices
-_MAX_OPTIONS = 20_000  # of all operations of unknown outcome together
-_NOTHING = -1  # the option of an operation of unknown outcome that took no value
+"""The cost of running the fast algorithm, per operation, in the unit of `_EFFORT_PER_TURN`."""
+_MAX_EQUAL_VALUES = 200  # takers of one value; more would give too many choices
+_MAX_OPTIONS = 20_000  # summed over all indeterminate takers
+_NOTHING = -1  # the option that an indeterminate taker removed no value
 
 
 @dataclass(frozen=True)
 class _Reason:
-    """Why an option is ruled out."""
+    """The reason why an option of a taker is eliminated."""
 
     blamed: dict[int, frozenset[int] | None]
-    """By number of the taker to blame: None if its present choice is the reason; or places, if the reason is that it chose none
-    of them."""
+    """The takers that are responsible, by their index in `takers`.
+
+    The value is None if the taker's current choice is responsible. Otherwise it is a set of put indexes, and the reason
+    is that the taker chose none of these puts.
+    """
     values: frozenset[Hashable]
-    """The values that the reason is about."""
+    """The values of the operations that take part in this conflict."""
 
 
 def match_duplicates(operations: Sequence[HistoryOperation], model: QueueOrStack, budget: Budget) -> Turns:
-    """Look for a matching that explains a queue or a stack, empty at first.
+    """Search for a matching under which an initially empty queue or stack is linearizable.
 
-    If there is none, the proof is all that was done with a few values. Gives up if there are too many ways to match equal
-    values. Raises `Stopped` when the budget is spent.
+    If there is none, the proof consists of all operations on a few values. The search ends without a result if there
+    are too many ways to match equal values. Raises `Stopped` when the budget is spent.
     """
     try:
         for with_unknown in (False, True):
@@ -81,28 +89,32 @@ def match_duplicates(operations: Sequence[HistoryOperation], model: QueueOrStack
 
 @dataclass(slots=True, eq=False)
 class _Taker:
-    """An operation that took a value out, with its options: the places of operations that may have put this value in."""
+    """A dequeue or pop that removed a value, with the puts that it may be matched with."""
 
     operation: HistoryOperation
     options: list[int]
-    """The most likely first."""
+    """The indexes in the history of the puts that may have inserted this taker's value, the most likely first."""
     equals: list[int]
-    """The numbers of earlier takers of an equal value."""
+    """The indexes in `takers` of the earlier takers that returned an equal value."""
     chosen: int | None = None
     ruled_out: dict[int, _Reason] = field(default_factory=dict)
 
 
 class _TakerMatching:
-    """Which taker took what. Places are those in `operations`, numbers those in `takers`."""
+    """The backjumping search for a matching between takers and puts.
+
+    Variables named `index` or `option` are indexes into `operations`. Variables named `number` are indexes into
+    `takers`.
+    """
 
     def __init__(
         self, operations: Sequence[HistoryOperation], model: QueueOrStack, budget: Budget, with_unknown: bool
     ) -> None:
-        """`with_unknown`: guess also what operations of unknown outcome took."""
+        """If `with_unknown` is true, the search also guesses which values the indeterminate takers removed."""
         self.operations = operations
         self.budget = budget
         self.effort = 0
-        """In this turn."""
+        """The work done in the current turn, in the unit of `_EFFORT_PER_TURN`."""
         self.with_unknown = with_unknown
         fast = algorithms_of(model).fast
         assert fast is not None
@@ -111,20 +123,24 @@ class _TakerMatching:
         self.put = model.put
         self.end = 1 + max((max(one.began, one.ended or 0) for one in operations), default=0)
         self.takers: list[_Taker] = []
-        """In the order of their returns. An option is ruled out by the choices of earlier takers only."""
+        """All takers, ordered by return. Only the choices of earlier takers can eliminate an option."""
         self.number_of: dict[int, int] = {}
-        """By place."""
+        """Maps a taker's index in `operations` to its index in `takers`."""
         self.takers_of: dict[Hashable, list[int]] = {}
-        """By value."""
+        """The indexes in `takers` of the acknowledged takers, grouped by the value that they returned."""
         self.unknown: list[int] = []
-        """Takers of unknown outcome, in the order of their calls."""
+        """The indexes in `takers` of the indeterminate takers, in the order of invocation."""
         self.taker_of: dict[int, int] = {}
-        """By place of the operation that put the value in: the first taker that chose it."""
+        """Maps a put's index in `operations` to the index in `takers` of the first taker that chose this put."""
         self.values: frozenset[Hashable] = frozenset()
         self._collect()
 
     def find(self) -> Generator[None, None, SearchResult | None]:
-        """See `match_duplicates`. Returns None if it depends on what operations of unknown outcome took."""
+        """Run the search, yielding between turns. Returns None if the verdict depends on the outcomes of indeterminate
+        takers.
+
+        Raises `Contradiction` if no matching is linearizable.
+        """
         self._check_counts()
         yield from self._choose_from(0)
         while True:
@@ -180,13 +196,13 @@ class _TakerMatching:
         return inside + [place for place in possible if not precedes(self.operations[place], taker)]
 
     def _check_counts(self) -> None:
-        """Raises `Contradiction` if a value was taken out more often than it had been put in by then."""
+        """Raise `Contradiction` if a value was removed more often than it had been inserted by then."""
         for value, numbers in self.takers_of.items():
             if any(len(self.takers[number].options) < count for count, number in enumerate(numbers, start=1)):
                 raise self._contradiction([value])
 
     def _choose_from(self, number: int) -> Generator[None, None, None]:
-        """Let each taker from this number on choose an option that isn't ruled out. Raises `Contradiction`."""
+        """Choose a remaining option for each taker from this number on, jumping back as needed. May raise `Contradiction`."""
         while number < len(self.takers):
             self.budget.check()
             if self.effort > _EFFORT_PER_TURN:
@@ -212,7 +228,7 @@ class _TakerMatching:
             number += 1
 
     def _conflicting_taker(self, number: int, option: int) -> int | None:
-        """Return an earlier taker whose choice rules this option out, or makes it needless."""
+        """Return an earlier taker whose choice makes this option impossible or redundant, or None if there is none."""
         taker = self.takers[number]
         self.effort += 1 + len(taker.equals)
         has_unknown_before = self.unknown and number > self.unknown[0]
@@ -228,7 +244,10 @@ class _TakerMatching:
         return None
 
     def _is_crossed(self, operation: HistoryOperation, option: int, other: _Taker) -> bool:
-        """Return whether the earlier of two takers took what was put in later. Of nested operations none is earlier."""
+        """Return whether the earlier of two takers would be matched with the later put.
+
+        If the interval of one operation contains that of the other, neither counts as earlier.
+        """
         assert other.chosen is not None
         put, other_put = self.operations[option], self.operations[other.chosen]
         if _is_earlier(operation, other.operation):
@@ -239,7 +258,7 @@ class _TakerMatching:
         return frozenset() if taker.operation.type == "info" else frozenset([canonical(taker.operation.result)])
 
     def _no_option_left(self, taker: _Taker) -> _Reason:
-        """Combine the reasons that rule out the options of this taker."""
+        """Combine the reasons for all eliminated options of this taker into a single reason."""
         blamed: dict[int, frozenset[int] | None] = {}
         for reason in taker.ruled_out.values():
             for number, places in reason.blamed.items():
@@ -248,7 +267,10 @@ class _TakerMatching:
         return _Reason(blamed, self._values(taker).union(*(reason.values for reason in taker.ruled_out.values())))
 
     def _jump_back(self, reason: _Reason) -> int:
-        """Rule out the choice of the last taker to blame, and return its number. Raises `Contradiction` if there is none."""
+        """Eliminate the choice of the last responsible taker, and return that taker's number.
+
+        Raises `Contradiction` if no taker is responsible.
+        """
         if not reason.blamed:
             raise self._contradiction(reason.values)
         last = max(reason.blamed)
@@ -269,7 +291,9 @@ class _TakerMatching:
             del self.taker_of[chosen]
 
     def _allow_again(self, changed: int, option: int) -> None:
-        """Allow the options of later takers that were ruled out by the former choice of the taker that changed."""
+        """After taker `changed` has switched to `option`, restore the options of later takers that its former choice
+        had eliminated.
+        """
         for taker in self.takers[changed + 1 :]:
             for other in [other for other, reason in taker.ruled_out.items() if changed in reason.blamed]:
                 places = taker.ruled_out[other].blamed[changed]
@@ -277,7 +301,7 @@ class _TakerMatching:
                     del taker.ruled_out[other]
 
     def _renamed(self) -> list[HistoryOperation]:
-        """Return the operations with each value replaced by the place of the operation that put it in."""
+        """Return the operations with each value replaced by the index of its put under the current matching."""
         renamed = []
         for place, one in enumerate(self.operations):
             if one.f == self.put:
@@ -294,7 +318,10 @@ class _TakerMatching:
     def _learn(
         self, renamed: Sequence[HistoryOperation], proof: Sequence[HistoryOperation]
     ) -> Generator[None, None, None]:
-        """Rule out the pairs of the proof if they fail alone, else all pairs together. Then choose again."""
+        """Eliminate the matching that led to this proof, and choose a new one.
+
+        If the pairs in the proof are a contradiction on their own, only they are blamed. Otherwise all pairs are.
+        """
         names = {name for one in proof if (name := self._name(one)) is not None}
         few = [one for one in renamed if (name := self._name(one)) is None or name in names]
         if self.decide(few, self.budget).linearizable is False:
@@ -304,7 +331,9 @@ class _TakerMatching:
         yield from self._choose_from(self._jump_back(reason))
 
     def _reason(self, names: Collection[int]) -> _Reason:
-        """Blame the takers on whose choices it depends who took the values that were put in at these places."""
+        """Return a reason that blames every taker whose choice determines who removed the values of the puts at these
+        indexes.
+        """
         chosen = {self.taker_of[name]: None for name in names if name in self.taker_of}
         not_chosen: dict[int, frozenset[int]] = {}
         for name in names:
@@ -322,7 +351,7 @@ class _TakerMatching:
         return name
 
     def _contradiction(self, values: Collection[Hashable]) -> Contradiction:
-        """Return all operations on these values: no matching explains them, and no reason for that is about other values."""
+        """Return a contradiction that consists of all operations on these values, for which no matching is linearizable."""
         kept = []
         for one in self.operations:
             value = one.value if one.f == self.put else one.result if one.type == "ok" else None
@@ -332,5 +361,7 @@ class _TakerMatching:
 
 
 def _is_earlier(one: HistoryOperation, other: HistoryOperation) -> bool:
-    """Return whether it was called earlier and, if it returned, returned earlier too."""
+    """Return whether `first` was both invoked and returned before `second`. If neither returned, only the invocations
+    count.
+    """
     return one.began < other.began and (end_of(one) < end_of(other) or one.ended is other.ended is None)

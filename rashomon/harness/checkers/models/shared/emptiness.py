@@ -1,13 +1,14 @@
-"""When can a queue or a stack be empty? `queue` and `stack` ask this about operations that found nothing.
+"""Finds the times at which a queue or a stack can be empty, in order to check dequeues and pops that returned nothing.
 
-A value is surely inside from the return of the operation that put it in to the call of the one that took it out:
+A value is certainly in the container from the return of its insertion to the invocation of its removal:
 
-    enqueue 1           |==|                    1 is surely inside from 3 to 9,
+    enqueue 1           |==|                    1 is certainly in the queue from 3 to 9,
     dequeue -> 1                 |==|
-    dequeue -> nothing         |=======|        so the queue can be empty from 9 on: this is possible
+    dequeue -> nothing         |=======|        so the queue can be empty from 9 on, and this result is possible
                         0  3   7 9  12 15
 
-`occupied` are such intervals: (begin, end, value), in positions of events. One that ends before it begins is ignored.
+The parameter `occupied` lists these intervals as (begin, end, value), in event positions. An interval that ends before
+it begins is ignored.
 """
 
 from __future__ import annotations
@@ -25,9 +26,10 @@ _T = TypeVar("_T")
 def first_empty_moments(
     operations: Sequence[HistoryOperation], occupied: Iterable[tuple[float, float, object]]
 ) -> list[float]:
-    """For each operation, return the first event, from its call on, right after which the container can be empty.
+    """For each operation, return the first event at or after its invocation directly after which the container can be
+    empty.
 
-    If that event comes after the operation's return, the container was never empty during the operation.
+    If that event is later than the operation's return, the container was never empty during the operation.
     """
     if not operations:
         return []
@@ -46,7 +48,7 @@ def first_empty_moments(
 
 
 def prove_never_empty(operation: HistoryOperation, occupied: Sequence[tuple[float, float, _T]]) -> list[_T]:
-    """Return the fewest values of which one is surely inside at every moment of the operation. There must be some."""
+    """Return the fewest values whose intervals in `occupied` cover the whole operation. Such values must exist."""
     values = []
     covered_until: float = operation.began
     while covered_until < end_of(operation):
@@ -56,7 +58,7 @@ def prove_never_empty(operation: HistoryOperation, occupied: Sequence[tuple[floa
 
 
 def suffix_minima(entries: Sequence[tuple[float, _T]]) -> list[tuple[float, _T]]:
-    """For each place, return the entry with the least number among those from this place on."""
+    """For each index i, return the entry of `entries[i:]` with the smallest first item."""
     minima: list[tuple[float, _T]] = []
     for entry in reversed(entries):
         minima.append(entry if not minima or entry[0] < minima[-1][0] else minima[-1])

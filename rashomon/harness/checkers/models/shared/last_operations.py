@@ -1,17 +1,17 @@
-"""Violations of a register or a key: proved by the last operations before the one that no order explains.
+"""Proves a violation of a register or key from only the last few operations before a wrong result.
 
-The search soon finds an order for everything that returned before a wrong result. To prove that the wrong result fits no order,
-it would have to try all orders of all that came before. But mostly the last few operations are enough, whatever the register
-held before them:
+The generic search quickly linearizes everything that returned before a wrong result. But to prove that no linearization
+includes the wrong result, it has to try every order of all earlier operations. Usually, the last few operations are a
+contradiction on their own, whatever the register held before them:
 
-    write 1      |==|         :                        open at the cut: it takes effect after the cut, or had done so before
-    write 2         |=========:=====|
-    write 3                   : |==|                   whatever the register held at the cut, it can't hold 4 here
-    read -> 4                 :         |==|
+    write 1      |==|         :
+    write 2         |=========:=====|                  pending at the cut: it may take effect before or after the cut
+    write 3                   : |==|
+    read -> 4                 :         |==|           whatever the register held at the cut, it cannot hold 4 here
 
-So these are searched, beginning with every value that can make a difference. If even so nothing fits, the history is not
-linearizable. Else more operations are taken. Operations of unknown outcome may take effect any number of times, and so may
-those that are open at the cut.
+This search therefore cuts the history, and checks the operations after the cut from every initial value that can make a
+difference. If none is linearizable, the whole history is not. Otherwise the cut moves further back. To keep the search
+small, indeterminate operations and operations that are pending at the cut may take effect any number of times.
 """
 
 from __future__ import annotations
@@ -37,9 +37,10 @@ _BEGIN = "begin"
 def search_last_operations(
     operations: Sequence[HistoryOperation], model: Model, budget: Budget, progress: SearchProgress
 ) -> Turns:
-    """Look for a proof that a register or a key is not linearizable. Gives up if the last operations don't prove it.
+    """Try to prove from its last operations that a register or key is not linearizable. Ends without a result if that
+    fails.
 
-    `progress` is that of the search for an order: it tells which operation no order explains so far.
+    `progress` belongs to the main search, and says which operation that search is currently unable to linearize.
     """
     width = _FIRST_WIDTH
     while True:
@@ -68,7 +69,10 @@ def search_last_operations(
 def _operations_since(
     cut: int, operations: Sequence[HistoryOperation], failing: HistoryOperation, model: Model
 ) -> list[HistoryOperation]:
-    """Return the operations from the cut until the return of the failing one. Those that are open at an end have no outcome."""
+    """Return the operations between the cut and the return of `failing`.
+
+    An operation that is pending at either end becomes indeterminate, or is dropped if it never changes the state.
+    """
     last = []
     for one in operations:
         if one.began < end_of(failing) and end_of(one) >= cut:
@@ -81,7 +85,7 @@ def _operations_since(
 
 
 def _from_any_state(operations: Sequence[HistoryOperation], model: Model) -> Model | None:
-    """Return a model that begins in any state that can make a difference; None if there are too many."""
+    """Return a model that can start in any state that affects these operations, or None if there are too many such states."""
     states: set[State] = {model.initial(), NEVER_READ}
     for one in operations:
         if one.f == "cas":
@@ -99,7 +103,7 @@ def _from_any_state(operations: Sequence[HistoryOperation], model: Model) -> Mod
 
 
 class _FromAnyState(Model):
-    """A model of which it isn't known in which state it begins: the operation `begin` leads to all of them."""
+    """Wraps a model whose initial state is unknown. The artificial operation `begin` leads to every candidate state."""
 
     name = "from any state"
     functions = {}

@@ -1,7 +1,8 @@
-"""Values that only grow, step by step: counters that are increased, and logs that are appended to. O(n log n).
+"""An O(n log n) check for states that only grow in single steps, such as incremented counters and append-only logs.
 
-Each step is the work of one operation. Some operations saw how many steps were done, some know which step they were, and the
-others may be any step. For a counter to which 1 is added:
+Each step is performed by one operation. An *observer* changes nothing and saw how many steps had been done. A *placed*
+operation is known to be a specific step, and an *unplaced* operation may be any step. For example, with a counter that
+is incremented by 1:
 
     add A         |======|                              A may be step 1 or 2
     add B              |===========|                    B may be step 1 or 2
@@ -9,12 +10,12 @@ others may be any step. For a counter to which 1 is added:
     read -> 2                         |==|              step 2 was done before 23
                   0    5 7 9  12   17 20 23             step 1 is A, which returned first, and step 2 is B: linearizable
 
-1. Each step gets a WINDOW. An operation that saw k steps shows that step k was done before its return, and step k + 1 after
-   its call. An operation that knows its step shows both of that step. Windows of later steps begin and end no earlier. A
-   window that ends before it begins is a contradiction of two operations.
-2. The other operations are matched with the steps that are left. An operation can be a step if it was open during a part of the
-   window. Step by step, the operation that returned first is taken of those that were called before the end of the window.
-3. Crashed operations never return. So they are taken last, and only if a step needs them.
+1. Compute a time *window* for each step. An observer of k steps shows that step k was done before its return, and step
+   k + 1 after its invocation. A placed operation bounds its own step on both sides. The window of a later step neither
+   begins nor ends earlier. A window that ends before it begins is a contradiction between two operations.
+2. Match the unplaced operations with the remaining steps. An operation can be a step if it overlaps the step's window.
+   For each step in order, choose the operation that returns first among those invoked before the window ends.
+3. Indeterminate operations never return, so they are chosen last, and only if a step needs them.
 """
 
 from __future__ import annotations
@@ -29,55 +30,60 @@ from rashomon.harness.history.operations import HistoryOperation, end_of
 
 _STEPS_PER_BUDGET_CHECK = 4096
 _MAX_STEPS_IN_PROOF = 6
-"""If more steps than this contradict an observer, the proof has only one of them. Explanations count the others."""
+"""If more steps than this contradict an observer, the proof lists only one of them. The explainer then counts the others."""
 _MAX_MISSING_STEPS = 1000
-"""A wrong sum may be any number. If it is higher than all steps by more than this, the best explanation isn't looked for."""
+"""A corrupt result can claim any number of steps. If it exceeds the number of available operations by more than this,
+the check fails at once instead of looking for the best proof.
+"""
 
 
 class MonotonicSteps:
-    """Add what is known of the steps, then call `assign`, then `order`. The first step has the number 1."""
+    """Assigns operations to the steps of a state that only grows. Steps are numbered from 1.
+
+    Add the operations first, then call `assign`, and then `order`.
+    """
 
     def __init__(self, budget: Budget) -> None:
         self.budget = budget
         self.unplaced: list[HistoryOperation] = []
-        """Operations that may be any step. Append to this list."""
+        """The operations that may be any step. Callers append to this list directly."""
         self.observers: list[tuple[int, HistoryOperation]] = []
         self.assigned: list[HistoryOperation] = []
-        """The operation of each step."""
+        """The operation assigned to each step, in step order."""
         self.moments: list[int] = []
-        """The event right after which each step takes effect."""
+        """For each step, the position of the event directly after which the step takes effect."""
         self._placed: dict[int, HistoryOperation] = {}
-        """By step: the operation that is known to be this step."""
+        """The operations that are known to be a specific step, by step number."""
         self._seen_done: dict[int, HistoryOperation] = {}
-        """By step: of the operations that saw this step as the last one done, the one that returned first."""
+        """For each step k, the first to return among the observers that saw exactly k steps."""
         self._seen_undone: dict[int, HistoryOperation] = {}
-        """By step: of the operations that saw this step as the next one to do, the one that was called last."""
+        """For each step k, the last to be invoked among the observers that saw exactly k - 1 steps."""
 
     def add_observer(self, steps: int, operation: HistoryOperation) -> None:
-        """Add an operation that changed nothing, and saw that exactly so many steps were done."""
+        """Add an operation that changed nothing and saw that exactly `steps` steps had been done."""
         self.observers.append((steps, operation))
         if steps:
             self._seen_done[steps] = _first_to_return(self._seen_done.get(steps), operation) or operation
         self._seen_undone[steps + 1] = _last_called(self._seen_undone.get(steps + 1), operation) or operation
 
     def add_placed(self, step: int, operation: HistoryOperation) -> None:
-        """Add an operation that is known to be this step. Raises `Contradiction` if another one is."""
+        """Add an operation that is known to be this step. Raises `Contradiction` if another operation already is."""
         other = self._placed.setdefault(step, operation)
         if other is not operation:
             raise Contradiction("two operations were the same step", [other, operation], is_minimal=True)
 
     def assign(self) -> None:
-        """Find the operation of each step. Raises `Contradiction` if that is impossible, or `Stopped`."""
+        """Assign an operation to each step. Raises `Contradiction` if that is impossible, and may raise `Stopped`."""
         placed = self._placed
         last = max(max(placed, default=0), max(self._seen_done, default=0))
         if last > len(placed) + len(self.unplaced) + _MAX_MISSING_STEPS:
             raise Contradiction("too few steps", [placed.get(last) or self._seen_done[last]], is_minimal=True)
         ends: list[HistoryOperation | None] = [None] * (last + 2)
-        """By step: the operation whose return ends the window."""
+        """For each step, the operation whose return ends the step's window."""
         for step in range(last, 0, -1):
             ends[step] = _first_to_return(_first_to_return(ends[step + 1], self._seen_done.get(step)), placed.get(step))
         begin: HistoryOperation | None = None
-        """The operation whose call begins the window."""
+        """The operation whose invocation begins the window of the current step."""
         waiting = sorted(self.unplaced, key=lambda operation: operation.began, reverse=True)
         called: list[tuple[float, int, HistoryOperation]] = []
         for step in range(1, last + 1):
@@ -97,7 +103,7 @@ class MonotonicSteps:
                     raise Contradiction("too few steps", [end], is_minimal=True)
                 chosen = heappop(called)[2]
             self._assign(chosen, begin, step, ends)
-        # Operations that are left come after the last known step, and after all operations that saw fewer steps.
+        # The remaining operations come after the last known step, and after all observers.
         for step, observer in self._seen_undone.items():
             if step > last:
                 begin = _last_called(begin, observer)
@@ -112,7 +118,7 @@ class MonotonicSteps:
         step: int,
         ends: Sequence[HistoryOperation | None],
     ) -> None:
-        """Let the operation be the next step. Raises `Contradiction` if it returned before the window begins."""
+        """Make `chosen` the next step. Raises `Contradiction` if it returned before the step's window begins."""
         if begin is not None and end_of(chosen) < begin.began:
             raise self._too_many(chosen, begin, step, ends)
         self.assigned.append(chosen)
@@ -122,9 +128,10 @@ class MonotonicSteps:
     def _too_many(
         self, chosen: HistoryOperation, begin: HistoryOperation, step: int, ends: Sequence[HistoryOperation | None]
     ) -> Contradiction:
-        """Prove that more steps were done before `begin` was called than it saw.
+        """Build the proof that more steps had been done before the invocation of `begin` than that operation saw.
 
-        The proof goes back to the last step whose operation could have waited. Later ones weren't called yet at that time.
+        The proof goes back to the last step whose operation could have been delayed. The operations of the later steps
+        had not been invoked at that time, so they could not have replaced it.
         """
         done = [chosen]
         place = step - 1
@@ -137,7 +144,9 @@ class MonotonicSteps:
         return Contradiction("too many steps", [*observers, *few], is_minimal=True)
 
     def order(self, anywhere: Sequence[HistoryOperation] = ()) -> list[HistoryOperation]:
-        """Return all operations in order, after `assign`. Those in `anywhere` take effect when they are called."""
+        """Return a linearization. Call `assign` first. The operations in `anywhere` have no constraints, and take
+        effect when invoked.
+        """
         checking = self.budget.checking
         entries = [(step, 0, step, operation) for step, operation in enumerate(checking(self.assigned), start=1)]
         entries += [(steps, 1, operation.began, operation) for steps, operation in checking(self.observers)]

@@ -1,4 +1,4 @@
-"""Which values the operations of a register, a write-once register or a key write and see."""
+"""Tells the explainer which values each operation on a register, a write-once register or a key writes and sees."""
 
 from __future__ import annotations
 

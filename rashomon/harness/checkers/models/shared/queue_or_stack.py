@@ -11,16 +11,16 @@ from rashomon.harness.history.values import canonical, describe_unexpected_value
 
 
 class QueueOrStack(Model):
-    """The base of both models. The state is a tuple of values, the oldest first."""
+    """The base class of the `queue` and `stack` models. The state is a tuple of values, the oldest first."""
 
     put: ClassVar[str]
     take: ClassVar[str]
     end: ClassVar[int]
-    """The index of the value that is taken next: 0 is the oldest, -1 the newest."""
+    """The index in the state of the value that is removed next: 0 for the oldest, and -1 for the newest."""
 
     @property
     def is_fifo(self) -> bool:
-        """Whether the oldest value is taken first."""
+        """Whether the oldest value is removed first, as in a queue."""
         return self.end == 0
 
     def initial(self) -> State:

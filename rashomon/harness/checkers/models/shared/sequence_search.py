@@ -1,10 +1,11 @@
-"""Logs and mailboxes: searched with what their longest read shows.
+"""A search for logs and mailboxes that uses their longest read to prune wrong orders early.
 
-Each order of concurrent appends leads to another state, and a wrong one shows only at the next read. But these sequences only
-grow, so the longest read says which value stands at each place, at all times; and the order behind its end is never seen:
+Every order of concurrent appends leads to a different state, and a wrong order normally shows only at the next read.
+But these sequences only grow, so the longest read fixes the value at each position for the whole history. The order of
+values beyond the end of that read is never observed, so it does not matter.
 
     append a, unknown    |==================>
-    append b, unknown      |================>         a can't come first: the read has b there
+    append b, unknown      |================>         a cannot come first, because the read starts with b
     append a                 |=====|
     read -> [b, a, a]                   |==|
 """
@@ -22,19 +23,24 @@ from rashomon.harness.history.values import canonical
 
 
 def search_sequence(operations: Sequence[HistoryOperation], model: Model, budget: Budget) -> Turns:
-    """Search for an order that explains the history. The model is `Log` or `Mailbox`."""
+    """Search for a linearization of the history. `model` must be a `Log` or a `Mailbox`."""
     reads = [one for one in operations if one.f in ("read", "list") and one.type == "ok"]
     longest = max(reads, key=lambda read: len(read.result), default=None)
     seen: tuple[Hashable, ...] = ()
     if longest is not None:
         seen = tuple(canonical(entry[0] if longest.f == "list" else entry) for entry in longest.result)
     for result in search_any(operations, _BeginningWith(model, seen), budget):
-        # Where this search fails says nothing of where the history does: it knows what is read later.
+        # This search uses knowledge of later reads, so the operation at which it fails need not be where the history
+        # fails.
         yield result if result is None or result.linearizable else SearchResult(False)
 
 
 class _BeginningWith(Model):
-    """A model whose states are tuples that grow by one value at most. They begin with `seen`; the rest is sorted."""
+    """Restricts a model to states that agree with the prefix `seen`, and sorts the values after it to merge equivalent
+    states.
+
+    The model's states must be tuples that grow by at most one value per step.
+    """
 
     def __init__(self, model: Model, seen: tuple[Hashable, ...]) -> None:
         self._model = model

@@ -1,14 +1,15 @@
-"""Registers and keys whose values may repeat: finds the first operation that saw a value which must have been gone by then.
+"""Finds the first operation that saw a certainly overwritten value, in a register or key whose values may repeat.
 
     write 1      |==|
     write 1         |====|
-    read -> 2                 |==|                 here the value is 2, after all writes of 1 had returned,
-    read -> 1                        |==|          so it can't be 1 again
+    read -> 2                 |==|                 the value is 2 after all writes of 1 have returned,
+    read -> 1                        |==|          so it cannot be 1 again
 
-An operation that saw a value needs a write of that value. If all of these writes had returned before some operation was called
-that saw or wrote another value, and this one had returned before the first operation was called, no order explains the two.
-This takes O(n log n), however many clients or operations of unknown outcome there are. If nothing is found, the history may
-still not be linearizable.
+Suppose that operation A saw a value, and that operation B, which precedes A, saw or wrote a different value. If every
+write that could explain A's value precedes B, the history is not linearizable.
+
+The scan takes O(n log n), regardless of the number of clients or indeterminate operations. It is incomplete: if it
+finds nothing, the history may still not be linearizable.
 """
 
 from __future__ import annotations
@@ -24,15 +25,18 @@ from rashomon.harness.history.values import canonical
 
 _NOTHING = object()
 _MAX_LENGTHS = 20
-"""Of the values appended, at most so many lengths are looked for at the end of each value that was read."""
+"""The scan is skipped if the appended values have more distinct lengths than this, because each length is tried as a
+suffix of each value that was read.
+"""
 
 
 def find_stale_value(operations: Sequence[HistoryOperation], initial: State, budget: Budget) -> list[HistoryOperation]:
-    """Return the operation that saw a stale value, the first one to return, and before it the one that proves it.
+    """Find the first operation to return that saw a stale value, and return `[witness, operation]`.
 
-    If nobody can have written the value, the first one is alone. Returns an empty list if no value is known to be stale.
+    The witness is an earlier operation that proves the value stale. It is omitted if no operation can have written the
+    value. The list is empty if no stale value was found.
 
-    The operations are those of a register or of one key, in the order of their invocations.
+    `operations` must belong to one register or key, and be in the order of invocation.
     """
     writes = _Writes(operations, initial, budget)
     if len(writes.lengths) > _MAX_LENGTHS:
@@ -40,9 +44,9 @@ def find_stale_value(operations: Sequence[HistoryOperation], initial: State, bud
     returned = sorted((one for one in operations if one.ended is not None), key=end_of)
     place = 0
     last = _Shown(None, None)
-    """Of the operations that had returned, the one that was called last, and a value that it saw or wrote."""
+    """The most recently invoked operation among those that have returned, with a value that it saw or wrote."""
     other = _Shown(None, None)
-    """The same for all other values."""
+    """Like `last`, but considering only values other than `last.value`."""
     found: list[HistoryOperation] = []
     for one in budget.checking(operations):
         value = next(_values_seen(one), _NOTHING)
@@ -68,7 +72,7 @@ def find_stale_value(operations: Sequence[HistoryOperation], initial: State, bud
 
 
 class _Shown(NamedTuple):
-    """An operation that saw or wrote this value."""
+    """An operation, with a value that it saw or wrote."""
 
     operation: HistoryOperation | None
     value: Hashable
@@ -85,7 +89,7 @@ def _values_seen(one: HistoryOperation) -> Iterator[Hashable]:
 
 
 def _values_written(one: HistoryOperation, initial: State) -> Iterator[Hashable]:
-    """Yield the value that the operation wrote, or may have written if its outcome is unknown. Not for an append."""
+    """Yield the value that the operation wrote, or may have written if it is indeterminate. Yields nothing for an append."""
     if one.f in ("write", "put"):
         yield canonical(one.value)
     elif one.f == "cas" and one.result is not False:
@@ -95,15 +99,19 @@ def _values_written(one: HistoryOperation, initial: State) -> Iterator[Hashable]
 
 
 class _Writes:
-    """When each value may have been written."""
+    """Indexes the writes by value, to find out how late each value may have been written."""
 
     def __init__(self, operations: Sequence[HistoryOperation], initial: State, budget: Budget) -> None:
         self._calls: dict[tuple[bool, Hashable], list[int]] = {(False, initial): [-1]}
-        """By whether the value was appended, and the value: in order, the calls of the operations that may have written it."""
+        """The sorted invocations of the operations that may have written each value, by (whether it was appended, the
+        value).
+        """
         self._returns: dict[tuple[bool, Hashable], list[float]] = {(False, initial): [-1]}
-        """For each of these calls, the last return of the operations up to it."""
+        """Parallel to `_calls`: for each invocation, the latest return among the writes of that value up to that
+        invocation.
+        """
         self.lengths: set[int] = set()
-        """Of the values that were appended."""
+        """The distinct lengths of the appended values."""
         for one in budget.checking(operations):
             if one.f == "append":
                 value = canonical(one.value)
@@ -118,7 +126,9 @@ class _Writes:
         self._calls.setdefault(written, []).append(one.began)
 
     def last_return(self, value: Hashable, before: float) -> float | None:
-        """Return the last return of the operations that may have written the value; None if none was called before then."""
+        """Return the latest return among the possible writes of the value that were invoked before `before`, or None if
+        there are none.
+        """
         candidates = [(False, value)]
         if isinstance(value, str):
             candidates += [(True, value[len(value) - length :]) for length in self.lengths if length <= len(value)]

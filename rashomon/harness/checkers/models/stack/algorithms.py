@@ -1,4 +1,4 @@
-"""Decides the history of a stack: the fast algorithm, else searches that can handle equal values."""
+"""Checks the history of a stack with the fast algorithm, and falls back to searches that can handle duplicate values."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Explains the violations of a stack. The sentences are shared with the queue, in `models/queue/explain.py`."""
+"""Explains the violations of a stack. Most of the code is shared with the queue, in `models/queue/explain.py`."""
 
 from __future__ import annotations
 
@@ -14,5 +14,6 @@ class StackExplainer(QueueExplainer):
     def weaken(self, failing: HistoryOperation, after_end: int) -> HistoryOperation:
         if failing.result is None:
             return super().weaken(failing, after_end)
-        # It may return at the end. A stack is checked faster if it is known what was popped.
+        # Keep the result and move the return to the end of the history. A stack is faster to check if the popped value
+        # is known.
         return replace(failing, ended=after_end)

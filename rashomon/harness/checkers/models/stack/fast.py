@@ -1,23 +1,29 @@
-"""Stacks whose values are pushed once: decided in O(n log n), with crashed operations and empty pops.
+"""Checks a stack in O(n log n) if each value is pushed only once.
 
-`nesting.nest` decides whether the values can be nested. This module adds empty pops and crashed operations:
+`nesting.nest` checks whether the lifetimes of the values can be nested. This module adds empty pops and indeterminate
+operations:
 
-- A pop that found nothing needs a moment at which no value is surely inside. Any such moment will do: what lies before it and
-  what lies after it are independent.
-- A crashed push took effect exactly if its value was popped.
-- A crashed pop took one of the remaining values, or nothing. If the history can't be explained without crashed pops:
+- A pop that returned nothing needs a time at which no value is certainly on the stack. Any such time works, because the
+  history before it is independent of the history after it.
+- An indeterminate push took effect if and only if its value was popped.
+- An indeterminate pop removed one of the remaining values, or nothing.
 
-      assign crashed pops by deadline                                   impossible: not linearizable
-      nest, each remaining value with the earliest crashed pop          impossible: not linearizable
-      nest, with the crashed pops as they were assigned                 possible: linearizable; impossible: `Undecided`
+If the history is not linearizable without the indeterminate pops, the algorithm takes three more steps:
 
-  A remaining value has a DEADLINE if a pop found nothing later, or if a value was popped that surely lies below it: a crashed
-  pop called before that must have taken it. The earliest deadline gets the earliest crashed pop.
+1. Assign indeterminate pops to the remaining values by deadline. If that fails, the history is not linearizable.
+2. Nest the values under the most optimistic assumption, that the earliest indeterminate pop removed every remaining
+   value. If that fails, the history is not linearizable.
+3. Nest the values with the assignment from step 1. If that succeeds, the history is linearizable. Otherwise raise
+   `Undecided`.
 
-      push 1            |==|
-      push 2                 |==|                    2 surely lies above 1,
-      pop -> unknown              |.........         so the crashed pop must have taken 2
-      pop -> 1                         |==|          before this pop returned: linearizable
+A remaining value has a *deadline* if a later pop found the stack empty, or if a value that certainly lies below it was
+popped. An indeterminate pop that was invoked before the deadline must then have removed it. The earliest deadline is
+assigned the earliest indeterminate pop.
+
+    push 1            |==|
+    push 2                 |==|                    2 certainly lies above 1,
+    pop -> unknown              |.........         so the indeterminate pop must have removed 2
+    pop -> 1                         |==|          before this pop returned: linearizable
 """
 
 from __future__ import annotations
@@ -33,25 +39,25 @@ from rashomon.harness.checkers.models.stack.nesting import EMPTY, Lifetime, Mome
 from rashomon.harness.history.operations import HistoryOperation, end_of
 from rashomon.harness.history.values import canonical, show
 
-_MAX_VALUES_TO_MINIMIZE = 300  # a proof with more values is returned as it is
+_MAX_VALUES_TO_MINIMIZE = 300  # a proof with more values is not minimized
 
 
 @dataclass(slots=True, eq=False)
 class _StackedValue:
-    """One value: the operations that pushed and popped it."""
+    """A value, with the operations that pushed and popped it."""
 
     push: HistoryOperation
     pop: HistoryOperation | None = None
-    """Perhaps a crashed pop that is assumed to have taken the value."""
+    """The pop that removed the value, if any. This may be an indeterminate pop that is only assumed to have removed it."""
 
 
 def decide(operations: Sequence[HistoryOperation], budget: Budget) -> Decision:
-    """Decide a stack that is empty at first. Undecided if a value was pushed twice. Raises `Stopped`."""
+    """Check a stack that is initially empty. The result is undecided if a value was pushed twice. May raise `Stopped`."""
     return to_decision(lambda: linearize(operations, budget))
 
 
 def linearize(operations: Sequence[HistoryOperation], budget: Budget) -> list[HistoryOperation]:
-    """Return the operations in an order that explains them. Raises `Contradiction`, `Undecided`, `Stopped`."""
+    """Return a linearization of the operations. May raise `Contradiction`, `Undecided` or `Stopped`."""
     stack = _Stack(operations, budget)
     try:
         return stack.linearize(stack.values)
@@ -59,7 +65,7 @@ def linearize(operations: Sequence[HistoryOperation], budget: Budget) -> list[Hi
         if not stack.crashed_pops or not stack.remaining:
             raise
     assigned = stack.assign_crashed_pops()
-    # No other choice leaves the remaining values inside for a shorter time: if this fails, every choice does.
+    # No assignment removes the remaining values earlier than this one. If it fails, every assignment fails.
     stack.linearize(
         [value if value.pop else _StackedValue(value.push, stack.crashed_pops[0]) for value in stack.values]
     )
@@ -95,7 +101,9 @@ class _Stack:
         self.remaining = [value for value in self.values if value.pop is None]
 
     def linearize(self, values: Sequence[_StackedValue]) -> list[HistoryOperation]:
-        """Return the order of all operations if the values without a pop stay inside. Raises `Contradiction`."""
+        """Return a linearization, assuming that values without a pop stay on the stack. Raises `Contradiction` if there
+        is none.
+        """
         lifetimes = [self._lifetime(value) for value in self.budget.checking(values)]
         moments = self._moments_of_empty_pops(values, lifetimes)
         stuck = nest(lifetimes, self.budget)
@@ -115,7 +123,7 @@ class _Stack:
     def _moments_of_empty_pops(
         self, values: Sequence[_StackedValue], lifetimes: Sequence[Lifetime]
     ) -> list[tuple[Moment, HistoryOperation]]:
-        """Let each empty pop take effect at the first moment at which no value is surely inside."""
+        """Return a linearization point for each empty pop: the first time at which no value is certainly on the stack."""
         if not self.empty_pops:
             return []
         occupied = [
@@ -132,7 +140,9 @@ class _Stack:
         return moments
 
     def assign_crashed_pops(self) -> list[_StackedValue]:
-        """Return all values, with crashed pops assigned to those that have a deadline. Raises `Contradiction`."""
+        """Return all values, with an indeterminate pop assigned to each value that has a deadline. May raise
+        `Contradiction`.
+        """
         popped = [value for value in self.values if value.pop is not None]
         first_empty = suffix_minima([(end_of(empty), empty) for empty in self.empty_pops])
         empty_calls = [empty.began for empty in self.empty_pops]
@@ -172,14 +182,16 @@ class _Stack:
         return Contradiction("found empty while a value was inside", proof, is_minimal=True)
 
     def _crashed_pops_of(self, values: Sequence[_StackedValue]) -> set[HistoryOperation]:
-        """Return all crashed pops if they may have taken one of the values."""
+        """Return all indeterminate pops if any of these values may have been removed by one, and otherwise an empty set."""
         crashed = set(self.crashed_pops)
         return crashed if any(value.pop is None or value.pop in crashed for value in values) else set()
 
     def _not_nested(
         self, values: Sequence[_StackedValue], lifetimes: Sequence[Lifetime], stuck: Sequence[Lifetime]
     ) -> Contradiction:
-        """Prove it with two values if possible, else with as few of the stuck ones as possible."""
+        """Build the proof that the `stuck` lifetimes cannot be nested. Uses two values if possible, and otherwise a
+        minimal subset.
+        """
         value_of = dict(zip(lifetimes, values, strict=True))
         crossing = [value_of[lifetime] for lifetime in stuck]
         popped = [value for value in crossing if value.pop is not None and value.pop.ended is not None]
@@ -216,11 +228,13 @@ def _pop(value: _StackedValue | None, pop: HistoryOperation) -> None:
 def _first_popped_below(
     popped: Sequence[_StackedValue], values: Sequence[_StackedValue]
 ) -> dict[_StackedValue, _StackedValue]:
-    """For each value that surely lies above popped ones, return the one below it whose pop returned first."""
+    """Map each value that certainly lies above some popped value to the lower value whose pop returned first."""
     by_push = sorted((value for value in popped if value.push.ended is not None), key=lambda value: end_of(value.push))
     calls = sorted(value.pop.began for value in by_push if value.pop is not None)
     first_popped: list[_StackedValue | None] = [None] * (len(calls) + 1)
-    """A Fenwick tree over the calls of the pops, the latest call first: the value whose pop returned first."""
+    """A Fenwick tree, indexed by the invocations of the pops from latest to earliest. Each node holds the value whose
+    pop returned first.
+    """
     below: dict[_StackedValue, _StackedValue] = {}
     done = 0
     for value in sorted(values, key=lambda value: value.push.began):

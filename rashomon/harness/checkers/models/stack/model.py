@@ -1,8 +1,4 @@
-"""The model `stack`: last in, first out, empty at first.
-
-`pop` returns the value that it takes out, or null if there is none. So null can't be put in. Results of `push` are
-ignored.
-"""
+"""The `stack` model."""
 
 from __future__ import annotations
 
@@ -11,6 +7,12 @@ from rashomon.harness.checkers.models.traits import ModelTraits
 
 
 class Stack(QueueOrStack):
+    """A last-in, first-out stack that is initially empty.
+
+    `pop` removes and returns the newest value, or returns null if the stack is empty. For that reason, null cannot be
+    pushed. The result of `push` is ignored.
+    """
+
     name = "stack"
     put, take, end = "push", "pop", -1
     functions = {

@@ -1,30 +1,33 @@
-"""Can the pushes and pops of a stack be put in order? Decided in O(n log n), if each value is pushed once.
+"""Chooses linearization points for the pushes and pops of a stack in O(n log n), if each value is pushed only once.
 
-On a stack, any two values are NESTED (one is pushed and popped while the other one is inside), or they are never inside
-together. `nest` chooses a moment for each push and each pop such that this holds, or returns values for which it can't.
+On a stack, the lifetimes of any two values are either disjoint or *nested*, meaning that one value is pushed and popped
+while the other is on the stack. `nest` chooses linearization points that satisfy this, or returns values for which that
+is impossible.
 
-The CERTAIN INTERVAL of a value lies between the return of its push and the call of its pop: then it is surely inside.
+The *certain interval* of a value lasts from the return of its push to the invocation of its pop. During that interval,
+the value is certainly on the stack.
 
     push 1       |==|
-    push 2            |==|                       Surely inside: 1 from 3 to 13, 2 from 8 to 18. Which value lies lowest?
-    pop -> 1                  |==|               Not 1: its pop returns (16) before the pop of 2 is called (18).
-    pop -> 2                       |==|          Not 2: its push is called (5) after the push of 1 has returned (3).
+    push 2            |==|                       Certain intervals: 3 to 13 for 1, 8 to 18 for 2. Which is at the bottom?
+    pop -> 1                  |==|               Not 1: its pop returns (16) before the pop of 2 is invoked (18).
+    pop -> 2                       |==|          Not 2: its push is invoked (5) after the push of 1 has returned (3).
                  0  3 5  8    13 16 18 21        So this is not linearizable.
 
-1. A value without a certain interval is pushed and popped at one moment, and gets in no other value's way.
-2. When no value is surely inside, the stack can be empty. These moments divide the history into BUSY PERIODS, which are
-   decided one by one.
-3. In a busy period the stack is never empty, so one value lies lowest all the time: its push was called before any other push
-   returned, and its pop returned after every other pop was called. If there is no such value, the history is not
-   linearizable. If there are several, take any: in a valid order, the others can always be pushed a little later and popped
-   a little earlier.
-4. Remove the lowest value. Without it, the stack can be empty at more moments: go on with the busy periods that are left.
+1. A value with an empty certain interval is pushed and popped at the same point, and does not affect other values.
+2. The stack can be empty whenever no certain interval is in progress. These times divide the history into *busy
+   periods*, which are checked separately.
+3. The stack is never empty during a busy period, so one value stays at the bottom throughout. Its push must be invoked
+   before any other push returns, and its pop must return after every other pop is invoked. If no value qualifies, the
+   history is not linearizable. If several do, any of them will work, because in a linearization the others can always
+   be pushed slightly later and popped slightly earlier.
+4. Remove the bottom value. The stack can now be empty at more times, so repeat with the resulting busy periods.
 
-One step comes before all others, since it is cheap: if no certain interval begins or ends inside that of a value, this value
-is the highest, whatever the others are, and is removed.
+A cheap preprocessing step removes the topmost values first. If no other certain interval begins or ends within a
+value's certain interval, that value can be on top regardless of the others.
 
-Removing values one by one, such that the rest is linearizable exactly if the whole is, is the idea of Lee and Mathur,
-"Efficient decrease-and-conquer linearizability monitoring" (2024). Segment trees find the lowest value and the empty moments.
+The idea of removing values one at a time while preserving linearizability is from Lee and Mathur, "Efficient
+decrease-and-conquer linearizability monitoring" (2024). Segment trees find the bottom value and the times at which the
+stack can be empty.
 """
 
 from __future__ import annotations
@@ -37,15 +40,18 @@ from rashomon.harness.checkers.limits import Budget
 _STEPS_PER_BUDGET_CHECK = 512
 
 Moment = tuple[int, int, int]
-"""When a push or a pop takes effect: the position of the event right after it, then two numbers that order the moments between
-the same two events."""
+"""The linearization point of a push or a pop. The first item is the position of the next event. The other two items
+order the points that lie between the same two events.
+"""
 
 _POP, EMPTY, _PUSH, _PUSH_AND_POP = range(4)
-"""The order between two events: pops; pops that find nothing; pushes; values that are pushed and popped at once."""
+"""The order of linearization points between two events: pops, empty pops, pushes, and then values that are pushed and
+popped at once.
+"""
 
 
 class Lifetime:
-    """When one value of a stack is pushed and popped: the intervals of both operations, and the moments that `nest` chooses."""
+    """The intervals of a value's push and pop, and the linearization points that `nest` chooses for them."""
 
     __slots__ = (
         "can_be_popped_last",
@@ -61,8 +67,9 @@ class Lifetime:
     )
 
     def __init__(self, push_call: int, push_return: float, pop_call: float, pop_return: float) -> None:
-        """Takes positions of events. If the value is never popped, `pop_call` comes after all events, and `pop_return` is
-        infinite."""
+        """All arguments are event positions. If the value is never popped, `pop_call` is after all events, and
+        `pop_return` is infinite.
+        """
         self.push_call = push_call
         self.push_return = push_return
         self.pop_call = pop_call
@@ -70,29 +77,32 @@ class Lifetime:
         self.push: Moment = (0, 0, 0)
         self.pop: Moment = (0, 0, 0)
         self.first_end = self.last_end = 0
-        """The places of the two ends of the certain interval in `_Nesting`."""
+        """The indexes of the start and the end of the value's certain interval, in the sorted list of endpoints in
+        `_Nesting`.
+        """
         self.can_be_pushed_first = self.can_be_popped_last = False
-        """Whether the value can be the first one pushed in its busy period, and the last one popped."""
+        """Whether the value can be the first to be pushed in its busy period, and whether it can be the last to be popped."""
 
     def set_moments(self, first: float, last: float, depth: int) -> None:
-        """Push the value right before the event at `first`, and pop it right after the event at `last`.
+        """Push the value directly before the event at position `first`, and pop it directly after the event at position
+        `last`.
 
-        Of several values that are pushed (or popped) between the same two events, the one with the greatest `depth` is pushed
-        last (or popped first).
+        If several values are pushed or popped between the same two events, the value with the greatest `depth` is
+        pushed last and popped first.
         """
         self.push = (int(first), _PUSH, depth)
         self.pop = (int(last) + 1, _POP, -depth)
 
     def set_single_moment(self, number: int) -> None:
-        """Push the value and pop it at once. `number` differs for each value."""
+        """Push the value and pop it immediately. `number` must be unique for each value."""
         position = int(max(self.push_call, self.pop_call)) + 1
         self.push, self.pop = (position, _PUSH_AND_POP, 2 * number), (position, _PUSH_AND_POP, 2 * number + 1)
 
 
 def nest(lifetimes: Sequence[Lifetime], budget: Budget) -> list[Lifetime]:
-    """Choose the moments `push` and `pop` of all lifetimes. An empty list means success.
+    """Set the linearization points `push` and `pop` of all lifetimes, and return an empty list on success.
 
-    Otherwise returns some of the lifetimes, which can't be nested whatever the others do. Raises `Stopped`.
+    On failure, return a subset of the lifetimes that cannot be nested, regardless of the others. May raise `Stopped`.
     """
     certain = []
     for number, lifetime in enumerate(budget.checking(lifetimes)):
@@ -109,16 +119,18 @@ def nest(lifetimes: Sequence[Lifetime], budget: Budget) -> list[Lifetime]:
 def _without_highest(
     ends: Sequence[tuple[float, Lifetime]], depth: int, budget: Budget
 ) -> list[tuple[float, Lifetime]]:
-    """Choose the moments of the highest lifetimes: those whose two ends are neighbours, when higher ones are removed.
+    """Remove the lifetimes that can be on top of the stack, and set their linearization points.
 
-    Returns the ends of the others.
+    `ends` are the sorted endpoints of the certain intervals. A lifetime is on top if its two endpoints are adjacent
+    once the lifetimes above it are removed. Returns the endpoints of the remaining lifetimes.
     """
     others: list[tuple[float, Lifetime]] = []
     for end in budget.checking(ends):
         if others and others[-1][1] is end[1]:
             others.pop()
             depth -= 1
-            # Deeper than all lifetimes that are still there, and less deep than those removed from inside it.
+            # This depth is greater than that of all remaining lifetimes, and smaller than that of the lifetimes nested
+            # inside this one.
             end[1].set_moments(end[1].push_return, end[1].pop_call, depth + len(ends))
         else:
             others.append(end)
@@ -126,10 +138,10 @@ def _without_highest(
 
 
 class _Nesting:
-    """Removes the lowest lifetimes, busy period by busy period.
+    """Nests lifetimes by repeatedly removing the bottom lifetime of each busy period.
 
-    The ends of the certain intervals are numbered in the order of time: these numbers are PLACES. Ends that were not removed
-    form a linked list (`following` and `previous`). A busy period is a range of places.
+    The endpoints of the certain intervals are indexed in time order, and a busy period is a range of these indexes. The
+    endpoints that have not been removed form a doubly linked list, stored in `following` and `previous`.
     """
 
     def __init__(self, ends: list[tuple[float, Lifetime]], budget: Budget) -> None:
@@ -158,11 +170,13 @@ class _Nesting:
         self.negative_pop_returns = _MinTree(pop_returns)
         budget.check()
         self.surely_inside = _CountTree(surely_inside)
-        """By place: how many values are surely inside from this end to the next one."""
+        """For each endpoint, the number of values that are certainly on the stack between it and the next endpoint."""
         self.depth = 0
 
     def choose_moments(self) -> list[Lifetime]:
-        """Do the work of `nest`. If it fails, the lifetimes returned are those of a busy period without a lowest one."""
+        """Set all linearization points and return an empty list, or return the lifetimes of a busy period that has no
+        bottom value.
+        """
         periods = self._busy_periods(0, len(self.position)) if self.position else []
         steps = 0
         while periods:
@@ -187,7 +201,9 @@ class _Nesting:
         return []
 
     def _busy_periods(self, begin: int, end: int) -> list[tuple[int, int]]:
-        """Split the range of places from `begin` to `end` (exclusive) where the stack can be empty."""
+        """Split the endpoints from index `begin` to `end` (exclusive) into busy periods, at each time when the stack
+        can be empty.
+        """
         periods = []
         while (empty := self.surely_inside.first_zero(begin, end - 1)) is not None:
             periods.append((begin, empty + 1))
@@ -196,7 +212,7 @@ class _Nesting:
         return periods
 
     def _find_lowest(self, begin: int, end: int) -> list[Lifetime]:
-        """Return the lifetimes that can be the lowest of this busy period."""
+        """Return the lifetimes that can be at the bottom of the stack throughout this busy period."""
         lowest = []
         for place in self.push_calls.take_below(begin, end, self.position[begin]):
             lifetime = self.lifetime_at[place]
@@ -227,7 +243,7 @@ class _Nesting:
 
 
 class _MinTree:
-    """A segment tree that finds values below a bound in a range of places."""
+    """A segment tree that finds and removes all values below a bound within an index range."""
 
     def __init__(self, values: Sequence[float]) -> None:
         self.size = 1 << max(0, len(values) - 1).bit_length()
@@ -238,7 +254,7 @@ class _MinTree:
         self.tree = tree
 
     def take_below(self, begin: int, end: int, bound: float) -> list[int]:
-        """Remove the values below the bound from `begin` to `end` (exclusive), and return their places."""
+        """Remove all values less than `bound` from the index range `begin` to `end` (exclusive), and return their indexes."""
         tree, size = self.tree, self.size
         left, right = begin + size, end + size
         nodes = []
@@ -280,7 +296,7 @@ class _MinTree:
 
 
 class _CountTree:
-    """A segment tree of counts, one for each place. Lowers the counts of a range, and finds the first that is zero."""
+    """A segment tree of counts. It can decrement all counts in a range, and find the first zero in a range."""
 
     def __init__(self, counts: Sequence[int]) -> None:
         self.size = 1 << max(0, len(counts) - 1).bit_length()
@@ -288,9 +304,9 @@ class _CountTree:
         for node in range(self.size - 1, 0, -1):
             tree[node] = min(tree[2 * node], tree[2 * node + 1])
         self.tree = tree
-        """The least count below a node, without what was subtracted at nodes above it."""
+        """For each node, the minimum count in its subtree, ignoring the amounts subtracted at the node's ancestors."""
         self.subtracted = [0] * (2 * self.size)
-        """What is subtracted from all counts below a node."""
+        """For each node, the amount that has been subtracted from every count in its subtree."""
 
     def decrement(self, begin: int, end: int) -> None:
         """Subtract one from the counts from `begin` to `end` (exclusive)."""
@@ -315,7 +331,7 @@ class _CountTree:
                 tree[node] = (one if one < other else other) - subtracted[node]
 
     def first_zero(self, begin: int, end: int) -> int | None:
-        """Return the first place from `begin` to `end` (exclusive) whose count is zero."""
+        """Return the first index from `begin` to `end` (exclusive) whose count is zero, or None if there is none."""
         tree, subtracted, size = self.tree, self.subtracted, self.size
         nodes = [(1, 0, size, 0)]
         while nodes:

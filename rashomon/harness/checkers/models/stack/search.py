@@ -1,22 +1,25 @@
-"""Stacks with equal values: a search that forgets what lies below the top.
+"""A search for stacks with duplicate values that shares its work between all stacks with the same top.
 
-Which of two concurrent pushes came first often shows hundreds of operations later, when their values are popped. A search that
-remembers the whole stack would try every order of everything in between again. But until the top value is popped, nothing below
-it matters:
+The order of two concurrent pushes often shows only hundreds of operations later, when their values are popped. A search
+that stored the whole stack would explore everything in between once for each order. But nothing below the top value
+matters until that value is popped:
 
     push 1   |==|
-    push 2     |==|                      whether 2 lies on 1 or 1 on 2, all this is possible in the same ways,
-    push 3          |==|                 and is searched only once
+    push 2     |==|                      whether 2 is above 1 or below it, the next two operations
+    push 3          |==|                 behave the same, so they are searched only once
     pop -> 3             |==|
-    pop -> 1                  |==|       this needs 1 on top
+    pop -> 1                  |==|       this requires 1 on top
 
-So all stacks with the same top, pushed at the same place, share one entry. It knows all entries that may lie right below it: a
-graph-structured stack (Tomita, "Efficient parsing for natural language", 1985). If the top can be popped at some place, it can
-be popped there on each of them. A configuration is an entry on top, and which operations are left. While few operations are
-open at once, their number grows with n * n at worst, however much is on the stack.
+The search therefore uses a graph-structured stack (Tomita, "Efficient parsing for natural language", 1985). A *search
+position* describes which operations remain to be ordered. All stacks whose top value was pushed at the same search
+position share one entry, which links to every entry that may lie directly below it. When the top is popped, the search
+continues with each of these entries.
 
-Operations of unknown outcome (crashed ones): a push is only used right before a pop that needs its value, and a pop only
-before one that needs what lies below. Of equal ones, the one that was called first is used first.
+A configuration consists of a top entry and a search position. As long as few operations are concurrent, there are
+O(n^2) configurations at worst, regardless of the height of the stack.
+
+An indeterminate push is used only directly before a pop that needs its value. An indeterminate pop is used only before
+a pop that needs a value below the top. Among equivalent indeterminate operations, the first invoked is used first.
 """
 
 from __future__ import annotations
@@ -37,33 +40,46 @@ from rashomon.harness.history.operations import NEVER, HistoryOperation
 from rashomon.harness.history.values import canonical
 
 _CONFIGURATIONS_PER_TURN = 10_000
-"""They take less time than those of other searches."""
+"""The number of configurations that this search visits per turn. Each is cheaper than a configuration of the other
+searches.
+"""
 
 _Place = tuple[Frontier, tuple[int, ...]]
-"""What is left of the completed operations, and how many crashed ones were used: pops, then pushes of each value."""
+"""A search position: the completed operations that remain, and the number of indeterminate operations used so far.
+
+The first count is for pops, and the others are for the pushes of each value.
+"""
 
 
 class _StackEntry:
-    """A value on the stack, with all stacks that may lie below it."""
+    """A node of the graph-structured stack: a value, with links to all entries that may lie directly below it."""
 
     __slots__ = ("below", "popped", "reached", "value")
 
     def __init__(self, value: Hashable) -> None:
         self.value = value
         self.below: dict[_StackEntry, tuple[_Place, HistoryOperation]] = {}
-        """The entries right below: for each, where the value was pushed on it, and by which operation."""
+        """Maps each entry directly below this entry to the search position before the push, and to the push operation."""
         self.reached: dict[_Place, _Step | None] = {}
-        """The places at which this entry is on top, and how each was reached. None: right after the push."""
+        """Maps each search position at which this entry is on top to the step that led there, or to None directly after
+        the push.
+        """
         self.popped: dict[_Place, tuple[_Place, HistoryOperation]] = {}
-        """The places right after its pop: for each, the place before, and the operation."""
+        """Maps each search position directly after a pop of this entry to the position before the pop, and to the pop
+        operation.
+        """
 
 
 _Step = _StackEntry | tuple[_Place, tuple[HistoryOperation, ...]]
-"""An entry that was pushed and popped again; or the place before, and operations that left the stack as it was."""
+"""How the search reached a position without changing the top of the stack. This is either an entry that was pushed and
+popped again, or the previous position together with operations that left the stack unchanged.
+"""
 
 
 def search_stack(operations: Sequence[HistoryOperation], budget: Budget, progress: SearchProgress) -> Turns:
-    """Search for an order that explains a stack, empty at first. The arguments and errors are those of `search_any`."""
+    """Search for a linearization of an initially empty stack. The arguments and exceptions are the same as for
+    `search_any`.
+    """
     yield from _StackSearch(operations, budget, progress).turns()
 
 
@@ -78,9 +94,11 @@ class _StackSearch:
             completed, [(one.f, value) for one, value in zip(completed, self.values, strict=True)]
         )
         self.crashed: list[list[HistoryOperation]] = [[]]
-        """Pops, then pushes of each value."""
+        """The indeterminate operations in groups. Group 0 has the pops, and each further group has the pushes of one
+        value.
+        """
         self.crashed_pushes: dict[Hashable, int] = {}
-        """By value, the place in `crashed`."""
+        """For each value, the index of the group in `indeterminate` that has the indeterminate pushes of that value."""
         for one in budget.checking(operations):
             if one.ended is None:
                 value = canonical(one.value)
@@ -90,10 +108,10 @@ class _StackSearch:
                 self.crashed[place].append(one)
         self.bottom = _StackEntry(None)
         self.entries: dict[tuple[_Place, Hashable], _StackEntry] = {}
-        """By the place right after the push, and the value."""
+        """All stack entries, by (the search position directly after the push, the value)."""
         self.waiting: list[tuple[_Place, _StackEntry]] = []
         self.furthest: float = -1
-        """The latest position such that an order explains all operations that returned before."""
+        """The furthest event position for which the search has linearized all operations that returned earlier."""
 
     def turns(self) -> Turns:
         turn = SearchTurn(self.progress, self.budget, self.history, _CONFIGURATIONS_PER_TURN)
@@ -117,7 +135,7 @@ class _StackSearch:
             self.waiting.append((place, top))
 
     def _go_on(self, place: _Place, top: _StackEntry) -> None:
-        """Reach all places after this one. The most likely one comes last, and is looked at first."""
+        """Queue all successors of this configuration. The most promising is queued last, so that it is visited first."""
         frontier, used = place
         choices, deadline = self.row.next(frontier)
         self.furthest = max(self.furthest, deadline)
@@ -137,7 +155,7 @@ class _StackSearch:
                 self._pop(place, top, one, after)
 
     def _use_crashed(self, place: _Place, top: _StackEntry, pops: Sequence[int], deadline: float) -> None:
-        """Reach the places after a crashed operation that may help one of these pops."""
+        """Queue the successors that use an indeterminate operation to enable one of these pops."""
         frontier, used = place
         for number in pops:
             kind = self.crashed_pushes.get(self.values[number], 0)
@@ -172,10 +190,12 @@ class _StackSearch:
                 self._reach(after, below, top)
 
     def _order(self, place: _Place, top: _StackEntry) -> list[HistoryOperation]:
-        """Return the operations that lead to this configuration, found from the last one to the first."""
+        """Return the sequence of operations that leads to this configuration, by tracing the search backward."""
         order: list[HistoryOperation] = []
         left: list[HistoryOperation | tuple[_Place, _StackEntry, bool]] = [(place, top, True)]
-        """Operations, and configurations that are to be traced back: to the first one, or only to the push of their top."""
+        """A work list of operations to output and of configurations to trace back. A configuration's flag says whether
+        to trace it to the start of the search, or only to the push of its top entry.
+        """
         while left:
             last = left.pop()
             if isinstance(last, HistoryOperation):

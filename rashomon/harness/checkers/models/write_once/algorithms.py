@@ -1,4 +1,4 @@
-"""Decides the history of a write-once register: the fast algorithm, else the generic search."""
+"""Checks the history of a write-once register with the fast algorithm, and falls back to the generic search."""
 
 from __future__ import annotations
 

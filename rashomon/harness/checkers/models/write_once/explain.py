@@ -1,4 +1,4 @@
-"""Sentences for violations of a register that is written once: a second value, a changed value, a lost write."""
+"""Explains violations of a write-once register: a second successful write, a changed value, or a lost write."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from rashomon.harness.history.values import canonical, show
 
 class WriteOnceExplainer(OneValueExplainer[Model]):
     def explain(self, violation: Violation) -> Explanation:
-        """Explain a violation of a register that is written once."""
+        """Explain a violation of a write-once register."""
         return (
             _written_twice(violation)
             or _never_written(violation)
@@ -27,7 +27,7 @@ class WriteOnceExplainer(OneValueExplainer[Model]):
 
 
 def _written_twice(violation: Violation) -> Explanation | None:
-    """Two writes that were both acknowledged."""
+    """Explain two writes that both succeeded."""
     writes = [one for one in violation.core if one.f == "write" and one.type == "ok" and one.result is not False]
     if len(writes) < 2:
         return None
@@ -37,7 +37,7 @@ def _written_twice(violation: Violation) -> Explanation | None:
 
 
 def _never_written(violation: Violation) -> Explanation | None:
-    """A value that was read, or a write that was refused, before anybody else had written."""
+    """Explain a read that returned a value, or a write that was rejected, before any write had been invoked."""
     for one in violation.core:
         if one.f == "read" and one.type == "ok" and one.result is not None:
             explanation = explain_unwritten_value(violation, one, one.result, "write", did_by(one))
@@ -56,7 +56,7 @@ def _never_written(violation: Violation) -> Explanation | None:
 
 
 def _found_too_early(violation: Violation) -> Explanation | None:
-    """A value that was read, or a write that was refused, before the only successful write was called."""
+    """Explain a read that returned a value, or a write that was rejected, before the only successful write was invoked."""
     for write in violation.core:
         if write.f != "write" or write.result is False:
             continue
@@ -72,7 +72,7 @@ def _found_too_early(violation: Violation) -> Explanation | None:
 
 
 def _changed(violation: Violation) -> Explanation | None:
-    """Two different values that were read, or written and read."""
+    """Explain two different values that were both read, or of which one was written and the other read."""
     seen: dict[object, str] = {}
     for one in sorted(violation.core, key=end_of):
         if one.f == "read" and one.result is not None:
@@ -85,7 +85,7 @@ def _changed(violation: Violation) -> Explanation | None:
 
 
 def _forgotten(violation: Violation) -> Explanation | None:
-    """A read that found nothing, though an earlier operation shows that there was a value."""
+    """Explain a read that found the register empty, although an earlier operation shows that it had been written."""
     for late in violation.core:
         if late.f != "read" or late.result is not None or late.type != "ok":
             continue
@@ -99,7 +99,7 @@ def _forgotten(violation: Violation) -> Explanation | None:
 
 
 def _finds(one: HistoryOperation) -> bool | None:
-    """Whether the operation found that something had been written; None if its result doesn't tell."""
+    """Return whether the operation found the register already written, or None if its result does not say."""
     if one.type != "ok":
         return None
     return one.result is not None if one.f == "read" else None if one.result is None else not one.result

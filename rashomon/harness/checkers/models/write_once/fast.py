@@ -1,13 +1,14 @@
-"""Write-once registers: decided in O(n) for any values, with crashed writes.
+"""Checks a write-once register in O(n), for any values and with indeterminate writes.
 
-Only one write takes effect:
+At most one write takes effect, and the history determines which:
 
-    a write was acknowledged                that one
-    else a value was read                   a crashed write of this value
-    else a write was refused                any crashed write
+- If a write was acknowledged, it is that write.
+- Otherwise, if a value was read, it is an indeterminate write of that value.
+- Otherwise, if a write was rejected, it is any indeterminate write.
 
-Of several crashed writes the one called first is the best choice, since none of them returned. The write took effect after
-the call of each operation that found nothing, and before the return of each operation that found a value.
+Among several indeterminate writes, the first invoked is the best choice, because none of them returned. The chosen
+write must take effect after the invocation of every operation that found the register empty, and before the return of
+every operation that found a value.
 """
 
 from __future__ import annotations
@@ -21,12 +22,12 @@ from rashomon.harness.history.values import canonical
 
 
 def decide(operations: Sequence[HistoryOperation], budget: Budget) -> Decision:
-    """Decide a write-once register that is empty at first. Raises `Stopped`."""
+    """Check a write-once register that is initially empty. May raise `Stopped`."""
     return to_decision(lambda: linearize(operations, budget))
 
 
 def linearize(operations: Sequence[HistoryOperation], budget: Budget) -> list[HistoryOperation]:
-    """Return the operations in an order that explains them. Raises `Contradiction`, `Stopped`."""
+    """Return a linearization of the operations. May raise `Contradiction` or `Stopped`."""
     budget.check()
     found_nothing = [one for one in operations if one.type == "ok" and one.f == "read" and one.result is None]
     found_value = [one for one in operations if one.type == "ok" and _found_value(one)]
@@ -75,7 +76,7 @@ def _effective_write(
 
 
 def _with_evidence(write: HistoryOperation, reads: Sequence[HistoryOperation]) -> list[HistoryOperation]:
-    """Return the write that took effect. If it was not acknowledged, a read that shows its effect comes with it."""
+    """Return a list with the write that took effect and, if it was not acknowledged, a read that returned its value."""
     if write.type == "ok":
         return [write]
     return [write, *[one for one in reads if canonical(one.result) == canonical(write.value)][:1]]

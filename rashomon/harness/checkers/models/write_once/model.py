@@ -1,7 +1,4 @@
-"""The model `write-once`: one value, null at first.
-
-A write-once register accepts the first `write` and refuses all others, even of the same value.
-"""
+"""The `write-once` model."""
 
 from __future__ import annotations
 
@@ -14,6 +11,11 @@ from rashomon.harness.history.values import canonical, describe_unexpected_value
 
 
 class WriteOnce(Model):
+    """A register that can be written only once, and initially holds null.
+
+    The first `write` succeeds. All later writes are rejected and return false, even if they have the same value.
+    """
+
     name = "write-once"
     functions = {
         "read": "the result is the value held, null if none was written yet",
