@@ -67,7 +67,7 @@ def _make_importable(name: str) -> str:
     """Turn `directory/file.py:Class` into `file:Class`, and extend `sys.path` so that this and child processes can
     import it.
     """
-    place, _, kind = name.rpartition(":")
+    place, _, class_name = name.rpartition(":")
     if not place.endswith(".py"):
         _search_in(Path.cwd())
         return name
@@ -78,7 +78,7 @@ def _make_importable(name: str) -> str:
     found = importlib.util.find_spec(file.stem) if file.stem.isidentifier() else None
     if found is None or found.origin is None or Path(found.origin).resolve() != file:
         raise BadInput(f"{place}: another module has the name {file.stem!r}, or it can't be one: rename the file")
-    return f"{file.stem}:{kind}"
+    return f"{file.stem}:{class_name}"
 
 
 def _search_in(folder: Path) -> None:

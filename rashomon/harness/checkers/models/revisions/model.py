@@ -110,7 +110,7 @@ class Revisions(Model):
             return [state]
         if f == "get":
             return self._get(state, key, result)
-        keys = {one.key for one in state.changes if is_in_range(one.key, operation)}
+        keys = {change.key for change in state.changes if is_in_range(change.key, operation)}
         return self._read(state, keys, result)
 
     def _transact(self, state: _Store, operation: HistoryOperation) -> Sequence[State] | str:
@@ -153,7 +153,7 @@ class Revisions(Model):
                 return f"the change had to be revision {lowest}{' or later' if self.gaps else ''}, not {revision}"
             lowest = highest = revision
         changes, distance = list(state.changes), state.distance + 1
-        place = next((place for place, one in enumerate(changes) if one.key == key), None)
+        place = next((place for place, change in enumerate(changes) if change.key == key), None)
         if place is not None:
             overwritten = changes.pop(place)
             if place < len(changes):
@@ -254,7 +254,7 @@ def _narrow(state: _Store, key: str, lowest: int, highest: float) -> _Store | No
     if lowest <= held.lowest and held.highest <= highest:
         return state
     narrower = held._replace(lowest=max(held.lowest, lowest), highest=min(held.highest, highest))
-    changes = [narrower if one is held else one for one in state.changes]
+    changes = [narrower if change is held else change for change in state.changes]
     return _consistent(state.revision, math.inf, state.distance, changes)
 
 
@@ -264,22 +264,22 @@ def _consistent(lowest: int, highest: float, distance: int, changes: list[_Chang
 
     Returns None if the bounds contradict each other.
     """
-    for place, one in enumerate(changes):
+    for place, change in enumerate(changes):
         if place:
-            one = one._replace(lowest=max(one.lowest, changes[place - 1].lowest + one.distance))
-        changes[place] = one
+            change = change._replace(lowest=max(change.lowest, changes[place - 1].lowest + change.distance))
+        changes[place] = change
     if changes:
         lowest = max(lowest, changes[-1].lowest + distance)
     limit = highest - distance
     for place in range(len(changes) - 1, -1, -1):
-        one = changes[place] = changes[place]._replace(highest=min(changes[place].highest, limit))
-        if one.highest < one.lowest:
+        change = changes[place] = changes[place]._replace(highest=min(changes[place].highest, limit))
+        if change.highest < change.lowest:
             return None
-        limit = one.highest - one.distance
+        limit = change.highest - change.distance
     if all(
-        one.lowest == one.highest for one in changes
+        change.lowest == change.highest for change in changes
     ):  # All revisions are exact. Reset the distances, so that equal stores have equal states.
-        return _Store(lowest, 0, tuple(one._replace(distance=1) for one in changes))
+        return _Store(lowest, 0, tuple(change._replace(distance=1) for change in changes))
     return _Store(lowest, distance, tuple(changes))
 
 

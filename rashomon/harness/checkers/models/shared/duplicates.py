@@ -360,8 +360,8 @@ class _TakerMatching:
         return Contradiction("no way to match equal values is explained", kept)
 
 
-def _is_earlier(one: HistoryOperation, other: HistoryOperation) -> bool:
+def _is_earlier(first: HistoryOperation, second: HistoryOperation) -> bool:
     """Return whether `first` was both invoked and returned before `second`. If neither returned, only the invocations
     count.
     """
-    return one.began < other.began and (end_of(one) < end_of(other) or one.ended is other.ended is None)
+    return first.began < second.began and (end_of(first) < end_of(second) or first.ended is second.ended is None)

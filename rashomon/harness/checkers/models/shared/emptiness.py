@@ -34,7 +34,7 @@ def first_empty_moments(
     if not operations:
         return []
     union: list[tuple[float, float]] = []
-    for begin, end, _ in sorted((one for one in occupied if one[0] < one[1]), key=itemgetter(0)):
+    for begin, end, _ in sorted((interval for interval in occupied if interval[0] < interval[1]), key=itemgetter(0)):
         if union and begin < union[-1][1]:
             union[-1] = (union[-1][0], max(union[-1][1], end))
         else:
@@ -52,7 +52,9 @@ def prove_never_empty(operation: HistoryOperation, occupied: Sequence[tuple[floa
     values = []
     covered_until: float = operation.began
     while covered_until < end_of(operation):
-        _, covered_until, value = max((one for one in occupied if one[0] < covered_until), key=lambda one: one[1])
+        _, covered_until, value = max(
+            (interval for interval in occupied if interval[0] < covered_until), key=lambda interval: interval[1]
+        )
         values.append(value)
     return values
 

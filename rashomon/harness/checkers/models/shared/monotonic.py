@@ -155,13 +155,13 @@ class MonotonicSteps:
         return [operation for _, _, _, operation in entries]
 
 
-def _first_to_return(one: HistoryOperation | None, other: HistoryOperation | None) -> HistoryOperation | None:
-    if one is None or other is None:
-        return one or other
-    return one if end_of(one) < end_of(other) else other
+def _first_to_return(first: HistoryOperation | None, second: HistoryOperation | None) -> HistoryOperation | None:
+    if first is None or second is None:
+        return first or second
+    return first if end_of(first) < end_of(second) else second
 
 
-def _last_called(one: HistoryOperation | None, other: HistoryOperation | None) -> HistoryOperation | None:
-    if one is None or other is None:
-        return one or other
-    return one if one.began > other.began else other
+def _last_called(first: HistoryOperation | None, second: HistoryOperation | None) -> HistoryOperation | None:
+    if first is None or second is None:
+        return first or second
+    return first if first.began > second.began else second

@@ -327,8 +327,8 @@ class _CountTree:
         for node in (first, last):
             while node > 1:
                 node >>= 1
-                one, other = tree[2 * node], tree[2 * node + 1]
-                tree[node] = (one if one < other else other) - subtracted[node]
+                left_minimum, right_minimum = tree[2 * node], tree[2 * node + 1]
+                tree[node] = (left_minimum if left_minimum < right_minimum else right_minimum) - subtracted[node]
 
     def first_zero(self, begin: int, end: int) -> int | None:
         """Return the first index from `begin` to `end` (exclusive) whose count is zero, or None if there is none."""

@@ -102,10 +102,10 @@ class _StackSearch:
         for one in budget.checking(operations):
             if one.ended is None:
                 value = canonical(one.value)
-                place = 0 if one.f == "pop" else self.crashed_pushes.setdefault(value, len(self.crashed))
-                if place == len(self.crashed):
+                group = 0 if one.f == "pop" else self.crashed_pushes.setdefault(value, len(self.crashed))
+                if group == len(self.crashed):
                     self.crashed.append([])
-                self.crashed[place].append(one)
+                self.crashed[group].append(one)
         self.bottom = _StackEntry(None)
         self.entries: dict[tuple[_Place, Hashable], _StackEntry] = {}
         """All stack entries, by (the search position directly after the push, the value)."""
@@ -143,7 +143,7 @@ class _StackSearch:
             (number for numbers in choices.values() for number in numbers), key=self.row.returns.__getitem__
         )
         by_return.reverse()
-        self._use_crashed(place, top, [one for one in by_return if self.row.operations[one].f == "pop"], deadline)
+        self._use_crashed(place, top, [index for index in by_return if self.row.operations[index].f == "pop"], deadline)
         for number in by_return:
             one, value = self.row.operations[number], self.values[number]
             after = self.row.without(frontier, number), used
