@@ -34,11 +34,11 @@ class Auction(Model):
 
     name = "auction"
     functions = {
-        "register": "value is a person; the result is true, or false if known already",
-        "open": "value is [person, auction]; the result is true, or why not",
-        "bid": "value is [person, auction, amount]; the result is true, or why not",
-        "close": "value is [person, auction]; the result is [winner, amount], or why not",
-        "look": "value is an auction; the result is [open or closed, highest bidder, amount], or null",
+        "register": "registers the person given as the value; returns true, or false if already registered",
+        "open": "opens an auction; the value is [person, auction]; returns true, or the reason for the rejection",
+        "bid": "places a bid; the value is [person, auction, amount]; returns true, or the reason for the rejection",
+        "close": "closes an auction; the value is [person, auction]; returns [winner, amount], or the reason for the rejection",
+        "look": "looks up the auction given as the value; returns [open or closed, highest bidder, amount], or null",
     }
 
     def initial(self) -> State:
@@ -49,7 +49,7 @@ class Auction(Model):
         answer, after = _answer(state, operation.f, operation.value)
         if operation.type == "info" or canonical(operation.result) == canonical(answer):
             return [after]
-        return f"the answer had to be {show(answer)}"
+        return f"the result should have been {show(answer)}"
 
     def pure(self, operation: HistoryOperation) -> bool:
         refused = isinstance(operation.result, str) or operation.result is False

@@ -85,5 +85,7 @@ class Model(ABC):
         The checker calls this for every operation before the check begins.
         """
         if operation.f not in self.functions:
-            return f"the model {self.name} has no function {operation.f!r}: it knows {', '.join(self.functions)}"
+            return (
+                f"the model {self.name} has no function {operation.f!r}; its functions are {', '.join(self.functions)}"
+            )
         return None

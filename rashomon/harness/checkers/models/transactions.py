@@ -57,8 +57,8 @@ class Transactions(Model):
 
     name = "transactions"
     functions = {
-        TRANSACTION: "value is a list of steps: [r, key, null], [w, key, value] or [append, key, value]; the result is the "
-        "same list with what was read"
+        TRANSACTION: "the value is a list of steps, each [r, key, null], [w, key, value] or [append, key, value]; returns the "
+        "same list with the values that were read"
     }
 
     def initial(self) -> State:
@@ -68,7 +68,7 @@ class Transactions(Model):
         assert isinstance(state, StoreState)
         seen = operation.result if operation.type == "ok" else None
         if seen is not None and not _is_answer(operation.value, seen):
-            return f"the steps were {show(operation.value)}, and the result has others: {show(seen)}"
+            return f"the result {show(seen)} does not match the steps {show(operation.value)}"
         written: dict[str, Hashable] = {}
         for place, (f, key, value) in enumerate(operation.value):
             holds = written[key] if key in written else state.values.get(key)
@@ -91,12 +91,12 @@ class Transactions(Model):
             return super().problem(operation)
         steps, results = operation.value, operation.result
         if not isinstance(steps, list | tuple) or not steps:
-            return f"a transaction has a list of steps as its value, not {show(steps)}"
+            return f"a transaction takes a non-empty list of steps as its value, not {show(steps)}"
         for step in steps:
             if not _is_step(step):
-                return f"{show(step)} is no step of a transaction, such as [r, x, null], [w, x, 1] or [append, x, 1]"
+                return f"{show(step)} is not a step of a transaction, such as [r, x, null], [w, x, 1] or [append, x, 1]"
         if operation.type == "ok" and not (isinstance(results, list | tuple) and all(map(_is_step, results))):
-            return f"a transaction returns its steps with what was read, not {show(results)}"
+            return f"a transaction returns its steps with the values that were read, not {show(results)}"
         return None
 
 

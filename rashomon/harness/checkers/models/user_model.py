@@ -19,7 +19,7 @@ from rashomon.node.registry import UnknownName, unknown_name
 
 _RAISED = (Exception, SystemExit)
 """The exceptions that are caught from a user's model. `SystemExit` is included because the model may call `sys.exit`."""
-_UNHASHABLE = "which can't be hashed: use tuples and frozensets, not lists, dicts and sets"
+_UNHASHABLE = "which is not hashable; use tuples and frozensets instead of lists, dicts and sets"
 
 
 class ModelError(BadInput):
@@ -34,7 +34,7 @@ def model_by_name(name: str, initial: Any = None) -> Model:
     """
     if ":" not in name and name not in MODELS:
         unknown = unknown_name("model", name, [*MODELS, *MODEL_NAMES])
-        raise BadInput(f"{unknown}; your own is named as package.module:Class or file.py:Class")
+        raise BadInput(f"{unknown}; specify your own model as package.module:Class or file.py:Class")
     name = _make_importable(name)
     kind: Any
     try:
@@ -57,10 +57,10 @@ def model_from_class(kind: object, name: str, initial: Any = None) -> Model:
     try:
         return make() if initial is None else make(initial)
     except _RAISED as error:
-        what = "can't be made without arguments" if initial is None else "takes no initial value"
+        problem = "cannot be created without arguments" if initial is None else "takes no initial value"
         if initial is not None and isinstance(error, ValueError):
-            what = "refuses the initial value"
-        raise BadInput(f"the model {name} {what} ({_error_text(error)})") from error
+            problem = "rejects the initial value"
+        raise BadInput(f"the model {name} {problem} ({_error_text(error)})") from error
 
 
 def _make_importable(name: str) -> str:
@@ -73,11 +73,13 @@ def _make_importable(name: str) -> str:
         return name
     file = Path(place).resolve()
     if not file.is_file():
-        raise BadInput(f"{place}: there is no such file: name your model as file.py:Class or package.module:Class")
+        raise BadInput(f"{place}: no such file; specify your model as file.py:Class or package.module:Class")
     _search_in(file.parent)
     found = importlib.util.find_spec(file.stem) if file.stem.isidentifier() else None
     if found is None or found.origin is None or Path(found.origin).resolve() != file:
-        raise BadInput(f"{place}: another module has the name {file.stem!r}, or it can't be one: rename the file")
+        raise BadInput(
+            f"{place}: {file.stem!r} is not a valid module name, or another module has that name; rename the file"
+        )
     return f"{file.stem}:{class_name}"
 
 
@@ -119,9 +121,9 @@ class GuardedModel(Model):
         try:
             state = self.model.initial()
         except _RAISED as error:
-            raise self._broken(f"its initial() raises {_error_text(error)}") from error
+            raise self._broken(f"initial() raised {_error_text(error)}") from error
         if not _is_hashable(state):
-            raise self._broken(f"its initial() gives the state {state!r:.80}, {_UNHASHABLE}")
+            raise self._broken(f"initial() returned the state {state!r:.80}, {_UNHASHABLE}")
         return state
 
     def step(self, state: State, operation: HistoryOperation) -> Sequence[State] | str:
@@ -132,43 +134,46 @@ class GuardedModel(Model):
                 raise
             raise out_of_memory(self._budget.limits) from error
         except _RAISED as error:
-            raise self._broken(f"{_describe_step(operation, state)} raises {_error_text(error)}") from error
+            raise self._broken(f"{_describe_step(operation, state)} raised {_error_text(error)}") from error
         if self._budget is not None:
             self._budget.check()
         if isinstance(answer, str):
             return answer
         if not isinstance(answer, list | tuple | set | frozenset) or not answer:
             raise self._broken(
-                f"{_describe_step(operation, state)} gives {answer!r:.80}, neither a list of states nor a sentence"
+                f"{_describe_step(operation, state)} returned {answer!r:.80}; "
+                "it must return a non-empty list of states, or a string that says why the operation is impossible"
             )
         for after in answer:
             if not _is_hashable(after):
-                raise self._broken(f"{_describe_step(operation, state)} gives the state {after!r:.80}, {_UNHASHABLE}")
+                raise self._broken(
+                    f"{_describe_step(operation, state)} returned the state {after!r:.80}, {_UNHASHABLE}"
+                )
         return list(answer)
 
     def pure(self, operation: HistoryOperation) -> bool:
         try:
             return bool(self.model.pure(operation))
         except _RAISED as error:
-            raise self._broken(f"its pure() of {_describe(operation)} raises {_error_text(error)}") from error
+            raise self._broken(f"pure() for {_describe(operation)} raised {_error_text(error)}") from error
 
     def partition(self, operation: HistoryOperation) -> str:
         try:
             key = self.model.partition(operation)
         except _RAISED as error:
-            raise self._broken(f"its partition() of {_describe(operation)} raises {_error_text(error)}") from error
+            raise self._broken(f"partition() for {_describe(operation)} raised {_error_text(error)}") from error
         if not isinstance(key, str):
-            raise self._broken(f"its partition() of {_describe(operation)} gives {key!r:.80}, which is no string")
+            raise self._broken(f"partition() for {_describe(operation)} returned {key!r:.80}, which is not a string")
         return key
 
     def problem(self, operation: HistoryOperation) -> str | None:
         try:
             return self.model.problem(operation)
         except _RAISED as error:
-            raise self._broken(f"its problem() of {_describe(operation)} raises {_error_text(error)}") from error
+            raise self._broken(f"problem() for {_describe(operation)} raised {_error_text(error)}") from error
 
     def _broken(self, how: str) -> ModelError:
-        return ModelError(f"the model {self.name} can't be used: {how}")
+        return ModelError(f"the model {self.name} has a bug: {how}")
 
 
 def _is_hashable(state: object) -> bool:
@@ -180,7 +185,7 @@ def _is_hashable(state: object) -> bool:
 
 
 def _describe_step(operation: HistoryOperation, state: State) -> str:
-    return f"its step() of {_describe(operation)} in the state {state!r:.80}"
+    return f"step() for {_describe(operation)} in the state {state!r:.80}"
 
 
 def _error_text(error: BaseException) -> str:

@@ -73,13 +73,13 @@ class SinglePassChecker(Checker):
                 keys += self._check_keys(record, budget)
                 del record  # otherwise it would stay in memory while the next part is read
         except BadHistory as error:
-            return CheckResult(self.name, "unknown", f"this is no history that can be judged: {error}")
+            return CheckResult(self.name, "unknown", f"the history is malformed and cannot be checked: {error}")
         except Stopped as stopped:
             if not self.findings:
                 return CheckResult(self.name, "unknown", f"{stopped.sentence}: {stopped.remedy}")
         verdict: Verdict = "violation" if self.findings else "valid"
         if not operations:
-            return CheckResult(self.name, "unknown", "there is nothing to judge: no client completed an operation")
+            return CheckResult(self.name, "unknown", "there is nothing to check: no client completed an operation")
         findings = sort_findings(self.findings)
         return CheckResult(self.name, verdict, self.summary(), findings, {"keys": keys, **self.statistics})
 

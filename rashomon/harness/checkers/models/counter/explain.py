@@ -14,16 +14,18 @@ import math
 from collections.abc import Collection, Hashable, Sequence
 from itertools import combinations
 
-from rashomon.harness.checkers.describe import called, returned, span, via, what, who
+from rashomon.harness.checkers.describe import called, did, via, what, who
 from rashomon.harness.checkers.linearizable.explain.explainer import ModelExplainer
 from rashomon.harness.checkers.linearizable.explain.sentences.failed_operation import find_explaining
-from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation, did_by
+from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation
 from rashomon.harness.checkers.models.model import Model
+from rashomon.harness.checkers.models.shared.wording import fact, finding_lines, timeline
 from rashomon.harness.history.operations import HistoryOperation, end_of, precedes
 from rashomon.harness.history.values import show
 
 _MAX_LISTED = 4
 _MAX_ADDS_NAMED = 2
+_NO_SUCH_SUM = "The counter returned a sum that no combination of the adds produces."
 
 
 class CounterExplainer(ModelExplainer[Model]):
@@ -66,9 +68,9 @@ def _with_repeated_adds(violation: Violation, explanation: Explanation) -> Expla
     repeated = find_explaining(violation, unknown) if unknown else []
     if not repeated:
         return explanation
-    named = " and ".join(f"{what(one)} ({span(one)})" for one in repeated)
+    hints = [f"{what(add)} began at {called(add)} and may have been applied twice." for add in repeated]
     also_named = (*explanation.also_named, *repeated)
-    return Explanation(explanation.anomaly, f"{explanation.sentence}; {named} may have been counted twice", also_named)
+    return Explanation(explanation.anomaly, finding_lines(explanation.sentence, *hints), also_named)
 
 
 def _have_one_sign(adds: Sequence[HistoryOperation]) -> bool:
@@ -84,10 +86,10 @@ def _not_a_multiple(observers: Sequence[HistoryOperation], adds: Sequence[Histor
         amounts = {add.value for add in in_time}
         divisor = math.gcd(*amounts)
         if divisor and one.result % divisor:
-            added = f"only multiples of {divisor} had been added"
+            added = f"Only multiples of {divisor} had been added by then."
             if len(amounts) == 1:
-                added = f"every add had been of {show(in_time[0].value)}"
-            return Explanation("no such sum", f"{_saw_sum(one)} by {returned(one)}, but by then {added}")
+                added = f"Every add until then had the amount {show(in_time[0].value)}."
+            return Explanation("no such sum", finding_lines(_NO_SUCH_SUM, fact(one, _did), added))
     return None
 
 
@@ -104,17 +106,25 @@ def _out_of_bounds(
     for late in observers:
         for early in (None, *(one for one in observers if precedes(one, late))):
             limits = _Limits(early, late, counted, adds, by_sums)
-            because = [] if early is None else [f"{_saw_sum(early)} by {returned(early)}"]
+            before = [] if early is None else [fact(early, _did)]
             if late.result < limits.least:
                 done = limits.done
-                because += _listed(done) or ([] if because else ["nothing below 0 can have been added"])
-                least = f"the sum was at least {limits.least} by then"
-                sentence = f"{_saw_sum_during(late)}, but {least}: {', and '.join(because)}"
+                sentence = finding_lines(
+                    "The counter returned a sum that was too low.",
+                    *([*before, *_listed(done)] or ["No negative amount can have been added."]),
+                    fact(late, _did),
+                    f"The sum must have been at least {limits.least} by then.",
+                )
                 return Explanation("counter too low", sentence, tuple(done[:_MAX_LISTED]))
             if late.result > limits.most:
-                because.append(_count_of_adds(limits.possible_increases, early is not None, by_sums))
-                most = f"the sum was at most {limits.most} by then"
-                return Explanation("counter too high", f"{_saw_sum_during(late)}, but {most}: {', and '.join(because)}")
+                sentence = finding_lines(
+                    "The counter returned a sum that was too high.",
+                    *before,
+                    fact(late, _did),
+                    _count_of_adds(limits.possible_increases, early is not None, by_sums),
+                    f"The sum can have been at most {limits.most} by then.",
+                )
+                return Explanation("counter too high", sentence)
     return None
 
 
@@ -163,21 +173,19 @@ class _Limits:
 
 
 def _count_of_adds(count: int, is_after: bool, by_sums: bool) -> str:
-    """`only 2 adds can have been done after that`."""
-    after = " after that" if is_after else ""
-    if not count and not by_sums:
-        return f"nobody had begun to add anything{after}"
-    adds = "no add" if not count else "only 1 add" if count == 1 else f"only {count} adds"
-    reason = ", as the sums that other adds returned show" if by_sums else ""
-    return f"{adds} can have been done{after}{reason}"
+    """Say how many adds can have increased the sum: `Only 2 adds can have increased the sum in between.`"""
+    when = "in between" if is_after else "by then"
+    adds = "No add" if not count else "Only 1 add" if count == 1 else f"Only {count} adds"
+    reason = ", as the sums returned by the other adds show" if by_sums else ""
+    return f"{adds} can have increased the sum {when}{reason}."
 
 
 def _same_sum_twice(observers: Sequence[HistoryOperation], adds: Sequence[HistoryOperation]) -> Explanation | None:
     """Explain two adds that returned the same sum, which is impossible if all amounts have the same sign."""
     for first, second in combinations(observers if _have_one_sign(adds) else [], 2):
         if first.f == second.f == "add" and first.value and second.value and first.result == second.result:
-            sentence = f"{_saw_sum(first)} by {returned(first)}, and {_saw_sum(second)} by {returned(second)}"
-            return Explanation("counter too low", f"{sentence}: two additions can't both end at one sum")
+            sentence = finding_lines("Two different adds returned the same sum.", *timeline([first, second], _did))
+            return Explanation("counter too low", sentence)
     return None
 
 
@@ -191,28 +199,21 @@ def _no_adds_fit(violation: Violation) -> Explanation:
     adds = [one for one in violation.known if one.f == "add" and one.result is not None and one not in violation.core]
     open_adds = [one for one in adds if not precedes(one, late)][:_MAX_ADDS_NAMED] if not violation.others else []
     others = [*violation.others, *open_adds]
-    because = f": {', and '.join(_listed(others))}" if others else ""
-    sentence = f"{_saw_sum_during(late)}, but no choice of the additions gives that{because}"
+    sentence = finding_lines(_NO_SUCH_SUM, *_listed(others), fact(late, _did))
     return Explanation("no such sum", sentence, tuple(open_adds))
 
 
-def _saw_sum(one: HistoryOperation) -> str:
-    """`p2 read 7 (n1)`, `p3 added 2 and was told the sum 9 (n1)`."""
-    if one.f == "add":
-        return f"{who(one)} added {show(one.value)} and was told the sum {show(one.result)}{via(one)}"
-    return f"{who(one)} read {show(one.result)}{via(one)}"
-
-
-def _saw_sum_during(one: HistoryOperation) -> str:
-    """`p2 read 7 (n1), asked at 1.000 s and answered at 2.000 s`."""
-    return f"{_saw_sum(one)}, asked at {called(one)} and answered at {returned(one)}"
+def _did(operation: HistoryOperation) -> str:
+    """Describe an operation on a counter: `p2 read 7 (n1)`, or `p3 added 2 and got the sum 9 (n1)`."""
+    if operation.f == "add" and operation.type == "ok" and operation.result is not None:
+        return (
+            f"{who(operation)} added {show(operation.value)} and got the sum {show(operation.result)}{via(operation)}"
+        )
+    return did(operation)
 
 
 def _listed(operations: Sequence[HistoryOperation]) -> list[str]:
-    """Say of the first few operations what each did, and of the others how many there are."""
-    listed = [
-        f"{_saw_sum(one)} by {returned(one)}" if one.type == "ok" and one.result is not None else did_by(one)
-        for one in operations[:_MAX_LISTED]
-    ]
+    """Describe the first few operations in one line each, and say how many are not listed."""
+    listed = timeline(operations[:_MAX_LISTED], _did)
     more = len(operations) - _MAX_LISTED
-    return [*listed, f"{more} more such operations"] if more > 0 else listed
+    return [*listed, f"Similar operations that are not listed: {more}."] if more > 0 else listed

@@ -74,7 +74,7 @@ class _Counter:
             return
         steps, rest = divmod(operation.result, self.amount)
         if rest or steps < is_step:
-            raise Contradiction("no number of adds makes that sum", [operation], is_minimal=True)
+            raise Contradiction("no number of adds produces that sum", [operation], is_minimal=True)
         if is_step:
             self.steps.add_placed(steps, operation)
         else:
@@ -95,7 +95,7 @@ def _as_register(operations: Sequence[HistoryOperation], budget: Budget) -> list
     """Translate the adds to compare-and-sets on a register. Raises `Undecided` if that could change the verdict."""
     adds = [operation for operation in operations if operation.f == "add" and operation.value]
     if not (all(one.value > 0 for one in adds) or all(one.value < 0 for one in adds)):
-        raise Undecided("both more and less was added, in different amounts")
+        raise Undecided("the amounts differ and have both signs")
     has_crashed_adds = False
     sums = {0}
     translated: list[HistoryOperation] = []
@@ -113,7 +113,7 @@ def _as_register(operations: Sequence[HistoryOperation], budget: Budget) -> list
         elif operation.type == "ok":
             translated.append(replace(operation, f="read", value=None))
     if has_crashed_adds and not all(_sum_seen(operation) in sums for operation in translated):
-        raise Undecided("different amounts were added, and which adds of unknown outcome happened decides")
+        raise Undecided("the amounts differ, and the verdict depends on which indeterminate adds took effect")
     return translated
 
 

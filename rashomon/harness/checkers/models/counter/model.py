@@ -19,8 +19,8 @@ class Counter(Model):
 
     name = "counter"
     functions = {
-        "add": "value, a whole number, is added; the result, if any, is the sum then",
-        "read": "the result is the sum",
+        "add": "adds the value, an integer; may return the new sum",
+        "read": "returns the sum",
     }
     traits = ModelTraits(
         algorithms="rashomon.harness.checkers.models.counter.algorithms:CounterAlgorithms",

@@ -6,7 +6,7 @@ from bisect import bisect_left
 from collections.abc import Callable, Sequence
 from itertools import accumulate
 
-from rashomon.harness.checkers.describe import called, returned, via, who
+from rashomon.harness.checkers.models.shared.wording import action, finding_lines
 from rashomon.harness.checkers.single_pass.base import MOST_FINDINGS, KeyHistory, SinglePassChecker
 from rashomon.harness.history.operations import HistoryOperation, precedes
 
@@ -44,8 +44,8 @@ class CounterChecker(SinglePassChecker):
     def summary(self) -> str:
         reads, low, high = (self.statistics[name] for name in ("reads", "too_low", "too_high"))
         if low or high:
-            return f"of {reads} sums {low} were too low and {high} too high"
-        return f"all {reads} sums lie between what must and what can have been added"
+            return f"of {reads} sums, {low} were too low and {high} were too high"
+        return f"all {reads} sums are within the bounds that the adds allow"
 
     def check_key(self, history: KeyHistory) -> None:
         adds = history.possible("add")
@@ -70,10 +70,13 @@ class CounterChecker(SinglePassChecker):
         self.count("too_low" if low else "too_high")
         if len(self.findings) >= MOST_FINDINGS:
             return
-        verb = "read" if read.f == "read" else f"added {own} and was told"
-        sentence = (
-            f"{who(read)} {verb} {read.result}{via(read)} between {called(read)} and {returned(read)}, but by then no "
-            f"{'less' if low else 'more'} than {least if low else most} can have been there"
+        verb = "read" if read.f == "read" else f"added {own} and got the sum"
+        sentence = finding_lines(
+            f"The counter returned a sum that was too {'low' if low else 'high'}.",
+            action(read, f"{verb} {read.result}"),
+            f"The sum must have been at least {least} by then."
+            if low
+            else f"The sum can have been at most {most} by then.",
         )
         # The bound includes the adds that had certainly been applied. Show the largest of them, until they suffice as a
         # proof.

@@ -67,13 +67,13 @@ def as_register(operations: Sequence[HistoryOperation], initial: Hashable, budge
     """
     functions = {operation.f for operation in operations}
     if "delete" in functions:
-        raise Undecided("a key was deleted: its first value comes back")
+        raise Undecided("the key was deleted, so its initial value occurs again")
     if "append" not in functions:
         return KeyAsRegister([_renamed(operation) for operation in budget.checking(operations)], _by_index(operations))
     if "cas" in functions:
-        raise Undecided("appends and compare-and-sets on one key")
+        raise Undecided("the key has both appends and compare-and-sets")
     if initial is not None and initial != "":
-        raise Undecided("appends to a first value that isn't empty")
+        raise Undecided("the key has appends, and its initial value is not empty")
     return _Appends(operations, initial, budget).translate()
 
 
@@ -128,11 +128,9 @@ class _Appends:
                 continue
             value = _text(operation.value)
             if not value:
-                raise Undecided(
-                    "something was put or appended that is no string and no array of plain values, or empty"
-                )
+                raise Undecided("a written value is empty, or is neither a string nor a flat array")
             if value in self.writer_of:
-                raise Undecided(f"the value {show(operation.value)} was not written only once")
+                raise Undecided(f"the value {show(operation.value)} was written more than once")
             self.writer_of[value] = operation
         self.lengths = [length for length, _ in Counter(map(len, self.writer_of)).most_common()]
 
@@ -150,7 +148,7 @@ class _Appends:
             if not any(longer[: len(shorter)] == shorter for shorter, longer in pairwise(values)):
                 self.split_from_end = step == -1
                 return
-        raise Undecided("a value written is the end of another one, and one is the beginning of another one")
+        raise Undecided("some written value is a suffix of another, and some written value is a prefix of another")
 
     def _last_value(self, get: HistoryOperation) -> Any:
         """Split the result of a get into written values, record their order, and return the last value.
@@ -246,12 +244,12 @@ class _Appends:
 
     def _impossible_result(self, get: HistoryOperation) -> Contradiction:
         proof = [*self._writers_in(get), get]
-        return Contradiction("no order of what was written gives what was read", proof, is_minimal=True)
+        return Contradiction("no order of the writes produces the value that was read", proof, is_minimal=True)
 
     def _appended_twice(self, append: HistoryOperation, get: HistoryOperation) -> Contradiction:
         gets = sorted({self.read_in[append][2], get}, key=lambda one: one.began)
         proof = [*self._writers_in(*gets), *gets]
-        return Contradiction("one append was read in two places", proof, is_minimal=True)
+        return Contradiction("an append was read at two positions", proof, is_minimal=True)
 
 
 def _text(value: Any) -> _Text | None:

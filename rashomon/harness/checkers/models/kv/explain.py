@@ -11,14 +11,14 @@ from typing import Any
 from msgspec.structs import replace
 
 from rashomon.harness.checkers.anomalies import Anomaly
-from rashomon.harness.checkers.describe import called, did, returned, seen, span, via, what, who
+from rashomon.harness.checkers.describe import did, what
 from rashomon.harness.checkers.limits import Budget, Stopped
 from rashomon.harness.checkers.linearizable.decision import Contradiction, Undecided
 from rashomon.harness.checkers.linearizable.explain.core import Core, find_core
 from rashomon.harness.checkers.linearizable.explain.explainer import Translation
 from rashomon.harness.checkers.linearizable.explain.sentences import any_model
 from rashomon.harness.checkers.linearizable.explain.sentences.missing_value import lost_or_stale
-from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation, did_by
+from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation
 from rashomon.harness.checkers.linearizable.scheduler import KeyPartition
 from rashomon.harness.checkers.models.kv.algorithms import ViolationOfRegister
 from rashomon.harness.checkers.models.kv.as_register import KeyAsRegister, as_register
@@ -27,8 +27,11 @@ from rashomon.harness.checkers.models.kv.model import KeyValue
 from rashomon.harness.checkers.models.register import sentences as register_sentences
 from rashomon.harness.checkers.models.register.model import Register
 from rashomon.harness.checkers.models.shared.one_value import OneValueExplainer
+from rashomon.harness.checkers.models.shared.wording import acknowledged, during, fact, finding_lines, invoked, timeline
 from rashomon.harness.history.operations import HistoryOperation, precedes
 from rashomon.harness.history.values import canonical, show
+
+_NO_ORDER = "A read returned a value that no order of the writes produces."
 
 
 class KeyValueExplainer(OneValueExplainer[KeyValue]):
@@ -132,9 +135,7 @@ def _missing(
     """Explain a read (`late`) that lacks the value of an append (`early`) that returned before the read was invoked."""
     if early.f != "append" or not precedes(early, late):
         return None
-    sentence = (
-        f"{_got(late)}, which lacks {show(early.value)}, but {what(early)} had been acknowledged at {returned(early)}"
-    )
+    sentence = finding_lines("A read missed an acknowledged append.", acknowledged(early), _read_without(late, early))
     return Explanation(_lost_or_stale(history, early, late, final_reads, found_newer=False), sentence)
 
 
@@ -150,9 +151,11 @@ def _skipped(
     if not behind:
         return None
     (later, *_) = behind
-    sentence = (
-        f"{did(late)} by {returned(late)}, which lacks {show(early.value)}, but {what(early)} had been acknowledged at "
-        f"{returned(early)}, before {what(later)}, which is in it, began at {called(later)}"
+    sentence = finding_lines(
+        "A read missed an acknowledged write, but contained a later append.",
+        acknowledged(early),
+        invoked(later),
+        _read_without(late, early),
     )
     is_lost = _lost_or_stale(history, early, late, final_reads, found_newer=True) == "lost write"
     return Explanation("lost write" if is_lost else "order reversed", sentence)
@@ -199,10 +202,14 @@ def _appended_twice(violation: Violation) -> Explanation | None:
     """Explain an append that was read at two positions: twice in one read, or after different prefixes in two reads."""
     reads = [one for one in violation.core if one.f == "get" and isinstance(one.result, str | list)]
     places = [(read, *part) for read in reads for part in _all_parts(read, violation.known)]
-    for (one, append, start), (other, same, other_start) in combinations(places, 2):
-        if append is same and not _are_equal(one.result[:start], other.result[:other_start]):
-            said = did_by(one) if one is other else f"{did_by(one)}, and {did_by(other)}"
-            return Explanation("appended twice", f"{said}, but {show(append.value)} was written only once")
+    for (read, append, start), (other, other_append, other_start) in combinations(places, 2):
+        if append is other_append and not _are_equal(read.result[:start], other.result[:other_start]):
+            sentence = finding_lines(
+                "A value that was written once was read at two different positions.",
+                *timeline([read, other]),
+                f"The value {show(append.value)} was written only once.",
+            )
+            return Explanation("appended twice", sentence)
     return None
 
 
@@ -245,29 +252,32 @@ def _from_nowhere(violation: Violation, late: HistoryOperation) -> Explanation |
     """Explain a read of a value that was never written, or that no order of the writes produces."""
     if late.result is None or any(one.f == "get" for one in violation.others):
         return None
-    read = f"{did(late)} by {returned(late)}, but"
+
+    def from_nowhere(headline: str, detail: str = "", *also_named: HistoryOperation) -> Explanation:
+        return Explanation("value from nowhere", finding_lines(headline, fact(late), detail), also_named)
+
     if isinstance(late.result, str | list):
         parts, unknown = _take_apart(late, violation.history)
-        too_late = next((one for one, _ in parts if precedes(late, one)), None)
+        too_late = next((write for write, _ in parts if precedes(late, write)), None)
         if too_late is not None and unknown == 0:
-            sentence = f"{read} {what(too_late)} began only at {called(too_late)}"
+            sentence = finding_lines("A read returned a value before it was written.", fact(late), invoked(too_late))
             return Explanation("value from the future", sentence, (too_late,))
-        put = next((one for one, start in parts if one.f == "put" and start), None)
+        put = next((write for write, start in parts if write.f == "put" and start), None)
         if put is not None and unknown is not None:
-            sentence = f"{read} {show(put.value)} in it was put, which leaves nothing before it"
-            return Explanation("value from nowhere", sentence, (put,))
+            detail = f"The part {show(put.value)} was written by a put, which replaces everything before it."
+            return from_nowhere(_NO_ORDER, detail, put)
         if unknown and parts:
-            return Explanation("value from nowhere", f"{read} nobody wrote all of that")
+            return from_nowhere("A read returned a value that contains a part that was never written.")
     if len(violation.core) > 1:
         return None
     writers = [one for one in violation.history if one.f in ("put", "append", "cas") and one.result is not False]
-    if any(_holds(late.result, one.value[1] if one.f == "cas" else one.value) for one in writers):
-        return Explanation("value from nowhere", f"{read} no order of what was written by then gives that")
-    for one in violation.history:
-        if one.f == "cas" and one.result is False and _holds(late.result, one.value[1]) and not precedes(late, one):
-            sentence = f"{read} nobody wrote that: {what(one)} was refused ({span(one)})"
-            return Explanation("value from nowhere", sentence, (one,))
-    return Explanation("value from nowhere", f"{read} nobody ever wrote that")
+    if any(_holds(late.result, write.value[1] if write.f == "cas" else write.value) for write in writers):
+        return from_nowhere(_NO_ORDER)
+    never_written = "A read returned a value that was never written."
+    for cas in violation.history:
+        if cas.f == "cas" and cas.result is False and _holds(late.result, cas.value[1]) and not precedes(late, cas):
+            return from_nowhere(never_written, f"{what(cas)} was rejected {during(cas)}.", cas)
+    return from_nowhere(never_written)
 
 
 def _stale(violation: Violation, late: HistoryOperation) -> Explanation | None:
@@ -277,18 +287,18 @@ def _stale(violation: Violation, late: HistoryOperation) -> Explanation | None:
     (early,) = violation.others
     if not precedes(early, late):
         return None
-    if early.f == "get":
-        had = f"{who(early)} had read {seen(early.result)}{via(early)} by {returned(early)}"
-    else:
-        had = f"{what(early)} had been acknowledged at {returned(early)}"
-    sentence = f"{_got(late)}, but {had}, and nothing that came since can explain the difference"
+    sentence = finding_lines(
+        "A read returned a stale value.",
+        fact(early) if early.f == "get" else acknowledged(early),
+        fact(late),
+        "No other operation can explain the difference.",
+    )
     return Explanation("stale read", sentence)
 
 
 def _no_order_gives(violation: Violation, late: HistoryOperation) -> Explanation:
-    others = ", and ".join(map(did_by, violation.others))
-    return Explanation("no order", f"{_got(late)}, but no order of what was written gives that: {others}")
+    return Explanation("no order", finding_lines(_NO_ORDER, *timeline(violation.others), fact(late)))
 
 
-def _got(late: HistoryOperation) -> str:
-    return f"{who(late)} began to read at {called(late)} and got {seen(late.result)}{via(late)}"
+def _read_without(read: HistoryOperation, write: HistoryOperation) -> str:
+    return f"{did(read)} {during(read)}, which lacks {show(write.value)}."

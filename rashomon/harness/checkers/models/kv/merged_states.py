@@ -127,9 +127,13 @@ class StateAbstraction(Abstraction):
         elif operation.f == "append":
             return [NEVER_READ]
         elif operation.f == "get":
-            return [NEVER_READ] if operation.type == "info" else "the key held another value than the one that was read"
+            return [NEVER_READ] if operation.type == "info" else "the key held a different value than the read returned"
         elif operation.f == "cas":
-            return "the cas was carried out on another value" if operation.result is True else [NEVER_READ]
+            return (
+                "the cas succeeded although the key held a different value"
+                if operation.result is True
+                else [NEVER_READ]
+            )
         else:  # a put, or a delete: the key certainly has a value
             answer = self.model.step(NEVER_READ, operation)
         return answer if isinstance(answer, str) else [self.abstract(after) for after in answer]

@@ -23,11 +23,11 @@ class KeyValue(OneValue):
 
     name = "kv"
     functions = {
-        "get": "the result is the value of the key, null if it isn't there",
-        "put": "value is that of the key from now on",
-        "append": "value, a string or an array, goes behind the string or array that the key holds",
-        "cas": "value is [from, to]; the result is true if the key held `from` and holds `to` now, else false",
-        "delete": "the key isn't there any more; the result, if any, is whether it was",
+        "get": "returns the value of the key, or null if the key does not exist",
+        "put": "sets the key to the value",
+        "append": "appends the value, a string or an array, to the key's string or array",
+        "cas": "the value is [from, to]; sets the key to `to` and returns true if it held `from`, and otherwise returns false",
+        "delete": "removes the key; may return whether the key existed",
     }
     traits = ModelTraits(
         algorithms="rashomon.harness.checkers.models.kv.algorithms:KeyValueAlgorithms",
@@ -43,20 +43,20 @@ class KeyValue(OneValue):
         if operation.f == "get":
             if unknown or canonical(operation.result) == state:
                 return [state]
-            return "the key held another value than the one that was read"
+            return "the key held a different value than the read returned"
         if operation.f == "put":
             return [canonical(operation.value)]
         if operation.f == "append":
             longer = _appended(state, canonical(operation.value))
             if longer is None:
-                return [state] if unknown else "nothing can be appended to what the key held"
+                return [state] if unknown else "the value cannot be appended to the key's current value"
             return [longer]
         if operation.f == "delete":
             was_there = state != self._initial
             if not unknown and operation.result is not None and operation.result is not was_there:
-                return (
-                    "the key was not there to be deleted" if operation.result else "the key was there, and is deleted"
-                )
+                if operation.result:
+                    return "the delete returned true although the key did not exist"
+                return "the delete returned false although the key existed"
             return [self._initial]
         return compare_and_set(state, operation)
 

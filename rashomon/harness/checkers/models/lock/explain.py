@@ -11,16 +11,17 @@ from itertools import permutations
 from msgspec.structs import replace
 
 from rashomon.harness.checkers.anomalies import Anomaly
-from rashomon.harness.checkers.describe import REENTRANT_LOCK, called, returned, span, via, what, who
+from rashomon.harness.checkers.describe import REENTRANT_LOCK, called, via, what, who
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.linearizable.decide import decide
 from rashomon.harness.checkers.linearizable.explain.core import Core, find_core, is_contradiction
 from rashomon.harness.checkers.linearizable.explain.explainer import ModelExplainer
 from rashomon.harness.checkers.linearizable.explain.prefixes import interval_of, prefix_until
 from rashomon.harness.checkers.linearizable.explain.sentences import any_model
-from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation, did_by
+from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation
 from rashomon.harness.checkers.models.lock.model import holder_of
 from rashomon.harness.checkers.models.model import Model
+from rashomon.harness.checkers.models.shared.wording import finding_lines, timeline
 from rashomon.harness.history.operations import HistoryOperation, end_of, precedes
 from rashomon.harness.history.values import canonical, show
 
@@ -141,16 +142,17 @@ def _compare_tokens(
     early: HistoryOperation, late: HistoryOperation, release: HistoryOperation | None
 ) -> Explanation | None:
     if early.result == late.result:
-        sentence = f"{_given(early)}, and {_given(late)}: the same token was given twice"
+        sentence = finding_lines("The same fencing token was issued twice.", *timeline([early, late], _did))
         return Explanation("fencing token given twice", sentence, (early, late))
-    greater = f"{_given(late)}, but {who(early)} had been given the greater one {show(early.result)}{via(early)}"
-    then = f"before {who(late)} asked at {called(late)}"
+    proof: tuple[HistoryOperation, ...]
     if precedes(early, late):
-        return Explanation("fencing token went back", f"{greater} by {returned(early)}, {then}", (early, late))
-    if release is not None and precedes(release, late):
-        freed = f"{who(release)} released it{via(release)} by {returned(release)}, {then}"
-        return Explanation("fencing token went back", f"{greater} before: {freed}", (early, release, late))
-    return None
+        proof = (early, late)
+    elif release is not None and precedes(release, late):
+        proof = (early, release, late)
+    else:
+        return None
+    sentence = finding_lines("A later acquire received a smaller fencing token.", *timeline(proof, _did))
+    return Explanation("fencing token went back", sentence, proof)
 
 
 def _releases(violation: Violation) -> list[HistoryOperation]:
@@ -183,8 +185,20 @@ def _released_holds(violation: Violation) -> dict[HistoryOperation, HistoryOpera
     return holds
 
 
-def _given(one: HistoryOperation) -> str:
-    return f"{who(one)} was given the lock with the token {show(one.result)}{via(one)} by {returned(one)}"
+def _did(operation: HistoryOperation) -> str:
+    """Describe an operation on a lock: `p1 acquired the lock for "ann" with token 5 (n1)`."""
+    if operation.type != "ok":
+        verb = f"tried to {operation.f}"
+    elif operation.result is False:
+        return f"{who(operation)}'s {operation.f}{_owner(operation)}{via(operation)} was rejected"
+    else:
+        verb = f"{operation.f}d"
+    token = f" with token {show(operation.result)}" if _is_token(operation.result) else ""
+    return f"{who(operation)} {verb} the lock{_owner(operation)}{token}{via(operation)}"
+
+
+def _assumption(violation: Violation) -> str:
+    return "This assumes that each process releases only a lock that it acquired." if violation.assumes_owners else ""
 
 
 def _wrong_refusal(violation: Violation) -> Explanation | None:
@@ -192,28 +206,24 @@ def _wrong_refusal(violation: Violation) -> Explanation | None:
     refusal = next((one for one in violation.core if one.f == "acquire" and one.result is False), None)
     if refusal is None:
         return None
-    sentence = f"{who(refusal)} was refused the lock{via(refusal)}, {_asked_and_answered(refusal)}, but "
     others = [one for one in violation.core if one is not refusal and one.type == "ok"]
     freed = [one for one in others if one.f == "release" and one.result is not False and precedes(one, refusal)]
     if freed:
         last = max(freed, key=end_of)
-        others = [one for one in others if one is not last and not precedes(one, last)]
-        sentence += f"{who(last)} had released it{via(last)} by {returned(last)}, and nobody can have held it since"
-    else:
-        sentence += "nobody can have held it then"
+        others = [one for one in others if not precedes(one, last)]
     crashed = _crashed_acquires(violation, refusal)
+    regardless = ""
     if crashed:
         more = f" and {len(crashed) - 1} more" if len(crashed) > 1 else ""
-        sentence += f", whatever became of {what(crashed[0])} ({span(crashed[0])}){more}"
-    if violation.assumes_owners:
-        sentence += ", if each process releases only its own"
-    if others:
-        sentence += f": {', and '.join(map(did_by, others))}"
+        regardless = f"That is true whatever the outcome of {what(crashed[0])} at {called(crashed[0])}{more}."
+    sentence = finding_lines(
+        "An acquire was rejected although the lock was free.",
+        *timeline([*others, refusal], _did),
+        "No client can have held the lock during the rejected acquire.",
+        regardless,
+        _assumption(violation),
+    )
     return Explanation("acquire refused wrongly", sentence, tuple(crashed[:1]))
-
-
-def _asked_and_answered(one: HistoryOperation) -> str:
-    return f"asked at {called(one)} and answered at {returned(one)}"
 
 
 def _crashed_acquires(violation: Violation, refusal: HistoryOperation) -> list[HistoryOperation]:
@@ -233,16 +243,19 @@ def _wrong_release(violation: Violation) -> Explanation | None:
     release = violation.last
     if release.f != "release":
         return None
+    facts = timeline([*_last_change(violation), release], _did)
     if release.result is False:
-        refused = f"{who(release)} was refused its release{_owner(release)}{via(release)} ({span(release)})"
-        said = f"{refused}, but {'somebody' if release.value is None else 'it'} must have held the lock"
-        return Explanation("release refused wrongly", said + _last_change(violation))
+        holder = "the lock was held" if release.value is None else "its owner held the lock"
+        return Explanation(
+            "release refused wrongly", finding_lines(f"A release was rejected although {holder}.", *facts)
+        )
     if _two_holders(violation) is not None:
         return None
-    holder = "nobody can" if release.value is None and not violation.assumes_owners else "it can't"
-    released = f"{who(release)} released the lock{_owner(release)}{via(release)} ({span(release)})"
-    said = f"{released}, but {holder} have held it then"
-    return Explanation("released without holding", said + _last_change(violation))
+    if release.value is None and not violation.assumes_owners:
+        headline = "A release succeeded although the lock was free."
+    else:
+        headline = "A client released a lock that it did not hold."
+    return Explanation("released without holding", finding_lines(headline, *facts))
 
 
 def _owner(one: HistoryOperation) -> str:
@@ -250,15 +263,10 @@ def _owner(one: HistoryOperation) -> str:
     return "" if one.value is None or one.value == who(one) else f" for {show(one.value)}"
 
 
-def _last_change(violation: Violation) -> str:
-    """Say who was given the lock, or released it, last."""
-    others = [one for one in violation.others if one.result is not False and one.type == "ok"]
-    if not others:
-        return ""
-    last = max(others, key=end_of)
-    if last.f == "acquire":
-        return f": {who(last)} was given it{via(last)} by {returned(last)}"
-    return f": {who(last)} had released it{via(last)} by {returned(last)}"
+def _last_change(violation: Violation) -> list[HistoryOperation]:
+    """Return the last successful acquire or release among the proof's other operations, as a list of at most one item."""
+    changes = [one for one in violation.others if one.result is not False and one.type == "ok"]
+    return [max(changes, key=end_of)] if changes else []
 
 
 def _two_holders(violation: Violation) -> Explanation | None:
@@ -272,19 +280,20 @@ def _two_holders(violation: Violation) -> Explanation | None:
         releases = [one for one in _releases(violation) if canonical(one.value) == owner and not precedes(one, early)]
         is_same = holder_of(early) == holder_of(late)
         name: Anomaly = "acquired twice" if is_same else "two holders"
-        remedy = f"; {REENTRANT_LOCK}" if is_same else ""
-        given = (
-            f"{who(early)} was given the lock{_owner(early)}{via(early)}, {span(early)}, and {who(late)} was given it"
-            f"{_owner(late)} {'again' if is_same else 'too'}{via(late)}, {span(late)}"
+        headline = (
+            "A client acquired a lock that it already held."
+            if is_same
+            else "Two clients held the lock at the same time."
         )
         if releases:
             release = min(releases, key=lambda one: one.began)
-            if release.began > end_of(late) and end_of(early) < end_of(late):
-                asked = f"before {who(release)} began to release it at {called(release)}{via(release)}"
-                return Explanation(name, f"{given}, {asked}{remedy}")
+            if release.began <= end_of(late) or end_of(early) >= end_of(late):
+                continue
+            reason = [f"{who(release)} did not begin to release the lock{via(release)} until {called(release)}."]
         elif len(acquires) == 2 and len(violation.core) == 2:
-            if not violation.assumes_owners:
-                return Explanation(name, f"{given}, and nobody can have released it in between{remedy}")
-            unless = "neither can have released it before the other had it, if each process releases only its own"
-            return Explanation(name, f"{given}, and {unless}{remedy}")
+            reason = ["The lock cannot have been released in between.", _assumption(violation)]
+        else:
+            continue
+        hint = f"Hint: {REENTRANT_LOCK}." if is_same else ""
+        return Explanation(name, finding_lines(headline, *timeline([early, late], _did), *reason, hint))
     return None

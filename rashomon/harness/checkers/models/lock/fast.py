@@ -66,7 +66,9 @@ def linearize(operations: Sequence[HistoryOperation], budget: Budget) -> list[Hi
         return lock.linearize()
     except Contradiction as contradiction:
         if lock.may_have_another_hold:
-            raise Undecided(f"whether a crashed acquire was released decides: {contradiction}") from None
+            raise Undecided(
+                f"the verdict depends on whether an indeterminate acquire was released: {contradiction}"
+            ) from None
         contradiction.is_minimal &= not lock.may_be_released_in(contradiction.operations)
         raise
 
@@ -91,7 +93,7 @@ class _Lock:
             if operation.type == "ok":
                 known = self.of_owner[owner]
                 if known and end_of(known[-1]) > operation.began:
-                    raise Undecided("an owner had two operations open at once")
+                    raise Undecided("an owner had two concurrent operations")
                 known.append(operation)
             elif operation.f == "acquire":
                 self.crashed_acquires.append(operation)
@@ -134,7 +136,7 @@ class _Lock:
         try:
             earliest, latest = self._windows(holds)
         except Contradiction as contradiction:
-            raise Undecided(f"a crashed release leaves open who came first: {contradiction}") from None
+            raise Undecided(f"an indeterminate release makes the order of holders uncertain: {contradiction}") from None
         uncertain_from = min(hold.acquire.began for hold in holds if not hold.is_certain())
         return self._with_refused(earliest, latest, uncertain_from)
 
@@ -177,7 +179,7 @@ class _Lock:
                 continue
             next_may_be_first = next_hold.release is None or next_hold.release.type == "info"
             if next_may_be_first and next_hold.acquire.began < end_of(hold.acquire):
-                raise Undecided("who of two held the lock last is not certain")
+                raise Undecided("it is uncertain which of two owners held the lock last")
             self._use_crashed_release(hold, next_hold.acquire)
 
     def _arrange(self, holds: Sequence[_Hold]) -> None:
@@ -272,15 +274,17 @@ class _Lock:
         before = latest[place - 1] if place else -1
         after = earliest[place] if place < len(earliest) else NEVER
         if uncertain_from < end_of(refused) or before > refused.began or after < end_of(refused):
-            return Undecided("when somebody was refused is not certain")
+            return Undecided("the state of the lock during a rejected operation is uncertain")
         around = self.sequence[max(0, place - (2 if refused.f == "acquire" else 1)) : place + 1]
         if refused.f == "acquire":
             crashed = [one for one in self.crashed_acquires if one.began < end_of(refused)]
-            return Contradiction("refused while it was free", [refused, *around, *crashed[:1]], is_minimal=True)
+            return Contradiction(
+                "rejected although the lock was free", [refused, *around, *crashed[:1]], is_minimal=True
+            )
         crashed = self.crashed_releases.get(canonical(refused.value), [])
         if crashed and crashed[-1].began < end_of(refused):
-            return Undecided("a crashed release may have released the lock before")
-        return Contradiction("refused to release what it held", [refused, *around], is_minimal=True)
+            return Undecided("an indeterminate release may have freed the lock earlier")
+        return Contradiction("the holder's release was rejected", [refused, *around], is_minimal=True)
 
     def _two_holders(self, place: int, since: int, until: float) -> Contradiction:
         """Build the proof that two holds overlap.

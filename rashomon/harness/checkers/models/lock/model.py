@@ -24,7 +24,7 @@ class Lock(Model):
 
     | function | result |
     |---|---|
-    | `acquire` | true or null if the lock was acquired; a number if it was acquired with that fencing token; false if it was held |
+    | `acquire` | true or null on success, or a number, which is the fencing token; false if the lock was held |
     | `release` | true or null if the lock was released; false if there was nothing to release |
 
     Each fencing token must be greater than all earlier tokens. The value of either function may name the owner. If both
@@ -41,8 +41,8 @@ class Lock(Model):
 
     name = "lock"
     functions = {
-        "acquire": "value may name the owner; the result is true, null or the fencing token, or false if it was held",
-        "release": "value may name the owner; the result is true or null, or false if there was nothing to release",
+        "acquire": "the value may name the owner; returns true, null or a fencing token, or false if the lock was held",
+        "release": "the value may name the owner; returns true or null, or false if there was nothing to release",
     }
     traits = ModelTraits(
         algorithms="rashomon.harness.checkers.models.lock.algorithms:LockAlgorithms",
@@ -62,23 +62,23 @@ class Lock(Model):
         if operation.type == "info":
             return [free if mine else state]
         if operation.result is False:
-            return "the release was refused although the lock was held" if mine else [state]
+            return "the release was rejected although the lock was held" if mine else [state]
         if mine:
             return [free]
-        return "the lock was released by another than its owner" if state.held else "the lock was not held"
+        return "the lock was released by a client that did not own it" if state.held else "the lock was not held"
 
     def _acquire(self, state: _LockState, operation: HistoryOperation) -> Sequence[State] | str:
         taken = _LockState(True, canonical(operation.value), state.token)
         if operation.type == "info":
             return [state if state.held else taken]
         if operation.result is False:
-            return [state] if state.held else "the lock was refused although it was free"
+            return [state] if state.held else "the acquire was rejected although the lock was free"
         if state.held:
-            return "the lock was given although it was held"
+            return "the lock was acquired although it was held"
         if operation.result is None or operation.result is True:
             return [taken]
         if operation.result <= state.token:
-            return f"the fencing token {operation.result} does not exceed {state.token}, which was given before"
+            return f"the fencing token {operation.result} is not greater than the earlier token {state.token}"
         return [taken._replace(token=operation.result)]
 
     def _may_release(self, owner: Hashable, who: Hashable) -> bool:
@@ -114,23 +114,23 @@ class ReentrantLock(Lock):
         mine = times > 0 and holder == owner
         if operation.result is False:
             if operation.f == "acquire":
-                return [state] if times else "the lock was refused although it was free"
-            return "the release was refused although the lock was held" if mine else [state]
+                return [state] if times else "the acquire was rejected although the lock was free"
+            return "the release was rejected although the lock was held" if mine else [state]
         if operation.f == "release":
             if mine:
                 return [(times - 1, holder if times > 1 else None, token)]
-            return [state] if operation.type == "info" else "the lock was released by another than its holder"
+            return [state] if operation.type == "info" else "the lock was released by a client that did not hold it"
         if times and not mine:
-            return [state] if operation.type == "info" else "the lock was given although another one held it"
+            return [state] if operation.type == "info" else "the lock was acquired although another client held it"
         if operation.result is None or operation.result is True:
             return [(times + 1, owner, token)]
         if operation.result < token or (operation.result == token and not mine):
-            return f"the fencing token {operation.result} does not exceed {token}, which was given before"
+            return f"the fencing token {operation.result} is not greater than the earlier token {token}"
         return [(times + 1, owner, operation.result)]
 
     def problem(self, operation: HistoryOperation) -> str | None:
         if operation.value is None and operation.f in self.functions:
-            return f"this {operation.f} doesn't say who holds the lock: a re-entrant lock needs the owner as the value"
+            return f"this {operation.f} does not name an owner; a reentrant lock needs the owner as the value"
         return super().problem(operation)
 
 

@@ -14,8 +14,8 @@ from rashomon.harness.checkers.models.lock.model import ReentrantLock
 from rashomon.harness.history.operations import PairedOperations
 
 _MAY_BE_REENTRANT = (
-    "a holder was given the lock again, which is right only if the lock is re-entrant: say which it is, with --model lock or "
-    "--model rashomon.harness.checkers.models.lock:ReentrantLock"
+    "a client acquired a lock that it already held, which is correct only for a reentrant lock; choose the model with "
+    "--model lock or --model rashomon.harness.checkers.models.lock:ReentrantLock"
 )
 
 

@@ -7,6 +7,7 @@ from typing import Any, NamedTuple
 from rashomon.harness.checkers.anomalies import Anomaly
 from rashomon.harness.checkers.describe import REENTRANT_LOCK, called, returned, via, who
 from rashomon.harness.checkers.models.lock.model import holder_of
+from rashomon.harness.checkers.models.shared.wording import action, finding_lines
 from rashomon.harness.checkers.single_pass.base import KeyHistory, SinglePassChecker
 from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import canonical
@@ -46,7 +47,7 @@ class LockChecker(SinglePassChecker):
     """
 
     name = "lock"
-    question = "Did a lock ever have two holders, or give a fencing token that was not greater than the last?"
+    question = "Did the lock always have at most one holder, and did its fencing tokens always increase?"
 
     def __init__(self) -> None:
         super().__init__()
@@ -62,12 +63,12 @@ class LockChecker(SinglePassChecker):
     def summary(self) -> str:
         problems = []
         if self.statistics["two_holders"]:
-            problems.append(f"{self.statistics['two_holders']} times there were two holders")
+            problems.append(f"{self.statistics['two_holders']} while another client held the lock")
         if self.statistics["acquired_twice"]:
-            problems.append(f"{self.statistics['acquired_twice']} times a holder was given it again")
+            problems.append(f"{self.statistics['acquired_twice']} by a client that already held the lock")
         if self.statistics["tokens_back"]:
-            problems.append(f"{self.statistics['tokens_back']} times a token went back")
-        found = " and ".join(problems) or "never two holders, and every token greater than the last"
+            problems.append(f"{self.statistics['tokens_back']} with a token that did not increase")
+        found = " and ".join(problems) or "there were never two holders, and the tokens always increased"
         return f"{self.statistics['acquired']} acquisitions: {found}"
 
     def check_key(self, history: KeyHistory) -> None:
@@ -97,11 +98,17 @@ class LockChecker(SinglePassChecker):
     def _add_overlap(self, history: KeyHistory, first: _Held, second: _Held) -> None:
         is_same = holder_of(first.acquire) == holder_of(second.acquire)
         self.count("acquired_twice" if is_same else "two_holders")
-        still = "had not given it back" if first.release is None else f"gave it back only after {called(first.release)}"
-        again, remedy = (" again", f"; {REENTRANT_LOCK}") if is_same else ("", "")
-        sentence = (
-            f"{who(first.acquire)} held the lock{via(first.acquire)} from {returned(first.acquire)} and {still}, but "
-            f"{who(second.acquire)} was given it{again}{via(second.acquire)} by {returned(second.acquire)}{remedy}"
+        holder = who(first.acquire)
+        sentence = finding_lines(
+            "A client acquired a lock that it already held."
+            if is_same
+            else "Two clients held the lock at the same time.",
+            f"{holder} had acquired the lock{via(first.acquire)} by {returned(first.acquire)}.",
+            f"{who(second.acquire)} had acquired the lock{via(second.acquire)} by {returned(second.acquire)}.",
+            f"{holder} never released the lock."
+            if first.release is None
+            else f"{who(first.release)} did not begin to release the lock until {called(first.release)}.",
+            f"Hint: {REENTRANT_LOCK}." if is_same else "",
         )
         proof = [first.acquire, second.acquire, *([] if first.release is None else [first.release])]
         self.add_finding("acquired twice" if is_same else "two holders", sentence, history, proof)
@@ -119,11 +126,14 @@ class LockChecker(SinglePassChecker):
                 place += 1
             if greatest is not None and acquire.result <= greatest.result:
                 self.count("tokens_back")
-                sentence = (
-                    f"{who(greatest)} was given the token {greatest.result}{via(greatest)} by {returned(greatest)}, but "
-                    f"{who(acquire)}, who asked at {called(acquire)}, was given {acquire.result}{via(acquire)}"
-                )
                 twice = acquire.result == greatest.result
+                sentence = finding_lines(
+                    "The same fencing token was issued twice."
+                    if twice
+                    else "A later acquire received a smaller fencing token.",
+                    action(greatest, f"acquired the lock with token {greatest.result}"),
+                    action(acquire, f"acquired the lock with token {acquire.result}"),
+                )
                 anomaly: Anomaly = "fencing token given twice" if twice else "fencing token went back"
                 self.add_finding(anomaly, sentence, history, [greatest, acquire])
 

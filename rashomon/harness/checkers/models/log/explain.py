@@ -10,13 +10,21 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from rashomon.harness.checkers.anomalies import Anomaly
-from rashomon.harness.checkers.describe import called, did, returned, span, via, what, who
 from rashomon.harness.checkers.linearizable.explain.explainer import MAX_SMALL_PROOF, ModelExplainer
 from rashomon.harness.checkers.linearizable.explain.sentences import any_model
 from rashomon.harness.checkers.linearizable.explain.sentences.missing_value import has_newer_value, lost_or_stale
 from rashomon.harness.checkers.linearizable.explain.sentences.unwritten_value import explain_unwritten_element
-from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation, did_during
+from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation
 from rashomon.harness.checkers.models.model import Model
+from rashomon.harness.checkers.models.shared.wording import (
+    acknowledged,
+    action,
+    fact,
+    finding_lines,
+    in_order,
+    invoked,
+    timeline,
+)
 from rashomon.harness.history.operations import HistoryOperation, end_of, precedes
 from rashomon.harness.history.values import canonical, show
 
@@ -49,7 +57,8 @@ class LogExplainer(ModelExplainer[Model]):
         return replace(operation, result=None)  # an append's position depends on all other values
 
     def is_small_proof(self, named: Sequence[HistoryOperation], operations: Sequence[HistoryOperation]) -> bool:
-        return len(named) <= MAX_SMALL_PROOF  # even if fewer are enough: the append of what is missing is shown too
+        # Even if fewer operations would suffice, this proof also shows the append of the missing value.
+        return len(named) <= MAX_SMALL_PROOF
 
     def saw_too_many(self, operation: HistoryOperation, operations: Sequence[HistoryOperation]) -> bool:
         if operation.result is None:
@@ -71,14 +80,22 @@ class _LogPosition(NamedTuple):
     place: int
     read: HistoryOperation | None
 
-    def __str__(self) -> str:
-        return f"{what(self.append)} {self.where}"
-
     @property
-    def where(self) -> str:
-        if self.read is None:
-            return f"was given place {self.place} by {returned(self.append)}"
-        return f"is at place {self.place} in what {who(self.read)} read{via(self.read)} by {returned(self.read)}"
+    def witness(self) -> HistoryOperation:
+        """The operation whose result shows the position."""
+        return self.read or self.append
+
+    def __str__(self) -> str:
+        verb = "appended" if self.read is None else "read"
+        return action(self.witness, f"{verb} {show(self.append.value)} at position {self.place}")
+
+
+def _read_at(read: HistoryOperation, position: int) -> tuple[HistoryOperation, str]:
+    return read, action(read, f"read {show(read.result[position])} at position {position}")
+
+
+def _describe(*entries: _LogPosition) -> list[str]:
+    return in_order(*((entry.witness, str(entry)) for entry in entries))
 
 
 def _entries(violation: Violation, reads: Sequence[HistoryOperation]) -> Iterator[_LogPosition]:
@@ -103,26 +120,32 @@ def _read_twice(violation: Violation, reads: Sequence[HistoryOperation]) -> Expl
         value = next((value for value, times in Counter(values).items() if times > appended[value] > 0), None)
         if value is not None:
             places = " and ".join(str(place) for place, other in enumerate(values) if other == value)
-            said = f"{who(read)} read {show(read.result[values.index(value)])} at places {places} of the log{via(read)}"
             often = "once" if appended[value] == 1 else f"{appended[value]} times"
-            sentence = f"{said} by {returned(read)}, but it was appended only {often}"
+            sentence = finding_lines(
+                "A value occurs in the log more often than it was appended.",
+                action(read, f"read {show(read.result[values.index(value)])} at positions {places}"),
+                f"The value was appended only {often}.",
+            )
             return Explanation("appended twice", sentence)
     return None
 
 
 def _two_places(entries: Sequence[_LogPosition], reads: Sequence[HistoryOperation]) -> Explanation | None:
-    """One value with two places, or two values with one place."""
-    told = [one for one in entries if one.read is None]
-    for one, other in product(told, entries):
-        if one.append is other.append and one.place != other.place:
-            return Explanation("logs differ", f"{one}, but it {other.where}")
-    for one, other in combinations(told, 2):
-        if one.place == other.place:
-            return Explanation("log position taken twice", f"{one}, and {other}")
-    for one, read in product(told, reads):
-        if 0 <= one.place < len(read.result) and canonical(read.result[one.place]) != canonical(one.append.value):
-            there = f"{who(read)} read {show(read.result[one.place])} there{via(read)} by {returned(read)}"
-            return Explanation("log position taken twice", f"{one}, but {there}")
+    """Explain a value that has two positions, or a position that has two values."""
+    reported = [entry for entry in entries if entry.read is None]
+    for entry, other in product(reported, entries):
+        if entry.append is other.append and entry.place != other.place:
+            headline = "A read found a value at a different position than its append had returned."
+            return Explanation("logs differ", finding_lines(headline, *_describe(entry, other)))
+    for entry, other in combinations(reported, 2):
+        if entry.place == other.place:
+            headline = "Two appends returned the same position in the log."
+            return Explanation("log position taken twice", finding_lines(headline, *_describe(entry, other)))
+    for entry, read in product(reported, reads):
+        if 0 <= entry.place < len(read.result) and canonical(read.result[entry.place]) != canonical(entry.append.value):
+            headline = "A read found a different value at the position that an append had returned."
+            facts = in_order((entry.append, str(entry)), _read_at(read, entry.place))
+            return Explanation("log position taken twice", finding_lines(headline, *facts))
     return None
 
 
@@ -132,10 +155,8 @@ def _reads_differ(reads: Sequence[HistoryOperation]) -> Explanation | None:
         pairs = zip(early.result, late.result, strict=False)
         place = next((place for place, (a, b) in enumerate(pairs) if canonical(a) != canonical(b)), None)
         if place is not None:
-            sentence = (
-                f"at place {place}, {who(early)} read {show(early.result[place])}{via(early)} ({span(early)}), and {who(late)} "
-                f"read {show(late.result[place])}{via(late)} ({span(late)})"
-            )
+            facts = in_order(_read_at(early, place), _read_at(late, place))
+            sentence = finding_lines("Two reads found different values at the same position in the log.", *facts)
             return Explanation("logs differ", sentence)
     return None
 
@@ -148,13 +169,14 @@ def _missing_entry(violation: Violation, reads: Sequence[HistoryOperation]) -> E
                 continue
             if one.f == "append" and not _holds(read, one.value):
                 value = one.value
-                there = f"{who(one)}'s append of it had been acknowledged{via(one)} at {returned(one)}"
+                headline, earlier = "A read missed an acknowledged append.", acknowledged(one)
             elif one.f == "read" and len(one.result) > len(read.result):
                 value = one.result[len(read.result)]
-                there = f"{who(one)} had read it{via(one)} by {returned(one)}"
+                headline = "A read missed an entry that an earlier read had returned."
+                earlier = action(one, f"read the log with {show(value)}")
             else:
                 continue
-            sentence = f"{who(read)} read the log{via(read)} ({span(read)}) without {show(value)}, but {there}"
+            sentence = finding_lines(headline, earlier, action(read, f"read the log without {show(value)}"))
             return Explanation(_lost_or_stale(violation, one, read, [value]), sentence)
     return None
 
@@ -184,8 +206,13 @@ def _out_of_order(entries: Sequence[_LogPosition]) -> Explanation | None:
     """Explain an append that is positioned before another append, although that other append had returned before it began."""
     for late, early in permutations(entries, 2):
         if precedes(early.append, late.append) and early.place > late.place:
-            before = f"before {who(late.append)} began at {called(late.append)}"
-            return Explanation("out of order", f"{late}, but {early}, and had been acknowledged {before}")
+            sentence = finding_lines(
+                "Two appends are in the log in the opposite of their real-time order.",
+                acknowledged(early.append) if early.read else str(early),
+                invoked(late.append) if late.read else str(late),
+                *_describe(*(entry for entry in (early, late) if entry.read)),
+            )
+            return Explanation("out of order", sentence)
     return None
 
 
@@ -195,25 +222,31 @@ def _no_such_place(violation: Violation, entries: Sequence[_LogPosition]) -> Exp
         one = entry.append
         if entry.read is not None:
             continue
+
+        def impossible(reason: str, entry: _LogPosition = entry) -> Explanation:
+            headline = "An append returned an impossible position in the log."
+            return Explanation("no such place", finding_lines(headline, str(entry), reason))
+
         if entry.place < 0:
-            return Explanation("no such place", f"{entry}, but places are counted from 0")
+            return impossible("Positions start at 0.")
         others = [other for other in violation.history if other.f == "append" and other.began < end_of(one)]
         others.remove(one)
         later = [other for other in others if other.result is not None and other.result > entry.place]
         later += [other.append for other in entries if other.append in others and other.place > entry.place]
         possible = len(others) - len(set(later))
         if len(others) < entry.place:
-            count = "no other append" if not others else "only 1 other append"
+            count = "No other append" if not others else "Only 1 other append"
             if len(others) > 1:
-                count = f"only {len(others)} other appends"
-            return Explanation("no such place", f"{entry}, but {count} had begun by then")
+                count = f"Only {len(others)} other appends"
+            return impossible(f"{count} had begun by then.")
         if possible < entry.place:
             few = f"only {possible}" if possible else "none"
-            why = f"{few} of the {len(others)} others that had begun by then can have come before it"
-            return Explanation("no such place", f"{entry}, but {why}: the rest have later places")
+            return impossible(
+                f"Of the {len(others)} other appends that had begun by then, {few} can precede it. "
+                "The rest have later positions."
+            )
         if len(violation.core) == 1:
-            why = "not so many of the others that had begun by then can have come before it"
-            return Explanation("no such place", f"{entry}, but {why}")
+            return impossible("Too few of the other appends that had begun by then can precede it.")
     return None
 
 
@@ -221,15 +254,20 @@ def _no_room(violation: Violation, entries: Sequence[_LogPosition]) -> Explanati
     """Explain a position or a read that is too small to leave room for all previously acknowledged appends."""
     rooms = [(entry.append, entry.place, str(entry)) for entry in entries]
     reads = [one for one in violation.core if one.f == "read" and one.type == "ok"]
-    rooms += [(read, len(read.result), f"{did(read)} by {returned(read)}") for read in reads]
+    rooms += [(read, len(read.result), fact(read)) for read in reads]
     for appends in (violation.core, violation.known):
         for late, room, said in rooms:
             earlier = [one for one in appends if one.f == "append" and precedes(one, late)]
             if len(earlier) > room:
                 named = earlier[:_MAX_LISTED]
-                more = f" and {len(earlier) - len(named)} more" if len(earlier) > len(named) else ""
-                when = f"acknowledged before {who(late)} began at {called(late)}"
-                sentence = f"{said}, which leaves no room for {' and '.join(map(what, named))}{more}, {when}"
+                more = len(earlier) - len(named)
+                sentence = finding_lines(
+                    "The log was too short to contain all previously acknowledged appends.",
+                    *map(acknowledged, named),
+                    f"Earlier appends that are not listed: {more}." if more else "",
+                    invoked(late) if any(entry.append is late and entry.read for entry in entries) else "",
+                    said,
+                )
                 name = _lost_or_stale(violation, max(earlier, key=end_of), late, [one.value for one in earlier])
                 if late.f == "append" and name == "stale read":
                     name = "out of order"
@@ -246,5 +284,7 @@ def _no_order_of_appends(violation: Violation) -> Explanation | None:
     appends = [one for one in violation.known if one.f == "append" and canonical(one.value) in values]
     if not 0 < len(appends) <= _MAX_LISTED:
         return None
-    listed = "; ".join(map(did_during, appends))
-    return Explanation("no order", f"{did_during(read)}, but no order of these gives that: {listed}", tuple(appends))
+    sentence = finding_lines(
+        "A read returned a log that no order of the appends produces.", *timeline([*appends, read])
+    )
+    return Explanation("no order", sentence, tuple(appends))

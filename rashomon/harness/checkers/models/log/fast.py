@@ -53,7 +53,7 @@ class _Log:
             if operation.f == "append":
                 value = canonical(operation.value)
                 if value in self.appends:
-                    raise Undecided(f"the value {show(operation.value)} was not appended only once")
+                    raise Undecided(f"the value {show(operation.value)} was appended more than once")
                 self.appends[value] = operation
         self.reads = [operation for operation in operations if operation.f == "read" and operation.type == "ok"]
         self.longest = max(self.reads, key=lambda read: len(read.result), default=None)
@@ -74,7 +74,7 @@ class _Log:
             if isinstance(value, list | tuple | dict) or value in (0, 1):
                 self.lookalikes.append(place - 1)
             if append in self.place_read:
-                raise Contradiction("a value was read at two places", [append, read], is_minimal=True)
+                raise Contradiction("a value was read at two positions", [append, read], is_minimal=True)
             self.place_read[append] = place
 
     def _add_read(self, read: HistoryOperation) -> None:
@@ -86,7 +86,7 @@ class _Log:
         # again.
         places = self.lookalikes if read.result == longest.result[:length] else range(length)
         if any(canonical(read.result[at]) != canonical(longest.result[at]) for at in places if at < length):
-            raise Contradiction("two reads differ at one place", [read, longest], is_minimal=True)
+            raise Contradiction("two reads differ at the same position", [read, longest], is_minimal=True)
         self.steps.add_observer(length, read)
 
     def place_appends(self) -> None:
@@ -100,10 +100,10 @@ class _Log:
         place_read = self.place_read.get(append)
         returned = append.result + 1 if append.type == "ok" and append.result is not None else None
         if returned is not None and returned < 1:
-            raise Contradiction("a place below 0", [append], is_minimal=True)
+            raise Contradiction("an append returned a negative position", [append], is_minimal=True)
         if returned is not None and place_read is not None and place_read != returned:
             assert self.longest is not None
-            raise Contradiction("read at another place than was told", [append, self.longest], is_minimal=True)
+            raise Contradiction("read at a different position than returned", [append, self.longest], is_minimal=True)
         place = place_read or returned
         if place is None:
             self.steps.unplaced.append(append)

@@ -19,8 +19,8 @@ class Log(Model):
 
     name = "log"
     functions = {
-        "append": "value goes to the end; the result, if any, is its place, counted from 0",
-        "read": "the result is an array of all values, in the order of the log",
+        "append": "adds the value at the end; may return its position, counted from 0",
+        "read": "returns an array of all values, in log order",
     }
     traits = ModelTraits(
         algorithms="rashomon.harness.checkers.models.log.algorithms:LogAlgorithms",
@@ -37,10 +37,10 @@ class Log(Model):
         known = operation.type == "ok"
         if operation.f == "read":
             if known and tuple(map(canonical, operation.result)) != state:
-                return "the log was another one than the one that was read"
+                return "the log had different contents than the read returned"
             return [state]
         if known and operation.result is not None and operation.result != len(state):
-            return f"the value was given place {operation.result}, but the log had {len(state)} values"
+            return f"the append returned position {operation.result}, but the log had {len(state)} values"
         return [(*state, canonical(operation.value))]
 
     def pure(self, operation: HistoryOperation) -> bool:
@@ -49,7 +49,7 @@ class Log(Model):
     def problem(self, operation: HistoryOperation) -> str | None:
         f, result = operation.f, operation.result
         if f == "append" and result is not None and (not isinstance(result, int) or isinstance(result, bool)):
-            return f"an append returns a place (a whole number) or null, not {show(result)}"
+            return f"an append returns a position (a whole number) or null, not {show(result)}"
         if f == "read" and operation.value is not None:
             return describe_unexpected_value(f, operation.value)
         if f == "read" and operation.type == "ok" and not isinstance(result, list | tuple):

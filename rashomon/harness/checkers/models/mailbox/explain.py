@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterable, Sequence
 
 from rashomon.harness.checkers.anomalies import Anomaly
-from rashomon.harness.checkers.describe import called, returned, span, via, who
+from rashomon.harness.checkers.describe import returned, via, who
 from rashomon.harness.checkers.linearizable.explain.explainer import ModelExplainer
 from rashomon.harness.checkers.linearizable.explain.sentences import any_model
 from rashomon.harness.checkers.linearizable.explain.sentences.missing_value import has_newer_value, lost_or_stale
@@ -16,6 +16,7 @@ from rashomon.harness.checkers.linearizable.explain.sentences.unwritten_value im
 from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation
 from rashomon.harness.checkers.linearizable.explain.values import values_read
 from rashomon.harness.checkers.models.model import Model
+from rashomon.harness.checkers.models.shared.wording import acknowledged, action, finding_lines, in_order, invoked
 from rashomon.harness.history.operations import HistoryOperation, precedes
 from rashomon.harness.history.values import canonical, show
 
@@ -48,7 +49,7 @@ class MailboxExplainer(ModelExplainer[Model]):
 
 
 def _seen(one: HistoryOperation, message: object) -> str:
-    verb = "marked" if one.f == "mark" else "was shown"
+    verb = "marked" if one.f == "mark" else "listed"
     return f"{who(one)} {verb} {show(message)}{via(one)} by {returned(one)}"
 
 
@@ -66,9 +67,11 @@ def _missing(violation: Violation, late: HistoryOperation, others: Sequence[Hist
         for message in messages:
             if not precedes(one, late) or _finds(late, message) is not False:
                 continue
-            there = f"{who(one)}'s send of it had been acknowledged" if one.f == "send" else _seen(one, message)
-            when = f" at {returned(one)}" if one.f == "send" else ""
-            sentence = f"{who(late)} did not find {show(message)}{via(late)} ({span(late)}), but {there}{when}"
+            sentence = finding_lines(
+                "A message was missing from the mailbox.",
+                acknowledged(one) if one.f == "send" else f"{_seen(one, message)}.",
+                action(late, f"did not find {show(message)}"),
+            )
             return Explanation(_lost_or_stale(violation, one, late, message), sentence)
     return None
 
@@ -86,10 +89,11 @@ def _skipped(violation: Violation, late: HistoryOperation) -> Explanation | None
             ]
             if sends and all(precedes(one, other) for other in sends):
                 later = min(sends, key=lambda other: other.began)
-                sentence = (
-                    f"{who(late)} was shown {show(message)}, but not {show(one.value)}{via(late)} ({span(late)}), though "
-                    f"{who(one)}'s send of {show(one.value)}{via(one)} had been acknowledged at {returned(one)}, before "
-                    f"{who(later)} began to send {show(message)}{via(later)} at {called(later)}"
+                sentence = finding_lines(
+                    "A listing lacked a message, but contained one that was sent later.",
+                    acknowledged(one),
+                    invoked(later),
+                    action(late, f"listed {show(message)} but not {show(one.value)}"),
                 )
                 return Explanation(_lost_or_stale(violation, one, late, one.value), sentence)
     return None
@@ -122,10 +126,10 @@ def _two_orders(violation: Violation, late: HistoryOperation) -> Explanation | N
         pairs = zip(others, messages, strict=False)
         place = next((place for place, (a, b) in enumerate(pairs) if canonical(a) != canonical(b)), None)
         if place is not None:
-            behind = f"behind {place} message{'' if place == 1 else 's'}"
-            sentence = (
-                f"{who(one)} was shown {show(others[place])} {behind}{via(one)} ({span(one)}), and "
-                f"{who(late)} {show(messages[place])}{via(late)} ({span(late)})"
+            facts = in_order(
+                (one, action(one, f"listed {show(others[place])} as message {place + 1}")),
+                (late, action(late, f"listed {show(messages[place])} as message {place + 1}")),
             )
+            sentence = finding_lines("Two listings of the mailbox had different messages at the same position.", *facts)
             return Explanation("order reversed", sentence)
     return None

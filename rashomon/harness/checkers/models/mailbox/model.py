@@ -20,9 +20,9 @@ class Mailbox(Model):
 
     name = "mailbox"
     functions = {
-        "send": "value names a message, which is in the box from now on",
-        "mark": "value names a message; the result is whether there is one",
-        "list": "the result is an array of [message, whether it is marked], in the order of sending",
+        "send": "adds the message named by the value to the mailbox",
+        "mark": "marks the message named by the value as read; returns whether the message exists",
+        "list": "returns an array of [message, whether it is marked], in the order of sending",
     }
     traits = ModelTraits(
         algorithms="rashomon.harness.checkers.models.mailbox.algorithms:MailboxAlgorithms",
@@ -37,13 +37,13 @@ class Mailbox(Model):
         known = operation.type == "ok"
         if operation.f == "list":
             if known and tuple(canonical(entry[0]) for entry in operation.result) != state:
-                return "the box held other messages, or in another order"
+                return "the mailbox held different messages, or held them in a different order"
             return [state]
         message = canonical(operation.value)
         there = message in state
         if operation.f == "mark":
             if known and operation.result is not there:
-                return "there was such a message" if there else "there was no such message"
+                return "the message existed" if there else "the message did not exist"
             return [state]
         return [state if there else (*state, message)]
 

@@ -6,7 +6,7 @@ from collections.abc import Hashable, Sequence
 from statistics import median
 from typing import NamedTuple
 
-from rashomon.harness.checkers.describe import called, returned, via, what, who
+from rashomon.harness.checkers.models.shared.wording import acknowledged, action, finding_lines
 from rashomon.harness.checkers.single_pass.base import KeyHistory, SinglePassChecker
 from rashomon.harness.history.operations import HistoryOperation, precedes
 from rashomon.harness.history.values import canonical, show
@@ -84,9 +84,10 @@ class MailboxChecker(SinglePassChecker):
                 message in messages and (listing.ended or 0) > missing.began for listing, messages in listings
             )
             self.count("late_mail" if shown_later else "lost_mail")
-            sentence = (
-                f"{what(send)} was acknowledged at {returned(send)}, but "
-                f"{who(missing)} listed the mailbox{via(missing)} at {called(missing)} and it was not there"
+            sentence = finding_lines(
+                "A message was missing from the mailbox.",
+                acknowledged(send),
+                action(missing, f"did not find {show(send.value)}"),
             )
             self.add_finding("stale read" if shown_later else "lost mail", sentence, history, [send, missing])
 
@@ -104,8 +105,11 @@ class MailboxChecker(SinglePassChecker):
                 if too_early and name not in found:
                     found.add(name)
                     self.count("from_nowhere")
-                    saw = f"{who(listing)} saw {show(message)} marked as read{via(listing)} by {returned(listing)}"
-                    self.add_finding("mark from nowhere", f"{saw}, but nobody had marked it", history, [listing])
+                    sentence = finding_lines(
+                        "A message appeared as read before any client had marked it.",
+                        action(listing, f"saw {show(message)} marked as read"),
+                    )
+                    self.add_finding("mark from nowhere", sentence, history, [listing])
 
     def _measure_lag(self, mark: HistoryOperation, listings: Sequence[_Listing]) -> None:
         """Measure how long a message still appeared as unread after it was marked."""

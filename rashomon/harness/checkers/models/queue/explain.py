@@ -9,7 +9,7 @@ from collections import Counter, defaultdict
 from collections.abc import Hashable, Iterable, Sequence
 
 from rashomon.harness.checkers.anomalies import Anomaly
-from rashomon.harness.checkers.describe import called, span, via, who
+from rashomon.harness.checkers.describe import called, did
 from rashomon.harness.checkers.linearizable.explain.explainer import ModelExplainer
 from rashomon.harness.checkers.linearizable.explain.prefixes import interval_of
 from rashomon.harness.checkers.linearizable.explain.sentences.missing_value import are_enough
@@ -18,12 +18,16 @@ from rashomon.harness.checkers.linearizable.explain.sentences.violation import (
     Explanation,
     Violation,
     did_by,
-    did_during,
 )
 from rashomon.harness.checkers.linearizable.explain.values import project, values_of
 from rashomon.harness.checkers.models.shared.queue_or_stack import QueueOrStack
+from rashomon.harness.checkers.models.shared.wording import action, fact, finding_lines, timeline
 from rashomon.harness.history.operations import HistoryOperation, end_of, precedes
 from rashomon.harness.history.values import canonical, show
+
+# Words for findings, by the name of the function that inserts a value.
+_PUT = {"enqueue": "enqueued", "push": "pushed"}
+_TAKEN = {"enqueue": "dequeued", "push": "popped"}
 
 
 class QueueExplainer(ModelExplainer[QueueOrStack]):
@@ -44,7 +48,7 @@ class QueueExplainer(ModelExplainer[QueueOrStack]):
             or _taken_twice(violation, full, put)
             or _found_empty(violation, [one for one in takes if one.result is None], put)
             or _wrong_turn(violation, full, put)
-            or _wrong_order(violation, "first in, first out" if self.model.is_fifo else "last in, first out")
+            or _wrong_order(violation, "first-in, first-out" if self.model.is_fifo else "last-in, first-out")
         )
 
     def values_written(self, operation: HistoryOperation) -> Iterable[Hashable]:
@@ -83,27 +87,40 @@ def _taken_twice(violation: Violation, takes: Sequence[HistoryOperation], put: s
         if times > len(in_time):
             by_then = " by then" if len(in_time) < len(puts) else ""
             often = "once" if len(in_time) == 1 else f"{len(in_time)} times"
-            sentence = f"{', and '.join(map(did_by, takers[:4]))}, but it was put in only {often}{by_then}"
+            sentence = finding_lines(
+                f"A value was {_TAKEN[put]} more often than it was {_PUT[put]}.",
+                *timeline(takers[:4]),
+                f"The value was {_PUT[put]} only {often}{by_then}.",
+            )
             return Explanation("dequeued twice" if put == "enqueue" else "popped twice", sentence)
     return None
 
 
 def _found_empty(violation: Violation, empties: Sequence[HistoryOperation], put: str) -> Explanation | None:
-    """An operation that found nothing although something was inside."""
+    """Explain a dequeue or pop that returned nothing although the container held a value."""
     puts = [one for one in violation.shown if one.f == put]
+    container = violation.model.name
+    headline = f"A client found the {container} empty although it held a value."
     for empty in empties:
-        found = f"{who(empty)} found the {violation.model.name} empty{via(empty)} ({span(empty)})"
         lost = [one for one in puts if precedes(one, empty) and not _takers(violation, one)]
         if len(lost) > _count_crashed_takes(violation, empty) or (lost and len(violation.core) == 2):
-            sentence = f"{found}, but {did_by(lost[0])}, and {_nobody_took(violation, lost[0])}"
-            name = _lost_or(violation, lost, put, "empty although it was not")
-            return Explanation(name, sentence + _too_few_crashed(violation, lost, empty))
+            sentence = finding_lines(
+                headline,
+                fact(lost[0]),
+                action(empty, f"found the {container} empty"),
+                _nobody_took(violation, lost[0]),
+                _too_few_crashed(violation, lost, empty),
+            )
+            return Explanation(_lost_or(violation, lost, put, "empty although it was not"), sentence)
     for empty in empties[:1]:
-        found = f"{who(empty)} found the {violation.model.name} empty{via(empty)} ({span(empty)})"
         inside = [one for one in puts if not precedes(empty, one)]
         inside = [one for one in inside if not any(precedes(taker, empty) for taker in _takers(violation, one))] or puts
-        listed = f": {', and '.join(map(did_by, inside[:3]))}" if inside else ""
-        sentence = f"{found}, but all that time something was inside{listed}"
+        sentence = finding_lines(
+            headline,
+            *timeline(inside[:3]),
+            action(empty, f"found the {container} empty"),
+            f"The {container} held at least one value throughout that interval.",
+        )
         return Explanation("empty although it was not", sentence)
     return None
 
@@ -124,12 +141,12 @@ def _count_crashed_takes(violation: Violation, until: HistoryOperation) -> int:
 def _too_few_crashed(violation: Violation, lost: Sequence[HistoryOperation], until: HistoryOperation) -> str:
     if len(lost) < 2 or not _count_crashed_takes(violation, until):
         return ""
-    return f"; operations of unknown outcome can't have taken all {len(lost)} such values"
+    return f"{len(lost)} values are missing, and operations with an unknown outcome cannot have removed them all."
 
 
 def _nobody_took(violation: Violation, put: HistoryOperation) -> str:
     unsure = any(one.f in ("dequeue", "pop") and one.type == "info" for one in violation.history)
-    return f"nobody {'is known to have taken' if unsure else 'took'} {show(put.value)} out"
+    return f"No client {'is known to have removed' if unsure else 'ever removed'} {show(put.value)}."
 
 
 def _wrong_turn(violation: Violation, takes: Sequence[HistoryOperation], put: str) -> Explanation | None:
@@ -140,23 +157,25 @@ def _wrong_turn(violation: Violation, takes: Sequence[HistoryOperation], put: st
             if not _should_come_first(first, take, sources[canonical(take.result)], put):
                 continue
             takers = _takers(violation, first)
+            skipped, taken = show(first.value), show(take.result)
+            if put == "enqueue":
+                headline = "A dequeue skipped a value that was enqueued earlier."
+                position = f"The value {skipped} was ahead of {taken} in the queue."
+            else:
+                headline = "A pop skipped a value that was pushed later."
+                position = f"The value {skipped} was above {taken} on the stack."
+            facts = [*timeline([first, take]), position]
             if not takers:
-                where = "before" if put == "enqueue" else "above"
-                sentence = (
-                    f"{did_by(first)}, and {_nobody_took(violation, first)}, but {did_by(take)}, and {show(first.value)} was "
-                    f"{where} it"
-                )
                 lost = [first, *(one for one in puts if one is not first and not _takers(violation, one))]
-                name = _lost_or(violation, lost, put, "out of order")
-                return Explanation(name, sentence + _too_few_crashed(violation, lost, take))
+                facts += [_nobody_took(violation, first), _too_few_crashed(violation, lost, take)]
+                return Explanation(_lost_or(violation, lost, put, "out of order"), finding_lines(headline, *facts))
             if all(precedes(take, one) for one in takers):
                 (next_taker, *_) = sorted(takers, key=lambda one: one.began)
-                sentence = f"{did_by(take)}, but it was the turn of {show(first.value)}: {did_by(first)}"
                 if next_taker in violation.core:
-                    sentence += f", and {who(next_taker)} took it out only after {called(next_taker)}{via(next_taker)}"
+                    facts.append(f"{did(next_taker)} only after {called(next_taker)}.")
                 else:
-                    sentence += ", and nobody can have taken it out before"
-                return Explanation("out of order", sentence)
+                    facts.append(f"No client can have removed {skipped} by then.")
+                return Explanation("out of order", finding_lines(headline, *facts))
     return None
 
 
@@ -210,5 +229,5 @@ def _should_come_first(
 
 def _wrong_order(violation: Violation, order: str) -> Explanation:
     """List the operations of the proof. This is the fallback when no more specific explanation applies."""
-    listed = "; ".join(map(did_during, violation.shown[:6]))
-    return Explanation("out of order", f"these can't have been {order}: {listed}")
+    headline = f"The {violation.model.name} did not return its values in {order} order."
+    return Explanation("out of order", finding_lines(headline, *timeline(violation.shown[:6])))

@@ -111,7 +111,7 @@ class _Queue:
             if operation.f == "enqueue":
                 name = canonical(operation.value)
                 if name in self.values:
-                    raise Undecided(f"the value {show(operation.value)} was not enqueued only once")
+                    raise Undecided(f"the value {show(operation.value)} was enqueued more than once")
                 self.values[name] = _QueuedValue(operation)
             elif operation.type == "info":
                 self.crashed_dequeues.append(operation)
@@ -134,7 +134,7 @@ class _Queue:
             return
         others = [] if value is None else [value.enqueue, value.dequeue]
         proof = [*(one for one in others if one is not None), dequeue]
-        raise Contradiction("a value was dequeued that wasn't inside", proof, is_minimal=True)
+        raise Contradiction("a value was dequeued that was not in the queue", proof, is_minimal=True)
 
     def _check_order(self) -> None:
         """Raise `Contradiction` if two values were dequeued in the wrong order.
@@ -206,10 +206,12 @@ class _Queue:
         for empty, moment in zip(self.empty_dequeues, moments, strict=True):
             if end_of(empty) < moment:
                 if not is_certain:
-                    raise Undecided("which values crashed dequeues took decides whether the queue was empty")
+                    raise Undecided(
+                        "whether the queue was empty depends on which values indeterminate dequeues removed"
+                    )
                 cover = prove_never_empty(empty, sorted(occupied, key=lambda entry: entry[0]))
                 proof = {empty}.union(*map(_operations, cover))
-                raise Contradiction("found empty while a value was inside", proof, is_minimal=True)
+                raise Contradiction("the queue was found empty while it held a value", proof, is_minimal=True)
 
 
 def _operations(value: _QueuedValue) -> set[HistoryOperation]:

@@ -16,8 +16,8 @@ class Queue(QueueOrStack):
     name = "queue"
     put, take, end = "enqueue", "dequeue", 0
     functions = {
-        "enqueue": "value, never null, is put behind all others",
-        "dequeue": "the result is the value that was put in first of all that are there; null if there is none",
+        "enqueue": "adds the value, which must not be null, at the back",
+        "dequeue": "removes and returns the oldest value, or returns null if the queue is empty",
     }
     traits = ModelTraits(
         algorithms="rashomon.harness.checkers.models.queue.algorithms:QueueAlgorithms",

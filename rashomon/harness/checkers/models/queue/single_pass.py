@@ -6,7 +6,14 @@ from bisect import bisect_right
 from collections import Counter, defaultdict
 from collections.abc import Hashable
 
-from rashomon.harness.checkers.describe import called, did, doubt_failures, returned, via, what, who
+from rashomon.harness.checkers.models.shared.wording import (
+    acknowledged,
+    action,
+    fact,
+    failed_write_seen,
+    finding_lines,
+    timeline,
+)
 from rashomon.harness.checkers.single_pass.base import KeyHistory, SinglePassChecker
 from rashomon.harness.history.operations import HistoryOperation, precedes
 from rashomon.harness.history.values import canonical, show
@@ -55,7 +62,7 @@ class QueueChecker(SinglePassChecker):
         }
         problems = [f"{self.statistics[name]} {text}" for name, text in words.items() if self.statistics[name]]
         found = ", ".join(problems) or "none lost, repeated or out of order"
-        return f"of {self.statistics['enqueued']} values enqueued {self.statistics['dequeued']} came out: {found}"
+        return f"{self.statistics['enqueued']} values were enqueued and {self.statistics['dequeued']} dequeued: {found}"
 
     def check_key(self, history: KeyHistory) -> None:
         dequeues = [dequeue for dequeue in history.ok("dequeue") if dequeue.result is not None]
@@ -81,25 +88,27 @@ class QueueChecker(SinglePassChecker):
                 earlier[value].append(dequeue)
             else:
                 self.count("repeated")
-                before = did(earlier[value][0]) + f" by {returned(earlier[value][0])}"
-                if len(possible) > 1:
-                    before = f"{show(dequeue.result)} was dequeued {_times(len(possible))}"
-                sentence = (
-                    f"{before} and {who(dequeue)} did so again{via(dequeue)} by {returned(dequeue)}, but it was enqueued only "
-                    f"{_times(len(possible))}"
+                sentence = finding_lines(
+                    "A value was dequeued more often than it was enqueued.",
+                    fact(earlier[value][0])
+                    if len(possible) == 1
+                    else f"The value {show(dequeue.result)} had already been dequeued {_times(len(possible))}.",
+                    fact(dequeue),
+                    f"The value was enqueued only {_times(len(possible))}.",
                 )
                 self.add_finding("dequeued twice", sentence, history, [dequeue, *earlier[value], *possible])
 
     def _add_from_nowhere(self, history: KeyHistory, dequeue: HistoryOperation, value: Hashable) -> None:
         self.count("from_nowhere")
-        seen = f"{did(dequeue)} by {returned(dequeue)}, but"
         for failed in history.failed:
             if failed.f == "enqueue" and canonical(failed.value) == value and not precedes(dequeue, failed):
-                sentence = f"{seen} {who(failed)}'s enqueue{via(failed)} of it had been answered with a failure"
-                doubt = f"it must never happen; {doubt_failures([failed])}"
-                self.add_finding("failed write seen", f"{sentence}: {doubt}", history, [dequeue, failed])
+                sentence = failed_write_seen(
+                    "A value was dequeued although its enqueue had failed.", failed, fact(dequeue)
+                )
+                self.add_finding("failed write seen", sentence, history, [dequeue, failed])
                 return
-        self.add_finding("value from nowhere", f"{seen} nobody had enqueued it", history, [dequeue])
+        sentence = finding_lines("A dequeue returned a value that was never enqueued.", fact(dequeue))
+        self.add_finding("value from nowhere", sentence, history, [dequeue])
 
     def _find_lost(self, history: KeyHistory, dequeues: list[HistoryOperation]) -> None:
         """Find acknowledged values that were never dequeued, although the queue was later found empty."""
@@ -128,14 +137,14 @@ class QueueChecker(SinglePassChecker):
         self.count("unaccounted", len(missing) - lost)
         if not lost:
             return
-        sentence = (
-            f"{what(gone[0])} was acknowledged at {returned(gone[0])} and nobody dequeued it, but "
-            f"{who(last)} found the queue empty{via(last)}, from {called(last)} to {returned(last)}"
+        sentence = finding_lines(
+            "An acknowledged value was lost from the queue.",
+            acknowledged(gone[0]),
+            action(last, "found the queue empty"),
+            f"No client dequeued {show(gone[0].value)}.",
+            f"In total, {len(gone)} values are missing from this queue." if len(gone) > 1 else "",
+            f"Dequeues with an unknown outcome may have removed {len(unknown)} of them." if unknown else "",
         )
-        if len(gone) > 1:
-            sentence += f"; so it is with {len(gone)} values of this queue"
-        if unknown:
-            sentence += f", of which {len(unknown)} may have gone to dequeues of unknown outcome"
         # Earlier enqueues of equal values are part of the proof, because a dequeue of that value may belong to one of
         # them.
         shown = gone[: len(unknown) + 1]
@@ -169,12 +178,8 @@ class QueueChecker(SinglePassChecker):
             later_enqueue, earlier_dequeue = earliest[place]
             if precedes(earlier_dequeue, dequeue):
                 self.count("reordered")
-                sentence = (
-                    f"{show(enqueue.value)} was enqueued by {returned(enqueue)}, before {show(later_enqueue.value)} (from "
-                    f"{called(later_enqueue)}), but {did(earlier_dequeue)} by "
-                    f"{returned(earlier_dequeue)} and {did(dequeue)} after {called(dequeue)}"
-                )
                 proof = [enqueue, later_enqueue, earlier_dequeue, dequeue]
+                sentence = finding_lines("A dequeue skipped a value that was enqueued earlier.", *timeline(proof))
                 self.add_finding("out of order", sentence, history, proof)
 
 

@@ -169,7 +169,7 @@ class RegisterHistory:
             else:
                 continue
             if value in cluster_of:
-                raise Undecided(f"the value {show(operation.value)} was not written only once")
+                raise Undecided(f"the value {show(operation.value)} was written more than once")
             cluster_of[value] = cluster
 
     def _collect_observers(self) -> None:
@@ -212,7 +212,7 @@ class RegisterHistory:
                 raise Contradiction("a cas replaced a value that nobody wrote", self._evidence_for(cluster))
             if replaced.successor is not None:
                 proof = [*self._evidence_for(cluster), *self._evidence_for(replaced.successor)]
-                raise Contradiction("two compare-and-sets replaced one value", proof)
+                raise Contradiction("two compare-and-sets replaced the same value", proof)
             replaced.successor = cluster
             if not replaced.happened:
                 replaced.happened = True
@@ -232,7 +232,7 @@ class RegisterHistory:
         happened = [cluster for cluster in self.cluster_of.values() if cluster.happened]
         if in_chains < len(happened):
             in_circle = next(cluster for cluster in happened if cluster.chain is None)
-            raise Contradiction("compare-and-sets in a circle", self._evidence_for(in_circle))
+            raise Contradiction("compare-and-sets form a cycle", self._evidence_for(in_circle))
 
     def _chain(self, clusters: list[ValueCluster]) -> Chain:
         if len(clusters) == 1 and clusters[0].first_return >= clusters[0].began:

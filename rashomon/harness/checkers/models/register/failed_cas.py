@@ -59,7 +59,7 @@ from rashomon.harness.history.operations import NEVER, HistoryOperation
 
 _WIDTHS = (1, 4, 64)
 """The number of partial schedules that each successive sweep keeps. The first sweep is the fastest, and usually succeeds."""
-_ALWAYS_THERE = "a cas failed although its expected value was there all the time"
+_ALWAYS_THERE = "a cas failed although the register held its expected value throughout"
 
 Schedule = list[tuple[Any, ValueCluster]]
 """The clusters in linearization order, each with the gap in which it begins. The cluster of the initial value is first."""
@@ -525,5 +525,5 @@ def _problem_of_failed_cas(
     for failed in failed_cas:
         cluster = failed.cluster
         if cluster in begins and begins[cluster] <= failed.call and ends[cluster] > failed.returned:
-            return "a failed cas found its expected value all the time"
+            return "a failed cas saw its expected value throughout its interval"
     return None

@@ -42,9 +42,9 @@ class Register(OneValue):
 
     name = "register"
     functions = {
-        "read": "the result is the value held, null at first",
-        "write": "value is what is held from now on",
-        "cas": "value is [from, to]; the result is true if `from` was held and `to` is now, else false",
+        "read": "returns the current value, which is initially null",
+        "write": "sets the register to the value",
+        "cas": "the value is [from, to]; sets the register to `to` and returns true if it held `from`, and otherwise false",
     }
     traits = ModelTraits(
         algorithms="rashomon.harness.checkers.models.register.algorithms:RegisterAlgorithms",
@@ -63,7 +63,7 @@ class Register(OneValue):
         if operation.f == "read":
             if unknown or canonical(operation.result) == state:
                 return [state]
-            return "the register held another value than the one that was read"
+            return "the register held a different value than the read returned"
         return compare_and_set(state, operation)
 
     def pure(self, operation: HistoryOperation) -> bool:
@@ -84,7 +84,9 @@ def compare_and_set(state: State, operation: HistoryOperation) -> Sequence[State
         return [new if state == expected else state]
     if operation.result == (state == expected):
         return [new if operation.result else state]
-    return "the cas was carried out on another value" if operation.result else "the cas was refused on its own value"
+    if operation.result:
+        return "the cas succeeded although the current value was not the expected one"
+    return "the cas was rejected although the current value was the expected one"
 
 
 def problem_of_cas(operation: HistoryOperation) -> str | None:

@@ -10,12 +10,7 @@ from typing import Any
 from rashomon.harness.checkers.anomalies import IGNORED_ON_MISSING_KEY, Anomaly
 from rashomon.harness.checkers.describe import (
     called,
-    change,
     did,
-    doubt_failures,
-    returned,
-    seen,
-    span,
     via,
     what,
     who,
@@ -30,6 +25,15 @@ from rashomon.harness.checkers.models.register.clusters import (
     written_value,
 )
 from rashomon.harness.checkers.models.register.model import Register
+from rashomon.harness.checkers.models.shared.wording import (
+    acknowledged,
+    during,
+    fact,
+    failed_write_seen,
+    finding_lines,
+    invoked,
+    timeline,
+)
 from rashomon.harness.history.operations import NEVER, HistoryOperation, end_of, precedes
 from rashomon.harness.history.values import canonical, show
 
@@ -118,10 +122,19 @@ class _Explainer:
         return what(self.original(operation))
 
     def _did(self, operation: HistoryOperation) -> str:
-        one = self.original(operation)
-        if one.f == "append" and operation.f == "cas" and operation.value[0]:
-            return f"{who(one)} appended {show(one.value)} behind {show(operation.value[0])}{via(one)}"
-        return did(one)
+        original = self.original(operation)
+        if original.f == "append" and operation.f == "cas" and operation.value[0]:
+            return f"{who(original)} appended {show(original.value)} after {show(operation.value[0])}{via(original)}"
+        return did(original)
+
+    def _fact(self, operation: HistoryOperation) -> str:
+        return fact(operation, self._did)
+
+    def _acknowledged(self, operation: HistoryOperation) -> str:
+        return acknowledged(self.original(operation))
+
+    def _invoked_only(self, operation: HistoryOperation) -> str:
+        return f"{self._what(operation)} did not begin until {called(operation)}."
 
     def _shown_by(
         self, operation: HistoryOperation, path: tuple[HistoryOperation, ...] = ()
@@ -142,14 +155,17 @@ class _Explainer:
                     known += [] if shown_by is None else [shown_by]
         return min(known, key=lambda o: o.ended or 0, default=None)
 
-    def _did_by(self, operation: HistoryOperation) -> str:
-        """`p7 read 17 (n3) by 1.000 s`; of a cas of unknown outcome, with the operation that shows that it was carried out."""
+    def _facts(self, operation: HistoryOperation) -> list[str]:
+        """Describe an operation in one line. If another operation proves earlier that it took effect, add a line for that."""
         shown_by = self._shown_by(operation)
-        if shown_by is None:
-            return self._did(operation)
-        if shown_by is operation:
-            return f"{self._did(operation)} by {returned(operation)}"
-        return f"{self._did(operation)}, for {self._did(shown_by)} by {returned(shown_by)}"
+        if shown_by is None or shown_by is operation:
+            return [self._fact(operation)]
+        return [self._fact(operation), f"That operation took effect, because {self._fact(shown_by)}"]
+
+    def _kind(self, observer: HistoryOperation) -> str:
+        """Return the start of a headline about an operation that saw a value, such as `A read returned`."""
+        starts = {"cas": "A compare-and-set succeeded on", "append": "An append was applied to"}
+        return starts.get(self.original(observer).f, "A read returned")
 
     def is_ambiguous(self) -> bool:
         """Return whether a value that the proof's operations saw has more than one possible source."""
@@ -163,11 +179,10 @@ class _Explainer:
             (value,) = observed_values(observer)
             if value == self.initial or value in self.writers_of:
                 continue
-            said = self._did_by(observer)
             for attempt in self.failed:
                 if is_writer(attempt) and written_value(attempt) == value and not precedes(observer, attempt):
-                    failed = f"{self._what(attempt)} had been answered with a failure: it must never happen"
-                    sentence = f"{said}, but {failed}; {doubt_failures([attempt])}"
+                    headline = f"{self._kind(observer)} a value whose write had failed."
+                    sentence = failed_write_seen(headline, self.original(attempt), *self._facts(observer))
                     return Explanation("failed write seen", sentence, (attempt,))
             return self._explain_unwritten(observer, value)
         return None
@@ -181,22 +196,25 @@ class _Explainer:
             for one in self.history
             if is_failed_cas(one) and written_value(one) == value and not precedes(observer, one)
         ]
-        said, shown = self._did_by(observer), show(_seen_json(observer))
+        shown = show(_seen_json(observer))
+        sentence = finding_lines(f"{self._kind(observer)} a value that was never written.", *self._facts(observer))
         if not attempts:
             writes = ((self.original(write), _written_json(write)) for write in self.history if is_writer(write))
-            nobody = f"{said}, but nobody ever wrote {shown}"
-            if explanation := explain_other_type(observer, _seen_json(observer), writes, nobody):
+            if explanation := explain_other_type(observer, _seen_json(observer), writes, sentence):
                 return explanation
-            has_begun = any(is_writer(one) and precedes(one, observer) for one in self.history)
-            at_first = f"`rashomon check --initial {shown}`, but in a run let the client return null for them"
-            hint = "" if has_begun else f" (if new keys hold it: {at_first})"
-            if observer.f == "cas" and not has_begun and self.original(observer).f == "cas":
-                hint = f": {IGNORED_ON_MISSING_KEY} (if new keys do hold it: `rashomon check --initial {shown}`)"
-            return Explanation("value from nowhere", f"{nobody}{hint}", suggests_initial_value=bool(hint))
+            if any(is_writer(write) and precedes(write, observer) for write in self.history):
+                return Explanation("value from nowhere", sentence)
+            hints = [
+                f"If new keys start with this value, use `rashomon check --initial {shown}`.",
+                "In a run, make the client return null for new keys instead.",
+            ]
+            if observer.f == "cas" and self.original(observer).f == "cas":
+                hints = [f"Possible cause: {IGNORED_ON_MISSING_KEY}.", hints[0]]
+            return Explanation("value from nowhere", finding_lines(sentence, *hints), suggests_initial_value=True)
         (first, *others) = map(self.original, attempts)
-        more = f", and so {'was' if len(others) == 1 else 'were'} {len(others)} more" if others else ""
-        refused = f"{what(first)} was refused ({span(first)}){more}"
-        return Explanation("value from nowhere", f"{said}, but nobody wrote {shown}: {refused}", (first,))
+        rejected = f"{what(first)} would have written {shown}, but was rejected {during(first)}."
+        more = f"Other rejected attempts to write {shown}: {len(others)}." if others else ""
+        return Explanation("value from nowhere", finding_lines(sentence, rejected, more), (first,))
 
     def from_the_future(self) -> Explanation | None:
         """Explain a value that was seen before its write was invoked."""
@@ -211,11 +229,14 @@ class _Explainer:
                 reader = self.read_of(observer)
                 if reader is not None:
                     return self._appended_too_early(observer, shown_by, first, reader)
-                sentence = f"{self._did_by(observer)}, but {self._what(first)} began only at {called(first)}"
                 hint = self._default_value_hint(observer)
-                return Explanation(
-                    "value from the future", sentence + hint, (first,), suggests_initial_value=bool(hint)
+                sentence = finding_lines(
+                    f"{self._kind(observer)} a value before it was written.",
+                    *self._facts(observer),
+                    self._invoked_only(first),
+                    hint,
                 )
+                return Explanation("value from the future", sentence, (first,), suggests_initial_value=bool(hint))
         return None
 
     def _default_value_hint(self, observer: HistoryOperation) -> str:
@@ -225,7 +246,7 @@ class _Explainer:
             return ""
         if any(is_writer(write) and precedes(write, observer) for write in self.history):
             return ""
-        return f" (if new keys hold it: `rashomon check --initial {shlex.quote(show(value))}`)"
+        return f"If new keys start with this value, use `rashomon check --initial {shlex.quote(show(value))}`."
 
     def _appended_too_early(
         self, append: HistoryOperation, shown_by: HistoryOperation, writer: HistoryOperation, reader: HistoryOperation
@@ -233,17 +254,18 @@ class _Explainer:
         """Explain a read that shows an append after a value whose write was invoked only after that append had taken
         effect.
         """
-        late = f"{self._what(writer)} began only at {called(writer)}"
-        read = f"{did(reader)} by {returned(reader)}"
         if precedes(reader, writer):
-            return Explanation("value from the future", f"{read}, but {late}", (writer, reader))
-        one = self.original(append)
-        behind = f"{show(one.value)} behind {show(_seen_json(append))}"
-        if shown_by is append:
-            there = f"{self._what(append)} had been acknowledged at {returned(one)}"
-        else:
-            there = f"{self._did(shown_by)} by {returned(shown_by)}"
-        return Explanation("order reversed", f"{read}, {behind}, but {there}, and {late}", (writer, reader))
+            headline = "A read returned a value before it was written."
+            sentence = finding_lines(headline, fact(reader), self._invoked_only(writer))
+            return Explanation("value from the future", sentence, (writer, reader))
+        sentence = finding_lines(
+            "A read returned two writes in the opposite of their real-time order.",
+            self._acknowledged(append) if shown_by is append else self._fact(shown_by),
+            self._invoked_only(writer),
+            fact(reader),
+            f"In that value, {show(self.original(append).value)} comes after {show(_seen_json(append))}.",
+        )
+        return Explanation("order reversed", sentence, (writer, reader))
 
     def stale_read_of_repeated_value(self, core: Sequence[HistoryOperation]) -> Explanation | None:
         """Explain a proof of two operations in which the later one saw a stale value that was written several times."""
@@ -255,21 +277,16 @@ class _Explainer:
         (value,) = observed_values(late)
         if value not in self.repeated:
             return None
-        if is_writer(early):
-            said = f"{self._what(early)} had been acknowledged at {returned(early)}"
-        else:
-            said = f"{self._did(early)} by {returned(early)}"
         shown = show(_seen_json(late))
         sources = [one for one in self._writers_in_history(value) if one is not late and one.began < (late.ended or 0)]
         past = [one for one in sources if precedes(one, early)]
-        when = ""
-        if past:
-            last = max(past, key=lambda one: one.ended or 0)
-            when = f"{shown} was last written before that, by {who(last)}{via(last)}, acknowledged at {returned(last)}"
-        if len(past) < len(sources):
-            others = f"no other write of {shown} can have taken effect in between"
-            when = f"{when}; {others}" if when else others
-        sentence = f"{self._began_and_saw(late)}, but {said}" + (f", and {when}" if when else "")
+        sentence = finding_lines(
+            self._stale_headline(late),
+            self._acknowledged(max(past, key=end_of)) if past else "",
+            self._acknowledged(early) if is_writer(early) else self._fact(early),
+            *self._facts(late),
+            f"No other write of {shown} can have taken effect in between." if past or sources else "",
+        )
         return Explanation("cas on a stale value" if late.f == "cas" else "stale read", sentence)
 
     def cas_refused_wrongly(self) -> Explanation | None:
@@ -279,10 +296,12 @@ class _Explainer:
             return None
         (expected,) = observed_values(refusal)
         writer = self.writer_of.get(expected)
-        held = "was there from the beginning" if writer is None else f"had been put there by {self._what(writer)}"
-        sentence = (
-            f"{who(refusal)}'s cas {change(refusal)}{via(refusal)} was refused, but {show(refusal.value[0])} {held}, "
-            f"and no other value can have been there between {called(refusal)} and {returned(refusal)}"
+        shown = show(refusal.value[0])
+        sentence = finding_lines(
+            "A compare-and-set was rejected although the expected value was present.",
+            f"The initial value was {shown}." if writer is None else self._fact(writer),
+            f"{self._what(refusal)} was rejected {during(refusal)}.",
+            f"The value cannot have been anything other than {shown} during that interval.",
         )
         return Explanation("cas refused wrongly", sentence)
 
@@ -295,11 +314,17 @@ class _Explainer:
             (value,) = observed_values(operation)
             other = first_from.setdefault(value, operation)
             if other is not operation:
-                return Explanation(
-                    self._for_appends("two CAS from one value", "two appends behind one value", operation),
-                    f"{self._cas_succeeded(other)}, and {self._cas_succeeded(operation)}: both came "
-                    f"right after {show(operation.value[0])}, which was there only once",
+                is_append = self.original(operation).f == "append"
+                sentence = finding_lines(
+                    "Two appends both directly followed the same value."
+                    if is_append
+                    else "Two compare-and-sets both replaced the same value.",
+                    *self._facts(other),
+                    *self._facts(operation),
+                    f"The value {show(operation.value[0])} occurred only once, so only one of them can have come next.",
                 )
+                anomaly = self._for_appends("two CAS from one value", "two appends behind one value", operation)
+                return Explanation(anomaly, sentence)
         return None
 
     def cas_in_a_circle(self) -> Explanation | None:
@@ -315,15 +340,14 @@ class _Explainer:
         return None
 
     def _explain_circle(self, ring: Sequence[HistoryOperation]) -> Explanation:
-        # Cas of unknown outcome were carried out too, since the next one replaced their value.
-        parts = [
-            f"{self._did(one)} by {returned(one)}" if one.type == "ok" else self._did(one)
-            for one in sorted(ring, key=lambda one: one.began)
-        ]
+        # An indeterminate cas in the cycle took effect too, because the next cas replaced its value.
         known = None if any(one.type == "ok" for one in ring) else self._shown_by(ring[0])
-        proof = "" if known is None else f" (for {self._did(known)} by {returned(known)})"
-        needed = "the other" if len(ring) == 2 else "another of them"
-        sentence = f"{', and '.join(parts)}{proof}: each needs {needed} to have come first"
+        sentence = finding_lines(
+            "Compare-and-sets replaced each other's values in a cycle.",
+            *timeline(ring, self._did),
+            "" if known is None else f"These operations took effect, because {self._fact(known)}",
+            f"Each of them requires {'the other' if len(ring) == 2 else 'another of them'} to have come first.",
+        )
         return Explanation("cas in a circle", sentence, tuple(ring) if known is None else (*ring, known))
 
     def _for_appends(self, of_cas: Anomaly, of_append: Anomaly, operation: HistoryOperation) -> Anomaly:
@@ -332,13 +356,8 @@ class _Explainer:
         """
         return of_append if self.original(operation).f == "append" else of_cas
 
-    def _cas_succeeded(self, operation: HistoryOperation) -> str:
-        """`p1's cas 3 -> 4 (n1) succeeded at 1.000 s`, or how it is known to have succeeded."""
-        if operation.type == "ok":
-            return f"{self._what(operation)} succeeded at {returned(operation)}"
-        shown_by = self._shown_by(operation)
-        proof = "" if shown_by is None else f", for {self._did(shown_by)} by {returned(shown_by)}"
-        return f"{self._what(operation)} succeeded{proof}"
+    def _stale_headline(self, late: HistoryOperation) -> str:
+        return f"{self._kind(late)} a value that had already been overwritten."
 
     def _writers_in_history(self, value: Hashable) -> list[HistoryOperation]:
         return self.writers_of.get(value, [])
@@ -418,42 +437,33 @@ class _Explainer:
         operation that proves that `writer` took effect before `late` was invoked.
         """
         new = written_value(writer)
-        if shown_by is writer:
-            sentence = (
-                f"{self._began_and_saw(late)}, but {self._what(writer)} had been acknowledged at {returned(writer)}"
-            )
-            observer = None if new in self.repeated else self._first_observer(new, late)
-            if observer is not None:
-                sentence += f" and {_seen_by(self.original(observer))} by {returned(observer)}"
-        else:
-            sentence = (
-                f"{self._began_and_saw(late)}, but {self._what(writer)} had taken effect before: {self._did(shown_by)} "
-                f"by {returned(shown_by)}"
-            )
+        stale = show(_seen_json(late))
+        before: list[str] = []
+        after: list[str] = []
         older_writer = self.writer_of.get(older)
         if older != old:
             shown = show(self.initial_json) if older_writer is None else show(_written_json(older_writer))
-            sentence += f", and {show(_seen_json(late))} came in the place of {shown}, which was older"
-        elif old in self.repeated:
-            sentence += f", and no other write of {show(_seen_json(late))} can have taken effect in between"
-        elif older_writer is not None and precedes(older_writer, writer) and not self._replaced(older_writer, writer):
-            written = f"{self._what(older_writer)} was acknowledged at {returned(older_writer)}"
-            sentence += f", and {show(_seen_json(late))} was older ({written})"
-        anomaly, why = self._name_stale_value(late, old, writer)
-        return Explanation(anomaly, sentence + why)
-
-    def _began_and_saw(self, late: HistoryOperation) -> str:
-        """`p2 began to read at 3.000 s and got 17 (n1)`."""
-        one = self.original(late)
-        if one.f in ("read", "get"):
-            return f"{who(one)} began to read at {called(one)} and got {seen(one.result)}{via(one)}"
-        if one.f == "append":
-            return (
-                f"{who(one)} began to append {show(one.value)} at {called(one)}, behind {show(late.value[0])}{via(one)}"
+            after.append(
+                f"The value {stale} was derived from {shown}, which is older than {show(_written_json(writer))}."
             )
-        shown_by = self._shown_by(late)
-        begun = f"{who(one)} began its cas {change(one)} at {called(one)}{via(one)}, and it was carried out"
-        return begun if shown_by in (late, None) else f"{begun}, for {self._did(shown_by)}"
+        elif old in self.repeated:
+            after.append(f"No other write of {stale} can have taken effect in between.")
+        elif older_writer is not None and precedes(older_writer, writer) and not self._replaced(older_writer, writer):
+            before.append(self._acknowledged(older_writer))
+        if shown_by is writer:
+            before.append(self._acknowledged(writer))
+            observer = None if new in self.repeated else self._first_observer(new, late)
+            if observer is not None:
+                before.append(self._fact(observer))
+        else:
+            before += [invoked(self.original(writer)), f"That operation took effect, because {self._fact(shown_by)}"]
+        anomaly, reason = self._name_stale_value(late, old, writer)
+        headline = self._stale_headline(late)
+        if anomaly == "lost write":
+            headline = (
+                "An acknowledged write was lost." if writer.type == "ok" else "A write that had taken effect was lost."
+            )
+        return Explanation(anomaly, finding_lines(headline, *before, *self._facts(late), *after, reason))
 
     def _replaced(self, older_writer: HistoryOperation, writer: HistoryOperation) -> bool:
         return writer.f == "cas" and observed_values(writer)[0] == written_value(older_writer)
@@ -492,10 +502,10 @@ class _Explainer:
             return "stale read", ""
         newer = [one for one, is_newer in seen if is_newer]
         if not newer:
-            return "lost write", f"; {show(_written_json(writer))} was never seen by anybody"
+            return "lost write", f"No client ever saw {show(_written_json(writer))}."
         if any(_sees(one, new) for one in newer):
-            return "lost write", f"; {show(_written_json(writer))} was never seen again"
-        return "lost write", f"; {show(_seen_json(newer[-1]))}, which was newer still, was never seen again"
+            return "lost write", f"No client saw {show(_written_json(writer))} again."
+        return "lost write", f"No client saw the even newer value {show(_seen_json(newer[-1]))} again."
 
     def _order_of_values(self, writer: HistoryOperation) -> Callable[[Hashable], bool | None]:
         """Return a function that tells whether a value is at least as new as the value of `writer`, which was written
@@ -553,21 +563,23 @@ class _Explainer:
         """
         first, second = opposite
         (old,) = observed_values(late)
-        mine = show(_seen_json(late))
+        value, other_value = show(_seen_json(late)), show(_json_in(early, new))
+        derived = ""
         if old not in (*observed_values(first), *([written_value(first)] if is_writer(first) else [])):
-            mine += " (which came in the place of what was there then)"
-        sentence = (
-            f"{self._did(early)} by {returned(early)} and {self._did(late)} after {called(late)}, "
-            f"but {self._did(first)} by {returned(first)} and {self._did(second)} after {called(second)}: "
-            f"{mine} and {show(_json_in(early, new))} can't each have come first"
+            derived = f"The value {value} was derived from an earlier value by compare-and-set or append."
+        sentence = finding_lines(
+            "Clients observed two values in contradictory orders.",
+            *timeline([early, late, first, second], self._did),
+            derived,
+            f"This requires {value} to come both before and after {other_value}.",
         )
         return Explanation("order reversed", sentence)
 
     def no_order(self) -> Explanation:
         """List the operations of the proof. This is the fallback when no more specific explanation applies."""
-        parts = [f"{self._did(operation)} ({span(operation)})" for operation in self.proof[:6]]
-        more = f" and {len(self.proof) - 6} more" if len(self.proof) > 6 else ""
-        return Explanation("no order", f"no order explains what these saw: {'; '.join(parts)}{more}")
+        more = f"Operations that are not listed: {len(self.proof) - 6}." if len(self.proof) > 6 else ""
+        headline = "No order of these operations explains their results."
+        return Explanation("no order", finding_lines(headline, *timeline(self.proof[:6], self._did), more))
 
 
 def _sees(operation: HistoryOperation, value: Hashable) -> bool:
@@ -594,11 +606,3 @@ def _json_in(operation: HistoryOperation, value: Hashable) -> Any:
     if is_writer(operation) and canonical(_written_json(operation)) == value:
         return _written_json(operation)
     return _seen_json(operation)
-
-
-def _seen_by(operation: HistoryOperation) -> str:
-    """How the operation saw a value: `was read by p2 (n1)`."""
-    if operation.f == "append":
-        return f"{who(operation)} appended behind it{via(operation)}"
-    verb = "read" if operation.f in ("read", "get") else "replaced"
-    return f"was {verb} by {who(operation)}{via(operation)}"

@@ -12,15 +12,26 @@ from itertools import permutations
 from msgspec.structs import replace
 
 from rashomon.harness.checkers.anomalies import Anomaly
-from rashomon.harness.checkers.describe import called, returned, span, via, who
+from rashomon.harness.checkers.describe import called, via, who
 from rashomon.harness.checkers.linearizable.explain.explainer import ModelExplainer
 from rashomon.harness.checkers.linearizable.explain.sentences.missing_value import are_enough
 from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.revisions.fast import claim, written
 from rashomon.harness.checkers.models.revisions.model import Revisions, is_change, revision_of
-from rashomon.harness.history.operations import HistoryOperation, end_of, precedes
+from rashomon.harness.checkers.models.shared.wording import during, fact, finding_lines, in_order, timeline
+from rashomon.harness.history.operations import HistoryOperation, precedes
 from rashomon.harness.history.values import canonical, show
+
+_REVISION_SKIPPED = "The store skipped a revision."
+
+_DISAGREEMENTS: dict[Anomaly, str] = {
+    "cas on a stale value": "A transaction succeeded although the key did not have the expected revision.",
+    "value changed": "Two operations saw different values for the same revision of a key.",
+    "value from nowhere": "A read returned a value that was never written.",
+    "stale read": "An operation saw a stale state of a key.",
+    "lost write": "A change to a key was lost.",
+}
 
 
 class RevisionsExplainer(ModelExplainer[Revisions]):
@@ -54,8 +65,12 @@ def _too_low(violation: Violation) -> Explanation | None:
     model, one = violation.model, violation.last
     if not isinstance(model, Revisions) or revision_of(one) >= model.first_revision + is_change(one):
         return None
-    began = f"the store was at revision {model.first_revision} when the history began"
-    return Explanation("revision went back", f"{_saw(one)} by {returned(one)}, but {began}")
+    sentence = finding_lines(
+        "The store returned a revision from before the start of the history.",
+        f"The store was at revision {model.first_revision} when the history began.",
+        fact(one, _saw),
+    )
+    return Explanation("revision went back", sentence)
 
 
 def _missing_revision(violation: Violation) -> Explanation | None:
@@ -70,31 +85,34 @@ def _missing_revision(violation: Violation) -> Explanation | None:
     if missing <= len(possible):
         return None
     latest = next(number for number in range(revision_of(one), model.first_revision, -1) if number not in made)
-    gap = f"nobody can have made revision {latest}"
+    reasons = [f"No operation can have created revision {latest}."]
     if missing > 1:
-        gap = f"no acknowledged change made {missing} of the revisions up to there, such as {latest}, and "
-        gap += (
-            f"only {len(possible)} of unknown outcome had been called" if possible else "nobody else can have made them"
-        )
-    began = ""
+        reasons = [
+            f"No acknowledged change created {missing} of the revisions up to that one, such as {latest}.",
+            f"Only {len(possible)} of them can be due to changes with an unknown outcome."
+            if possible
+            else "No other operation can have created them.",
+        ]
     if model.first_revision + 1 not in made:
-        began = f" (revision {model.first_revision} is taken for the first one)"
-    return Explanation("revision missing", f"{_saw(one)} by {returned(one)}, but {gap}{began}")
+        reasons.append(f"This assumes that the store started at revision {model.first_revision}.")
+    return Explanation("revision missing", finding_lines(_REVISION_SKIPPED, fact(one, _saw), *reasons))
 
 
 def _went_back(violation: Violation) -> Explanation | None:
     """Explain a response whose revision is too low, given a response that returned earlier."""
     for early, late in permutations(violation.core, 2):
         if precedes(early, late) and revision_of(early) > revision_of(late) - is_change(late):
-            sentence = f"{_saw(early)} by {returned(early)}, but later, called at {called(late)}, {_saw(late)}"
+            headline = "The store returned a revision that was too low, given an earlier response."
+            sentence = finding_lines(headline, *timeline([early, late], _saw))
             return Explanation("revision went back", sentence)
     return None
 
 
 def _given_twice(violation: Violation) -> Explanation | None:
-    for one, other in permutations(violation.core, 2):
-        if is_change(one) and is_change(other) and revision_of(one) == revision_of(other):
-            return Explanation("revision given twice", f"{_saw(one)} ({span(one)}), and {_saw(other)} ({span(other)})")
+    for first, second in permutations(violation.core, 2):
+        if is_change(first) and is_change(second) and revision_of(first) == revision_of(second):
+            sentence = finding_lines("Two changes received the same revision.", *timeline([first, second], _saw))
+            return Explanation("revision given twice", sentence)
     return None
 
 
@@ -105,15 +123,21 @@ def _unwritten_value(violation: Violation) -> Explanation | None:
     (one,) = violation.core
     for key, value, modified in _values_read(one):
         writers = [other for other in violation.history if _may_put(other, key) and written(other) == canonical(value)]
-        seen = f"{_saw(one, key)} by {returned(one)}, but"
+        seen = f"{_saw(one, key)} {during(one)}."
         if not writers:
-            return Explanation("value from nowhere", f"{seen} nobody ever put {show(value)} there")
+            return Explanation(
+                "value from nowhere", finding_lines("A read returned a value that was never written.", seen)
+            )
         first = min(writers, key=lambda other: other.began)
         if precedes(one, first):
-            sentence = f"{seen} {who(first)} began to put it there only at {called(first)}{via(first)}"
+            began = f"{who(first)} did not begin to put {key} = {show(value)}{via(first)} until {called(first)}."
+            sentence = finding_lines("A read returned a value before it was written.", seen, began)
             return Explanation("value from the future", sentence, (first,))
         if len(writers) == 1 and first.type == "ok" and revision_of(first) != modified:
-            return Explanation("no order", f"{seen} {_saw(first)} ({span(first)})", (first,))
+            headline = "A read returned a value with a different revision than its write had received."
+            return Explanation(
+                "no order", finding_lines(headline, *in_order((first, fact(first, _saw)), (one, seen))), (first,)
+            )
     return None
 
 
@@ -132,9 +156,10 @@ def _disagreement(violation: Violation) -> Explanation | None:
         others = [one for one in violation.core if one not in pair]
         if _agree(first, second, key, len(others)):
             continue
-        between = "".join(f"; in between {_saw(one)} ({span(one)})" for one in others)
-        sentence = f"{_saw(first, key)} ({span(first)}), but {_saw(second, key)} ({span(second)}){between}"
-        return Explanation(_name(violation, key, first, second), sentence)
+        anomaly = _name(violation, key, first, second)
+        headline = _DISAGREEMENTS[anomaly]
+        facts = [(one, f"{_saw(one, key if one in pair else None)} {during(one)}.") for one in violation.core]
+        return Explanation(anomaly, finding_lines(headline, *in_order(*facts)))
     return None
 
 
@@ -176,16 +201,16 @@ def _too_few_changes(violation: Violation) -> Explanation | None:
     missing = [number for number in range(model.first_revision + 1, last + 1) if number not in made]
     if not missing:
         return None
-    listed = "; ".join(f"{_saw(one)} ({span(one)})" for one in violation.core)
     which = (
         f"revision {missing[0]}" if len(missing) == 1 else f"the {len(missing)} missing revisions up to {missing[-1]}"
     )
-    return Explanation("revision missing", f"nobody can have made {which}, as these show: {listed}")
+    reason = f"Given these responses, no operation can have created {which}."
+    return Explanation("revision missing", finding_lines(_REVISION_SKIPPED, *timeline(violation.core, _saw), reason))
 
 
 def _no_order(violation: Violation) -> Explanation:
-    listed = "; ".join(f"{_saw(one)} ({span(one)})" for one in sorted(violation.core, key=end_of))
-    return Explanation("no order", f"no order explains what the store answered: {listed}")
+    headline = "No order of these operations explains their results."
+    return Explanation("no order", finding_lines(headline, *timeline(violation.core, _saw)))
 
 
 def _may_put(one: HistoryOperation, key: str) -> bool:
@@ -230,15 +255,15 @@ def _saw(one: HistoryOperation, key: str | None = None) -> str:
     if f == "put":
         return f"{who(one)} put {one.key} = {show(value)}{at}"
     if f == "delete":
-        return f"{who(one)} {'deleted' if result[0] else 'found nothing to delete as'} {one.key}{at}"
+        return f"{who(one)} {'deleted' if result[0] else 'tried to delete the missing key'} {one.key}{at}"
     if f == "txn" and result[0]:
         did = f"put {one.key} = {show(value[2])}" if value[1] == "put" else f"deleted {one.key}"
-        expected = f"in place of revision {value[0]}" if value[0] else "as there was no such key"
+        expected = f"in place of revision {value[0]}" if value[0] else "expecting no such key"
         return f"{who(one)} {did} {expected}{at}"
     if f == "txn":
         return f"{who(one)} expected revision {value[0]} of {one.key}, and found {_content(*result[1:3])}{at}"
     if f == "range" and key is None:
-        return f"{who(one)} read {len(result[0])} key{'s' * (len(result[0]) != 1)} from {one.key!r} on{at}"
+        return f"{who(one)} read {len(result[0])} key{'s' * (len(result[0]) != 1)} starting at {one.key!r}{at}"
     name = key or one.key
     content = result[0].get(name, (None, 0)) if f == "range" else result[:2]
     return f"{who(one)} read {name} = {_content(*content)}{at}"

@@ -85,7 +85,7 @@ def linearize(operations: Sequence[HistoryOperation], model: Revisions, budget: 
             break
         for one in execution.used_too_early:
             spared[one] = spared.get(one, 0) + 1
-    raise Undecided("the changes of unknown outcome that fill the missing revisions were not found")
+    raise Undecided("no indeterminate changes were found that fill the missing revisions")
 
 
 def written(operation: HistoryOperation) -> Hashable | None:
@@ -215,7 +215,7 @@ class _ObservedRevisions:
         for one, revision in zip(self.budget.checking(self.order), self.revisions, strict=True):
             limit = revision - is_change(one)
             if one.f == "txn" and not one.result[0] and one.result[2] == one.value[0]:
-                self.contradict("it was refused though the key had the expected revision", one)
+                self.contradict("a txn was rejected although the key had the expected revision", one)
             if one.f == "range" and not all(is_in_range(key, one) for key in one.result[0]):
                 self.contradict("a key was found outside of the range", one)
             for key, value, modified in self.claims(one):

@@ -11,6 +11,8 @@ from rashomon.harness.checkers.models.traits import ModelTraits
 from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import canonical, describe_unexpected_value, show
 
+_TOO_MANY_CHANGES = "the revision is too low for the number of changes made by then"
+
 
 class _Change(NamedTuple):
     """The last change of an existing key. If gaps are allowed, its revision may only be known to lie between `lowest`
@@ -69,12 +71,12 @@ class Revisions(Model):
 
     name = "revisions"
     functions = {
-        "put": "value is that of the key from now on; the result is the revision of the store",
-        "get": "the result is [value, modified, revision]: modified is the revision at which the key was last changed",
-        "range": "value is the key where it ends, or null; the result is [{key: [value, modified]}, revision]",
-        "delete": "the key isn't there any more; the result is [whether it was, revision]",
-        "txn": 'value is [expected, "put", value] or [expected, "delete"]; the result is [true, revision] if modified was '
-        "expected, else [false, value, modified, revision]",
+        "put": "sets the key to the value; returns the revision of the store",
+        "get": "returns [value, modified, revision], where modified is the revision at which the key was last changed",
+        "range": "reads the keys up to the end key given as the value, or null; returns [{key: [value, modified]}, revision]",
+        "delete": "removes the key; returns [whether it existed, revision]",
+        "txn": 'the value is [expected, "put", value] or [expected, "delete"]; returns [true, revision] if modified equals '
+        "expected, and otherwise [false, value, modified, revision]",
     }
     traits = ModelTraits(
         algorithms="rashomon.harness.checkers.models.revisions.algorithms:RevisionsAlgorithms",
@@ -87,7 +89,7 @@ class Revisions(Model):
         The first revision defaults to 1, or to 0 if `gaps` is true.
         """
         if initial is not None and not _is_number(initial):
-            raise ValueError(f"the revision of the store at first is a whole number, not {show(initial)}")
+            raise ValueError(f"the initial revision of the store must be a whole number, not {show(initial)}")
         self.first_revision = (0 if gaps else 1) if initial is None else initial
         self.gaps = gaps
 
@@ -120,7 +122,7 @@ class Revisions(Model):
         key, result, known = operation.key, operation.result, operation.type == "ok"
         expected, _, *new = operation.value
         after: list[State] = []
-        refusal = f"the last change of the key {key!r} had another revision than the answer implies"
+        refusal = f"the key {key!r} was last changed at a different revision than the result implies"
         for lowest, highest, is_expected in (
             (expected, expected, True),
             (0, expected - 1, False),
@@ -150,7 +152,9 @@ class Revisions(Model):
         highest: float = math.inf if self.gaps else lowest
         if revision is not None:
             if not lowest <= revision <= highest:
-                return f"the change had to be revision {lowest}{' or later' if self.gaps else ''}, not {revision}"
+                return (
+                    f"the change should have been revision {lowest}{' or later' if self.gaps else ''}, not {revision}"
+                )
             lowest = highest = revision
         changes, distance = list(state.changes), state.distance + 1
         place = next((place for place, change in enumerate(changes) if change.key == key), None)
@@ -164,7 +168,7 @@ class Revisions(Model):
             changes.append(_Change(key, canonical(value), lowest, highest, distance))
             distance = 0
         after = _consistent(lowest, highest, distance, changes)
-        return "more was changed by then" if after is None else [after]
+        return _TOO_MANY_CHANGES if after is None else [after]
 
     def _pass(self, state: _Store, revision: int) -> list[_Store] | str:
         """Return the next state for an operation that changed nothing and returned this revision, or the reason why it
@@ -175,7 +179,7 @@ class Revisions(Model):
         if not self.gaps:
             return [state]
         after = _consistent(revision, revision, state.distance, list(state.changes))
-        return "more was changed by then" if after is None else [after]
+        return _TOO_MANY_CHANGES if after is None else [after]
 
     def _get(self, state: _Store, key: str, result: Sequence[Any]) -> Sequence[State] | str:
         value, modified, revision = result
@@ -191,14 +195,14 @@ class Revisions(Model):
         if isinstance(answer, str):
             return answer
         if keys != found.keys():
-            return "other keys were there than those that were read"
+            return "the store held different keys than the read returned"
         after: _Store | None = answer[0]
         for key, (value, modified) in found.items():
             held = state.find(key)
             if held is None or held.value != canonical(value):
-                return f"the key {key!r} held another value than the one that was read"
+                return f"the key {key!r} held a different value than the read returned"
             after = None if after is None else _narrow(after, key, modified, modified)
-        return "a key was last changed at another revision than the one that was read" if after is None else [after]
+        return "a key was last changed at a different revision than the read returned" if after is None else [after]
 
     def pure(self, operation: HistoryOperation) -> bool:
         if operation.type == "info":
@@ -215,9 +219,9 @@ class Revisions(Model):
         if f in ("get", "delete") and value is not None:
             return describe_unexpected_value(f, value)
         if f == "put" and value is None:
-            return "null can't be put: it stands for a missing key"
+            return "null cannot be put, because it stands for a missing key"
         if f == "range" and not (value is None or isinstance(value, str)):
-            return f"the value of a range is the first key that doesn't belong to it, or null, not {show(value)}"
+            return f"a range takes its exclusive end key or null as the value, not {show(value)}"
         if f == "txn" and not _is_transaction(value):
             return f'a txn takes [revision, "put", value] or [revision, "delete"], not {show(value)}'
         if operation.type == "ok" and not _is_result(f, result):

@@ -49,7 +49,7 @@ def find_failing_operation(operations: Sequence[HistoryOperation]) -> HistoryOpe
                 if other.result is True or other.ended is None:
                     heappush(changes[other.f == "remove"], (end_of(other), place))
                 elif other.result is None:
-                    raise Undecided("adds or removes that don't say what they changed")
+                    raise Undecided("an add or a remove does not report whether it changed the set")
             place += 1
         needed = operation.result is (operation.f != "add")
         is_change = operation.result is True and operation.f != "contains"

@@ -6,7 +6,7 @@ from collections.abc import Hashable, Iterable, Iterator, Sequence
 from itertools import islice
 
 from rashomon.harness.checkers.anomalies import Anomaly
-from rashomon.harness.checkers.describe import called, returned, span, via, who
+from rashomon.harness.checkers.describe import returned, via, who
 from rashomon.harness.checkers.linearizable.explain.core import is_contradiction
 from rashomon.harness.checkers.linearizable.explain.explainer import ModelExplainer
 from rashomon.harness.checkers.linearizable.explain.sentences import any_model
@@ -18,14 +18,24 @@ from rashomon.harness.checkers.linearizable.explain.sentences.unwritten_value im
 from rashomon.harness.checkers.linearizable.explain.sentences.violation import (
     Explanation,
     Violation,
-    did_by,
-    did_during,
 )
 from rashomon.harness.checkers.linearizable.explain.values import project
 from rashomon.harness.checkers.models.model import Model
+from rashomon.harness.checkers.models.shared.wording import (
+    acknowledged,
+    action,
+    during,
+    fact,
+    finding_lines,
+    in_order,
+    invoked,
+    timeline,
+)
 from rashomon.harness.history.operations import NEVER, HistoryOperation, end_of, precedes
 from rashomon.harness.history.values import canonical, show
 
+_ELEMENT_MISSING = "An element that had been added was missing from the set."
+_PHANTOM_ELEMENT = "An element was found in the set when it should have been absent."
 _MAX_TRIED = 20
 """The maximum number of elements that are tried as an explanation when two reads differ."""
 
@@ -71,7 +81,7 @@ def _from_nowhere(violation: Violation, latest_first: Sequence[HistoryOperation]
         if one.f == "read":
             explanation = explain_unwritten_element(violation, [one], "add")
         elif _found(one, canonical(one.value)):
-            found = f"{_finding(one, one.value)} ({span(one)})"
+            found = f"{_finding(one, one.value)} by {returned(one)}"
             explanation = explain_unwritten_value(violation, one, one.value, "add", found)
         else:
             continue
@@ -141,15 +151,19 @@ def _explain_two(violation: Violation, early: HistoryOperation, late: HistoryOpe
     value = _value([early, late], element)
     if not _found(late, element):
         was_added = early.f == "add" and early.result is not False
-        there = did_by(early) if was_added else f"{_finding(early, value)} by {returned(early)}"
-        sentence = f"{_missing(late, value)} ({span(late)}), but {there}, and nobody can have removed it since"
+        sentence = finding_lines(
+            _ELEMENT_MISSING,
+            fact(early) if was_added else f"{_finding(early, value)} {during(early)}.",
+            f"{_missing(late, value)} {during(late)}.",
+            "No operation can have removed it in between.",
+        )
         return Explanation(_stale_or_lost(violation, late, element), sentence)
-    found = f"{_finding(late, value)} ({span(late)})"
+    after = f"{_finding(late, value)} {during(late)}.", "No operation can have added it in between."
     if early.f == "remove" and early.result is not False:
-        sentence = f"{found}, but {did_by(early)}, and nobody can have added it again since"
+        sentence = finding_lines("An element reappeared in the set after it was removed.", fact(early), *after)
         return Explanation("resurrected element", sentence)
-    gone = f"{_missing(early, value)} by {returned(early)}"
-    return Explanation("phantom element", f"{found}, but {gone}, and nobody can have added it since")
+    absent = f"{_missing(early, value)} {during(early)}."
+    return Explanation("phantom element", finding_lines(_PHANTOM_ELEMENT, absent, *after))
 
 
 def _one_element(violation: Violation, latest_first: Sequence[HistoryOperation]) -> Explanation | None:
@@ -161,11 +175,11 @@ def _one_element(violation: Violation, latest_first: Sequence[HistoryOperation])
         concerned = [one for one in violation.shown if one is not late and _is_there_after(one, element) is not None]
         if late is None or not concerned:
             return None
-        value, others = _value(violation.core, element), "; ".join(map(did_during, concerned))
+        value, others = _value(violation.core, element), timeline(concerned)
         if _found(late, element):
-            sentence = f"{_finding(late, value)} ({span(late)}), but it can't have been there then: {others}"
+            sentence = finding_lines(_PHANTOM_ELEMENT, *others, f"{_finding(late, value)} {during(late)}.")
             return Explanation("phantom element", sentence)
-        sentence = f"{_missing(late, value)} ({span(late)}), but it must have been there: {others}"
+        sentence = finding_lines(_ELEMENT_MISSING, *others, f"{_missing(late, value)} {during(late)}.")
         return Explanation(_stale_or_lost(violation, late, element), sentence)
     return None
 
@@ -185,9 +199,11 @@ def _skipped(violation: Violation, latest_first: Sequence[HistoryOperation]) -> 
                     and _found(read, canonical(late.value))
                     and not _found(read, canonical(early.value))
                 ):
-                    sentence = (
-                        f"{_missing(read, early.value)} ({span(read)}), but {did_by(early)}, before {who(late)} began to add "
-                        f"{show(late.value)} at {called(late)}{via(late)}, which it did find"
+                    sentence = finding_lines(
+                        "A read of the set lacked an element, but contained one that was added later.",
+                        acknowledged(early),
+                        invoked(late),
+                        action(read, f"found {show(late.value)} but not {show(early.value)}"),
                     )
                     return Explanation(_stale_or_lost(violation, read, canonical(early.value)), sentence)
     return None
@@ -203,10 +219,11 @@ def _two_reads(violation: Violation, latest_first: Sequence[HistoryOperation]) -
     of_early = next((value for value in early.result if not _found(late, canonical(value))), None)
     if of_late is None or of_early is None:
         return None
-    sentence = (
-        f"{who(early)} read {show(of_early)} in the set but not {show(of_late)}{via(early)} ({span(early)}), and {who(late)} "
-        f"read {show(of_late)} but not {show(of_early)}{via(late)} ({span(late)})"
+    facts = in_order(
+        (early, action(early, f"found {show(of_early)} but not {show(of_late)}")),
+        (late, action(late, f"found {show(of_late)} but not {show(of_early)}")),
     )
+    sentence = finding_lines("Two reads of the set each contained an element that the other lacked.", *facts)
     return Explanation("order reversed", sentence)
 
 
@@ -239,15 +256,13 @@ def _stale_or_lost(violation: Violation, late: HistoryOperation, element: object
 
 def _finding(one: HistoryOperation, value: object) -> str:
     if one.f == "add":
-        return f"{who(one)}'s add of {show(value)} found it there already{via(one)}"
+        return f"{who(one)}'s add found {show(value)} already in the set{via(one)}"
     if one.f == "remove":
-        return f"{who(one)}'s remove of {show(value)} found it there{via(one)}"
+        return f"{who(one)}'s remove found {show(value)} in the set{via(one)}"
     return f"{who(one)} found {show(value)} in the set{via(one)}"
 
 
 def _missing(one: HistoryOperation, value: object) -> str:
-    if one.f == "add":
-        return f"{who(one)}'s add of {show(value)} found it missing{via(one)}"
-    if one.f == "remove":
-        return f"{who(one)}'s remove of {show(value)} found nothing to remove{via(one)}"
+    if one.f in ("add", "remove"):
+        return f"{who(one)}'s {one.f} did not find {show(value)} in the set{via(one)}"
     return f"{who(one)} did not find {show(value)} in the set{via(one)}"

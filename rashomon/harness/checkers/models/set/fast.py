@@ -72,10 +72,10 @@ class _GrowingSet:
                 self.reads.append((frozenset(map(canonical, operation.result)), operation))
             return
         if operation.f != "add" or operation.result is False:
-            raise Undecided("elements of a set that is read as a whole were removed or asked for, or found there")
+            raise Undecided("a set that is read as a whole has a remove, a contains, or an add that returned false")
         element = canonical(operation.value)
         if element in self.adds:
-            raise Undecided(f"the element {show(operation.value)} was not added only once")
+            raise Undecided(f"the element {show(operation.value)} was added more than once")
         self.adds[element] = operation
 
     def check(self) -> None:

@@ -19,10 +19,10 @@ class Set(Model):
 
     name = "set"
     functions = {
-        "add": "value is in the set from now on; the result, if any, is whether it wasn't before",
-        "remove": "value isn't in the set any more; the result, if any, is whether it was before",
-        "contains": "the result is whether value is in the set",
-        "read": "the result is an array of all elements, in any order",
+        "add": "adds the value to the set; may return whether it was absent before",
+        "remove": "removes the value from the set; may return whether it was present before",
+        "contains": "returns whether the value is in the set",
+        "read": "returns an array of all elements, in any order",
     }
     traits = ModelTraits(
         algorithms="rashomon.harness.checkers.models.set.algorithms:SetAlgorithms",
@@ -39,7 +39,7 @@ class Set(Model):
         known = operation.type == "ok"
         if operation.f == "read":
             if known and frozenset(map(canonical, operation.result)) != state:
-                return "the set held other elements than those that were read"
+                return "the set held different elements than the read returned"
             return [state]
         element = canonical(operation.value)
         inside = element in state
@@ -60,7 +60,7 @@ class Set(Model):
     def problem(self, operation: HistoryOperation) -> str | None:
         f, result = operation.f, operation.result
         if f in ("add", "remove") and not is_boolean_or_null(result):
-            return f"what {f} returns is true, false or null, not {show(result)}"
+            return f"{f} returns true, false or null, not {show(result)}"
         if f == "read" and operation.value is not None:
             return describe_unexpected_value(f, operation.value)
         if operation.type == "ok":

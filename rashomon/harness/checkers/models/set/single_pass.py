@@ -6,7 +6,7 @@ from collections.abc import Hashable
 from dataclasses import dataclass, field
 from statistics import median
 
-from rashomon.harness.checkers.describe import called, returned, via, what, who
+from rashomon.harness.checkers.models.shared.wording import acknowledged, action, fact, finding_lines
 from rashomon.harness.checkers.single_pass.base import KeyHistory, SinglePassChecker
 from rashomon.harness.history.operations import HistoryOperation, precedes
 from rashomon.harness.history.values import canonical, show
@@ -50,7 +50,7 @@ class SetChecker(SinglePassChecker):
     """
 
     name = "set"
-    question = "Are all elements that were added to a set still in it, and all removed elements gone?"
+    question = "Is every added element still in the set, and is every removed element absent?"
 
     def __init__(self) -> None:
         super().__init__()
@@ -68,8 +68,8 @@ class SetChecker(SinglePassChecker):
             if statistics[name]
         )
         reads = "1 read was" if statistics["stale"] == 1 else f"{statistics['stale']} reads were"
-        late = f"; {reads} stale, by {max(stale):.3f} s at most" if stale else ""
-        return f"of {statistics['added']} elements added {problems or 'none was lost or resurrected'}{late}"
+        late = f"; {reads} stale, by up to {max(stale):.3f} s" if stale else ""
+        return f"{statistics['added']} elements were added: {problems or 'none was lost or resurrected'}{late}"
 
     def check_key(self, history: KeyHistory) -> None:
         for element in _elements(history).values():
@@ -88,8 +88,7 @@ class SetChecker(SinglePassChecker):
             return
         self.count("from_nowhere")
         look = element.found_by[0]
-        saw = f"contains({show(look.value)}) returned true" if look.f == "contains" else f"it read {show(look.result)}"
-        sentence = f"{who(look)} saw an element{via(look)} by {returned(look)} that nobody had added: {saw}"
+        sentence = finding_lines("A read found an element that was never added.", fact(look))
         self.add_finding("value from nowhere", sentence, history, [look])
 
     def _check_present(self, history: KeyHistory, element: _ElementHistory, add: HistoryOperation) -> None:
@@ -105,12 +104,12 @@ class SetChecker(SinglePassChecker):
             return
         self.count("lost")
         seen_before = [look for look in element.found_by if precedes(look, last)][-1:]
-        seen = (
-            f", {who(seen_before[0])} saw it{via(seen_before[0])} by {returned(seen_before[0])}," if seen_before else ""
-        )
-        sentence = (
-            f"{what(add)} was acknowledged at {returned(add)}{seen} and it was never removed, but "
-            f"{who(last)} looked{via(last)} at {called(last)} and it was not there, nor did anybody see it later"
+        sentence = finding_lines(
+            "An acknowledged element was lost from the set.",
+            acknowledged(add),
+            *(action(look, f"found {show(add.value)}") for look in seen_before),
+            action(last, f"did not find {show(add.value)}"),
+            "The element was never removed, and no later read found it.",
         )
         self.add_finding("lost element", sentence, history, [add, *seen_before, last])
 
@@ -122,9 +121,11 @@ class SetChecker(SinglePassChecker):
             look = next((look for look in element.found_by if precedes(remove, look)), None)
             if look is not None:
                 self.count("resurrected")
-                sentence = (
-                    f"{who(remove)} removed {show(remove.value)}{via(remove)} by {returned(remove)}, and nobody added it "
-                    f"again, but {who(look)} looked{via(look)} at {called(look)} and it was there"
+                sentence = finding_lines(
+                    "An element reappeared in the set after it was removed.",
+                    acknowledged(remove),
+                    action(look, f"found {show(remove.value)}"),
+                    "The element was not added again.",
                 )
                 self.add_finding("resurrected element", sentence, history, [add, remove, look])
                 return

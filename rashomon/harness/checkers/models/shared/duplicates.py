@@ -171,7 +171,7 @@ class _TakerMatching:
         unknown = [place for place in takes if self.operations[place].type == "info"] if self.with_unknown else []
         all_puts = sorted((place for places in puts.values() for place in places), reverse=not self.is_queue)
         if len(unknown) * len(all_puts) > _MAX_OPTIONS:
-            raise Undecided("too much may have been taken by operations of unknown outcome")
+            raise Undecided("indeterminate operations may have removed too many different values")
         for place in unknown:
             self.unknown.append(len(self.takers))
             self.number_of[place] = len(self.takers)
@@ -357,7 +357,7 @@ class _TakerMatching:
             value = one.value if one.f == self.put else one.result if one.type == "ok" else None
             if value is None or canonical(value) in values:
                 kept.append(one)
-        return Contradiction("no way to match equal values is explained", kept)
+        return Contradiction("no matching of the equal values is linearizable", kept)
 
 
 def _is_earlier(first: HistoryOperation, second: HistoryOperation) -> bool:

@@ -37,14 +37,14 @@ class QueueOrStack(Model):
             return f"the {self.name} was not empty" if state else [state]
         if state and state[self.end] == canonical(operation.result):
             return [rest]
-        return "another value was next" if state else f"the {self.name} was empty"
+        return "a different value was next" if state else f"the {self.name} was empty"
 
     def pure(self, operation: HistoryOperation) -> bool:
         return operation.f == self.take and operation.type == "ok" and operation.result is None
 
     def problem(self, operation: HistoryOperation) -> str | None:
         if operation.f == self.put and operation.value is None:
-            return f"null can't be put in: it is what {self.take} returns if the {self.name} is empty"
+            return f"cannot {self.put} null, because {self.take} returns null when the {self.name} is empty"
         if operation.f == self.take and operation.value is not None:
             return describe_unexpected_value(self.take, operation.value)
         return super().problem(operation)

@@ -58,7 +58,9 @@ class _BeginningWith(Model):
         if len(after) == len(state):
             return states
         if len(after) <= length:
-            return states if after[-1] == self._seen[len(after) - 1] else "another value is read at this place"
+            return (
+                states if after[-1] == self._seen[len(after) - 1] else "a read has a different value at this position"
+            )
         place = bisect(after, repr(after[-1]), length, len(after) - 1, key=repr)
         return [(*after[:place], after[-1], *after[place:-1])]
 

@@ -72,7 +72,7 @@ def linearize(operations: Sequence[HistoryOperation], budget: Budget) -> list[Hi
     try:
         return stack.linearize(assigned)
     except Contradiction as contradiction:
-        raise Undecided(f"which values crashed pops took decides: {contradiction}") from None
+        raise Undecided(f"the verdict depends on which values indeterminate pops removed: {contradiction}") from None
 
 
 class _Stack:
@@ -88,7 +88,7 @@ class _Stack:
             if operation.f == "push":
                 name = canonical(operation.value)
                 if name in values:
-                    raise Undecided(f"the value {show(operation.value)} was not pushed only once")
+                    raise Undecided(f"the value {show(operation.value)} was pushed more than once")
                 values[name] = _StackedValue(operation)
             elif operation.type == "info":
                 self.crashed_pops.append(operation)
@@ -179,7 +179,7 @@ class _Stack:
     def _never_empty(self, empty: HistoryOperation, cover: Sequence[_StackedValue]) -> Contradiction:
         crashed = set() if len(cover) == 1 and cover[0].pop is None else self._crashed_pops_of(cover)
         proof = {empty}.union(*map(_operations, cover)) | crashed
-        return Contradiction("found empty while a value was inside", proof, is_minimal=True)
+        return Contradiction("the stack was found empty while it held a value", proof, is_minimal=True)
 
     def _crashed_pops_of(self, values: Sequence[_StackedValue]) -> set[HistoryOperation]:
         """Return all indeterminate pops if any of these values may have been removed by one, and otherwise an empty set."""
@@ -222,7 +222,7 @@ def _pop(value: _StackedValue | None, pop: HistoryOperation) -> None:
         return
     others = [] if value is None else [value.push, value.pop]
     proof = [*(one for one in others if one is not None), pop]
-    raise Contradiction("a value was popped that wasn't inside", proof, is_minimal=True)
+    raise Contradiction("a value was popped that was not on the stack", proof, is_minimal=True)
 
 
 def _first_popped_below(

@@ -16,8 +16,8 @@ class Stack(QueueOrStack):
     name = "stack"
     put, take, end = "push", "pop", -1
     functions = {
-        "push": "value, never null, is put on top",
-        "pop": "the result is the value that was on top; null if there is none",
+        "push": "adds the value, which must not be null, on top",
+        "pop": "removes and returns the top value, or returns null if the stack is empty",
     }
     traits = ModelTraits(
         algorithms="rashomon.harness.checkers.models.stack.algorithms:StackAlgorithms",

@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
-from rashomon.harness.checkers.describe import called, returned, span, via, what, who
+from rashomon.harness.checkers.describe import called, returned, what
 from rashomon.harness.checkers.linearizable.explain.sentences import any_model
 from rashomon.harness.checkers.linearizable.explain.sentences.missing_value import lost_or_stale
 from rashomon.harness.checkers.linearizable.explain.sentences.unwritten_value import explain_unwritten_value
 from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation, did_by
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.shared.one_value import OneValueExplainer
+from rashomon.harness.checkers.models.shared.wording import acknowledged, action, fact, finding_lines
 from rashomon.harness.history.operations import HistoryOperation, end_of, precedes
-from rashomon.harness.history.values import canonical, show
+from rashomon.harness.history.values import canonical
+
+_WRONGLY_REJECTED = "A write was rejected although the register was still empty."
 
 
 class WriteOnceExplainer(OneValueExplainer[Model]):
@@ -31,9 +34,8 @@ def _written_twice(violation: Violation) -> Explanation | None:
     writes = [one for one in violation.core if one.f == "write" and one.type == "ok" and one.result is not False]
     if len(writes) < 2:
         return None
-    one, other = writes[:2]
-    sentence = f"{what(one)} was acknowledged at {returned(one)}, and {what(other)} at {returned(other)}"
-    return Explanation("written twice", f"{sentence}, but only one can have been carried out")
+    sentence = finding_lines("Two writes to a write-once register both succeeded.", *map(acknowledged, writes[:2]))
+    return Explanation("written twice", sentence)
 
 
 def _never_written(violation: Violation) -> Explanation | None:
@@ -46,12 +48,14 @@ def _never_written(violation: Violation) -> Explanation | None:
         if one.f == "write" and one.result is False:
             writes = [other for other in violation.history if other.f == "write" and other.result is not False]
             first = min(writes, key=lambda other: other.began, default=None)
-            refused = f"{what(one)} was refused at {returned(one)}, but"
             if first is None:
-                return Explanation("write refused wrongly", f"{refused} nobody else ever wrote")
+                sentence = finding_lines(_WRONGLY_REJECTED, _rejected(one), "No other write can have succeeded.")
+                return Explanation("write refused wrongly", sentence)
             if precedes(one, first):
-                began = f"{who(first)} began to write only at {called(first)}{via(first)}"
-                return Explanation("write refused wrongly", f"{refused} {began}", (first,))
+                began = f"The first other write, {what(first)}, did not begin until {called(first)}."
+                return Explanation(
+                    "write refused wrongly", finding_lines(_WRONGLY_REJECTED, _rejected(one), began), (first,)
+                )
     return None
 
 
@@ -60,14 +64,15 @@ def _found_too_early(violation: Violation) -> Explanation | None:
     for write in violation.core:
         if write.f != "write" or write.result is False:
             continue
-        began = f"{what(write)}, which succeeded, began only at {called(write)}"
+        began = f"The successful write, {what(write)}, did not begin until {called(write)}."
         for one in violation.core:
             if not precedes(one, write):
                 continue
             if one.result is False:
-                return Explanation("write refused wrongly", f"{what(one)} was refused at {returned(one)}, but {began}")
+                return Explanation("write refused wrongly", finding_lines(_WRONGLY_REJECTED, _rejected(one), began))
             if canonical(one.result) == canonical(write.value):
-                return Explanation("value from the future", f"{did_by(one)}, but {began}")
+                sentence = finding_lines("A read returned a value before it was written.", fact(one), began)
+                return Explanation("value from the future", sentence)
     return None
 
 
@@ -76,12 +81,14 @@ def _changed(violation: Violation) -> Explanation | None:
     seen: dict[object, str] = {}
     for one in sorted(violation.core, key=end_of):
         if one.f == "read" and one.result is not None:
-            seen.setdefault(canonical(one.result), did_by(one))
+            seen.setdefault(canonical(one.result), fact(one))
         elif one.f == "write" and one.result is not False:
-            seen.setdefault(canonical(one.value), f"{what(one)} was acknowledged at {returned(one)}")
+            seen.setdefault(canonical(one.value), acknowledged(one))
     if len(seen) < 2:
         return None
-    return Explanation("value changed", f"{', and '.join(seen.values())}, but only one write can have been carried out")
+    return Explanation(
+        "value changed", finding_lines("A write-once register held two different values.", *seen.values())
+    )
 
 
 def _forgotten(violation: Violation) -> Explanation | None:
@@ -92,9 +99,13 @@ def _forgotten(violation: Violation) -> Explanation | None:
         earlier = [one for one in violation.core if precedes(one, late)]
         if earlier:
             first = min(earlier, key=end_of)
-            found_nothing = f"but {who(late)} found nothing{via(late)} ({span(late)})"
-            name = lost_or_stale(violation.history, first, late, _finds, "lost write", False, violation.final_reads)
-            return Explanation(name, f"{_shown_by(first)}, {found_nothing}")
+            anomaly = lost_or_stale(violation.history, first, late, _finds, "lost write", False, violation.final_reads)
+            sentence = finding_lines(
+                "A read found the register empty after it had been written.",
+                _shown_by(first),
+                action(late, "found the register empty"),
+            )
+            return Explanation(anomaly, sentence)
     return None
 
 
@@ -107,7 +118,11 @@ def _finds(one: HistoryOperation) -> bool | None:
 
 def _shown_by(first: HistoryOperation) -> str:
     if first.f == "read":
-        return f"{who(first)} had read {show(first.result)}{via(first)} by {returned(first)}"
+        return fact(first)
     if first.result is False:
-        return f"{what(first)} was refused at {returned(first)}, for another one had come before"
-    return f"{what(first)} was acknowledged at {returned(first)}"
+        return f"{what(first)} was rejected at {returned(first)}, so another write had succeeded by then."
+    return acknowledged(first)
+
+
+def _rejected(write: HistoryOperation) -> str:
+    return f"{what(write)} was rejected at {returned(write)}."

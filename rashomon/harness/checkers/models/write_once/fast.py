@@ -37,10 +37,12 @@ def linearize(operations: Sequence[HistoryOperation], budget: Budget) -> list[Hi
     written = {canonical(one.value) for one in writes}
     for one in reads:
         if canonical(one.result) not in written:
-            raise Contradiction("what was read was never written", [one], is_minimal=True)
+            raise Contradiction("a value was read that was never written", [one], is_minimal=True)
     if write is None:
         if found_value:
-            raise Contradiction("refused, but nobody wrote", found_value[:1], is_minimal=True)
+            raise Contradiction(
+                "a write was rejected although no other write took effect", found_value[:1], is_minimal=True
+            )
         return found_nothing
     value = canonical(write.value)
     for one in reads:
@@ -51,7 +53,7 @@ def linearize(operations: Sequence[HistoryOperation], budget: Budget) -> list[Hi
     last_call = max((one for one in (write, *found_nothing)), key=lambda one: one.began)
     if end_of(first_return) < last_call.began:
         proof = [first_return, last_call, *_with_evidence(write, reads)]
-        raise Contradiction("it was written, and later it wasn't", proof, is_minimal=True)
+        raise Contradiction("the register was empty after it had been written", proof, is_minimal=True)
     return [*found_nothing, write, *found_value]
 
 

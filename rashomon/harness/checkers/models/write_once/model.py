@@ -18,8 +18,8 @@ class WriteOnce(Model):
 
     name = "write-once"
     functions = {
-        "read": "the result is the value held, null if none was written yet",
-        "write": "value, never null, is held for ever; the result is true or null, or false if one was held already",
+        "read": "returns the value, or null if none has been written",
+        "write": "stores the value, which must not be null, permanently; returns true or null, or false if already written",
     }
     traits = ModelTraits(
         algorithms="rashomon.harness.checkers.models.write_once.algorithms:WriteOnceAlgorithms",
@@ -35,12 +35,14 @@ class WriteOnce(Model):
         if operation.f == "read":
             if operation.type == "info" or canonical(operation.result) == state:
                 return [state]
-            return "the register held another value than the one that was read"
+            return "the register held a different value than the read returned"
         if operation.type == "info":
             return [canonical(operation.value) if state is None else state]
         if operation.result is False:
-            return "the write was refused although none had come before" if state is None else [state]
-        return [canonical(operation.value)] if state is None else "a value was written over another"
+            return "the write was rejected although the register was empty" if state is None else [state]
+        return (
+            [canonical(operation.value)] if state is None else "the write succeeded although the register held a value"
+        )
 
     def pure(self, operation: HistoryOperation) -> bool:
         return operation.f == "read" or operation.result is False
@@ -48,7 +50,7 @@ class WriteOnce(Model):
     def problem(self, operation: HistoryOperation) -> str | None:
         if operation.f == "write":
             if operation.value is None:
-                return "null can't be written: it is what a read returns before anything is written"
+                return "null cannot be written, because a read returns null when the register is empty"
             if not is_boolean_or_null(operation.result):
                 return f"a write returns true, null or false, not {show(operation.result)}"
         if operation.f == "read" and operation.value is not None:
