@@ -1,0 +1,48 @@
+"""Verifies a schedule, which says when each cluster of a register begins. `failed_cas` and `late_schedule` build schedules."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any
+
+from rashomon.harness.checkers.models.register.clusters import FailedCas, RegisterHistory, ValueCluster
+from rashomon.harness.history.operations import NEVER
+
+Schedule = list[tuple[Any, ValueCluster]]
+"""The clusters in linearization order, each with the gap in which it begins. The cluster of the initial value is first."""
+
+
+def verify(history: RegisterHistory, schedule: Schedule) -> str | None:
+    """Return None if every operation can take effect in its cluster as scheduled, and otherwise the reason why not."""
+    begins: dict[ValueCluster, int] = {}
+    ends: dict[ValueCluster, float] = {}
+    previous: ValueCluster | None = None
+    for gap, cluster in schedule:
+        if cluster in begins:
+            return "a cluster was scheduled twice"
+        if previous is not None:
+            if gap < begins[previous] or cluster.began >= gap:
+                return "a cluster was scheduled before its write was called"
+            ends[previous] = gap
+        if cluster.is_cas and (previous is None or history.cluster_of.get(cluster.replaced_value) is not previous):
+            return "a cas was scheduled after another value than the one it replaced"
+        begins[cluster], previous = gap, cluster
+    if previous is not None:
+        ends[previous] = NEVER
+    for cluster in history.cluster_of.values():
+        if cluster not in begins:
+            if cluster.happened:
+                return "a cluster was not scheduled"
+        elif max(begins[cluster], cluster.last_call + 1) > ends[cluster] or cluster.first_return < begins[cluster]:
+            return "an operation can't take effect in its cluster"
+    return _problem_of_failed_cas(history.failed_cas, begins, ends)
+
+
+def _problem_of_failed_cas(
+    failed_cas: Iterable[FailedCas], begins: dict[ValueCluster, int], ends: dict[ValueCluster, float]
+) -> str | None:
+    for failed in failed_cas:
+        cluster = failed.cluster
+        if cluster in begins and begins[cluster] <= failed.call and ends[cluster] > failed.returned:
+            return "a failed cas saw its expected value throughout its interval"
+    return None
