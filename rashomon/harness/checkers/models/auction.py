@@ -46,14 +46,14 @@ class Auction(Model):
 
     def step(self, state: State, operation: HistoryOperation) -> Sequence[State] | str:
         assert isinstance(state, _AuctionHouse)
-        answer, after = _answer(state, operation.f, operation.value)
-        if operation.type == "info" or canonical(operation.result) == canonical(answer):
+        expected, after = _execute(state, operation.f, operation.value)
+        if operation.type == "info" or canonical(operation.result) == canonical(expected):
             return [after]
-        return f"the result should have been {show(answer)}"
+        return f"the result should have been {show(expected)}"
 
     def pure(self, operation: HistoryOperation) -> bool:
-        refused = isinstance(operation.result, str) or operation.result is False
-        return operation.f == "look" or (operation.type == "ok" and refused)
+        is_rejected = isinstance(operation.result, str) or operation.result is False
+        return operation.f == "look" or (operation.type == "ok" and is_rejected)
 
     def problem(self, operation: HistoryOperation) -> str | None:
         f, value = operation.f, operation.value
@@ -66,39 +66,39 @@ class Auction(Model):
         return super().problem(operation)
 
 
-def _is_list_of(value: Any, *kinds: type) -> bool:
+def _is_list_of(value: Any, *types: type) -> bool:
     """Return whether the value is an array whose items have exactly the given types, in order."""
-    return isinstance(value, list | tuple) and list(map(type, value)) == list(kinds)
+    return isinstance(value, list | tuple) and list(map(type, value)) == list(types)
 
 
-def _answer(house: _AuctionHouse, f: str, value: Any) -> tuple[Any, _AuctionHouse]:
+def _execute(house: _AuctionHouse, f: str, value: Any) -> tuple[Any, _AuctionHouse]:
     """Return the correct result of an operation, and the state after it."""
     auctions = dict(house.auctions)
     if f == "register":
         return (value not in house.people), house._replace(people=house.people | {value})
     if f == "look":
-        found = auctions.get(value)
-        return (None if found is None else list(found[1:])), house
+        auction = auctions.get(value)
+        return (None if auction is None else list(auction[1:])), house
     person, name = value[0], value[1]
     if person not in house.people:
         return "not registered", house
-    found = auctions.get(name)
+    auction = auctions.get(name)
     if f == "open":
-        if found is not None:
+        if auction is not None:
             return "there is one already", house
         return True, _with_auction(house, name, (person, "open", None, 0))
-    if found is None:
+    if auction is None:
         return "no such auction", house
-    owner, mode, leader, amount = found
-    if mode == "closed":
+    owner, status, highest_bidder, amount = auction
+    if status == "closed":
         return "closed", house
     if f == "bid":
         if value[2] <= amount:
             return "too low", house
-        return True, _with_auction(house, name, (owner, mode, person, value[2]))
+        return True, _with_auction(house, name, (owner, status, person, value[2]))
     if owner != person:
         return "not yours", house
-    return [leader, amount], _with_auction(house, name, (owner, "closed", leader, amount))
+    return [highest_bidder, amount], _with_auction(house, name, (owner, "closed", highest_bidder, amount))
 
 
 def _with_auction(house: _AuctionHouse, name: str, auction: tuple[str, str, str | None, int]) -> _AuctionHouse:

@@ -67,17 +67,17 @@ class Transactions(Model):
     def step(self, state: State, operation: HistoryOperation) -> Sequence[State] | str:
         assert isinstance(state, StoreState)
         seen = operation.result if operation.type == "ok" else None
-        if seen is not None and not _is_answer(operation.value, seen):
+        if seen is not None and not _matches_steps(operation.value, seen):
             return f"the result {show(seen)} does not match the steps {show(operation.value)}"
         written: dict[str, Hashable] = {}
-        for place, (f, key, value) in enumerate(operation.value):
-            holds = written[key] if key in written else state.values.get(key)
+        for index, (f, key, value) in enumerate(operation.value):
+            current = written[key] if key in written else state.values.get(key)
             if f == "w":
                 written[key] = canonical(value)
             elif f == "append":
-                written[key] = (*_as_array(holds), canonical(value))
-            elif seen is not None and canonical(seen[place][2]) != holds:
-                return f"{key} was read as {show(seen[place][2])}, but it held {show(_plain(holds))}"
+                written[key] = (*_as_array(current), canonical(value))
+            elif seen is not None and canonical(seen[index][2]) != current:
+                return f"{key} was read as {show(seen[index][2])}, but it held {show(_plain(current))}"
         return [state.after(written) if written else state]
 
     def pure(self, operation: HistoryOperation) -> bool:
@@ -106,20 +106,20 @@ def _is_step(step: Any) -> bool:
     )
 
 
-def _is_answer(steps: Sequence[Any], results: Sequence[Any]) -> bool:
+def _matches_steps(steps: Sequence[Any], results: Sequence[Any]) -> bool:
     """Return whether the results correspond to these steps. Only the values of reads may differ."""
     return len(steps) == len(results) and all(
-        f == answered and key == of and (f == "r" or value is seen or canonical(value) == canonical(seen))
-        for (f, key, value), (answered, of, seen) in zip(steps, results, strict=True)
+        f == result_f and key == result_key and (f == "r" or value is seen or canonical(value) == canonical(seen))
+        for (f, key, value), (result_f, result_key, seen) in zip(steps, results, strict=True)
     )
 
 
-def _as_array(holds: Hashable) -> tuple[Hashable, ...]:
-    if holds is None:
+def _as_array(current: Hashable) -> tuple[Hashable, ...]:
+    if current is None:
         return (_ARRAY,)
-    return holds if isinstance(holds, tuple) and holds[0] == _ARRAY else (_ARRAY, holds)
+    return current if isinstance(current, tuple) and current[0] == _ARRAY else (_ARRAY, current)
 
 
-def _plain(holds: Hashable) -> Any:
+def _plain(current: Hashable) -> Any:
     """Convert a canonical value back to nested lists, for display in a message."""
-    return list(map(_plain, holds[1:])) if isinstance(holds, tuple) and holds[0] == _ARRAY else holds
+    return list(map(_plain, current[1:])) if isinstance(current, tuple) and current[0] == _ARRAY else current

@@ -17,7 +17,7 @@ from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import show
 from rashomon.node.registry import UnknownName, unknown_name
 
-_RAISED = (Exception, SystemExit)
+_MODEL_EXCEPTIONS = (Exception, SystemExit)
 """The exceptions that are caught from a user's model. `SystemExit` is included because the model may call `sys.exit`."""
 _UNHASHABLE = "which is not hashable; use tuples and frozensets instead of lists, dicts and sets"
 
@@ -36,27 +36,27 @@ def model_by_name(name: str, initial: Any = None) -> Model:
         unknown = unknown_name("model", name, [*MODELS, *MODEL_NAMES])
         raise BadInput(f"{unknown}; specify your own model as package.module:Class or file.py:Class")
     name = _make_importable(name)
-    kind: Any
+    model_class: Any
     try:
-        kind = MODELS[name]
+        model_class = MODELS[name]
     except UnknownName as error:
         raise BadInput(str(error)) from error
-    except _RAISED as error:  # importing runs the user's code
+    except _MODEL_EXCEPTIONS as error:  # importing runs the user's code
         raise BadInput(f"cannot import model {name!r} ({type(error).__name__}: {error})") from error
-    return model_from_class(kind, name, initial)
+    return model_from_class(model_class, name, initial)
 
 
-def model_from_class(kind: object, name: str, initial: Any = None) -> Model:
+def model_from_class(model_class: object, name: str, initial: Any = None) -> Model:
     """Instantiate a model class. `name` is used in error messages.
 
     Raises `BadInput` if the class is not a `Model`, or if its constructor fails.
     """
-    if not (isinstance(kind, type) and issubclass(kind, Model)):
+    if not (isinstance(model_class, type) and issubclass(model_class, Model)):
         raise BadInput(f"{name} is not a model: derive the class from rashomon.harness.checkers.models.model.Model")
-    make: Callable[..., Model] = kind
+    make: Callable[..., Model] = model_class
     try:
         return make() if initial is None else make(initial)
-    except _RAISED as error:
+    except _MODEL_EXCEPTIONS as error:
         problem = "cannot be created without arguments" if initial is None else "takes no initial value"
         if initial is not None and isinstance(error, ValueError):
             problem = "rejects the initial value"
@@ -67,26 +67,26 @@ def _make_importable(name: str) -> str:
     """Turn `directory/file.py:Class` into `file:Class`, and extend `sys.path` so that this and child processes can
     import it.
     """
-    place, _, class_name = name.rpartition(":")
-    if not place.endswith(".py"):
-        _search_in(Path.cwd())
+    location, _, class_name = name.rpartition(":")
+    if not location.endswith(".py"):
+        _add_to_path(Path.cwd())
         return name
-    file = Path(place).resolve()
+    file = Path(location).resolve()
     if not file.is_file():
-        raise BadInput(f"{place}: no such file; specify your model as file.py:Class or package.module:Class")
-    _search_in(file.parent)
-    found = importlib.util.find_spec(file.stem) if file.stem.isidentifier() else None
-    if found is None or found.origin is None or Path(found.origin).resolve() != file:
+        raise BadInput(f"{location}: no such file; specify your model as file.py:Class or package.module:Class")
+    _add_to_path(file.parent)
+    spec = importlib.util.find_spec(file.stem) if file.stem.isidentifier() else None
+    if spec is None or spec.origin is None or Path(spec.origin).resolve() != file:
         raise BadInput(
-            f"{place}: {file.stem!r} is not a valid module name, or another module has that name; rename the file"
+            f"{location}: {file.stem!r} is not a valid module name, or another module has that name; rename the file"
         )
     return f"{file.stem}:{class_name}"
 
 
-def _search_in(folder: Path) -> None:
+def _add_to_path(directory: Path) -> None:
     """Add the directory to the end of `sys.path`, so that a file such as `queue.py` does not shadow a standard module."""
-    if str(folder) not in sys.path:
-        sys.path.append(str(folder))
+    if str(directory) not in sys.path:
+        sys.path.append(str(directory))
 
 
 def guard_model(model: Model) -> Model:
@@ -120,7 +120,7 @@ class GuardedModel(Model):
     def initial(self) -> State:
         try:
             state = self.model.initial()
-        except _RAISED as error:
+        except _MODEL_EXCEPTIONS as error:
             raise self._broken(f"initial() raised {_error_text(error)}") from error
         if not _is_hashable(state):
             raise self._broken(f"initial() returned the state {state!r:.80}, {_UNHASHABLE}")
@@ -128,39 +128,39 @@ class GuardedModel(Model):
 
     def step(self, state: State, operation: HistoryOperation) -> Sequence[State] | str:
         try:
-            answer = self.model.step(state, operation)
+            outcome = self.model.step(state, operation)
         except MemoryError as error:
             if self._budget is None:
                 raise
             raise out_of_memory(self._budget.limits) from error
-        except _RAISED as error:
+        except _MODEL_EXCEPTIONS as error:
             raise self._broken(f"{_describe_step(operation, state)} raised {_error_text(error)}") from error
         if self._budget is not None:
             self._budget.check()
-        if isinstance(answer, str):
-            return answer
-        if not isinstance(answer, list | tuple | set | frozenset) or not answer:
+        if isinstance(outcome, str):
+            return outcome
+        if not isinstance(outcome, list | tuple | set | frozenset) or not outcome:
             raise self._broken(
-                f"{_describe_step(operation, state)} returned {answer!r:.80}; "
+                f"{_describe_step(operation, state)} returned {outcome!r:.80}; "
                 "it must return a non-empty list of states, or a string that says why the operation is impossible"
             )
-        for after in answer:
+        for after in outcome:
             if not _is_hashable(after):
                 raise self._broken(
                     f"{_describe_step(operation, state)} returned the state {after!r:.80}, {_UNHASHABLE}"
                 )
-        return list(answer)
+        return list(outcome)
 
     def pure(self, operation: HistoryOperation) -> bool:
         try:
             return bool(self.model.pure(operation))
-        except _RAISED as error:
+        except _MODEL_EXCEPTIONS as error:
             raise self._broken(f"pure() for {_describe(operation)} raised {_error_text(error)}") from error
 
     def partition(self, operation: HistoryOperation) -> str:
         try:
             key = self.model.partition(operation)
-        except _RAISED as error:
+        except _MODEL_EXCEPTIONS as error:
             raise self._broken(f"partition() for {_describe(operation)} raised {_error_text(error)}") from error
         if not isinstance(key, str):
             raise self._broken(f"partition() for {_describe(operation)} returned {key!r:.80}, which is not a string")
@@ -169,11 +169,11 @@ class GuardedModel(Model):
     def problem(self, operation: HistoryOperation) -> str | None:
         try:
             return self.model.problem(operation)
-        except _RAISED as error:
+        except _MODEL_EXCEPTIONS as error:
             raise self._broken(f"problem() for {_describe(operation)} raised {_error_text(error)}") from error
 
-    def _broken(self, how: str) -> ModelError:
-        return ModelError(f"the model {self.name} has a bug: {how}")
+    def _broken(self, problem: str) -> ModelError:
+        return ModelError(f"the model {self.name} has a bug: {problem}")
 
 
 def _is_hashable(state: object) -> bool:

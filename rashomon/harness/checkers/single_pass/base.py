@@ -20,7 +20,7 @@ from rashomon.harness.history.events import BadHistory, Event
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations, pair_events_in_parts
 
 MOST_FINDINGS = 20
-_MOST_SHOWN = 20
+_MAX_SHOWN = 20
 """The maximum number of operations that one finding shows. A longer proof is truncated."""
 
 
@@ -68,7 +68,9 @@ class SinglePassChecker(Checker):
         budget = Budget(options.limits)
         keys = operations = 0
         try:
-            for record in pair_events_in_parts(history, lambda one: one.key, most_operations(options.limits)):
+            for record in pair_events_in_parts(
+                history, lambda operation: operation.key, most_operations(options.limits)
+            ):
                 operations += len(record.operations)
                 keys += self._check_keys(record, budget)
                 del record  # otherwise it would stay in memory while the next part is read
@@ -99,12 +101,12 @@ class SinglePassChecker(Checker):
         """
         if len(self.findings) >= MOST_FINDINGS:
             return
-        in_order = sorted(proof[:_MOST_SHOWN], key=lambda operation: operation.began)
+        in_order = sorted(proof[:_MAX_SHOWN], key=lambda operation: operation.began)
         end = max((operation.return_ns for operation in in_order if operation.return_ns is not None), default=None)
         operations = [operation.as_json() for operation in in_order]
-        is_whole = len(proof) <= _MOST_SHOWN
+        is_complete = len(proof) <= _MAX_SHOWN
         self.findings.append(
-            Finding(self.name, anomaly, sentence, history.key, operations, prefix_end=end, minimal=is_whole)
+            Finding(self.name, anomaly, sentence, history.key, operations, prefix_end=end, minimal=is_complete)
         )
 
     def count(self, name: str, more: int = 1) -> None:

@@ -33,9 +33,11 @@ class CounterExplainer(ModelExplainer[Model]):
 
     def explain(self, violation: Violation) -> Explanation:
         """Explain why a sum is wrong. Tries the simplest explanations first, and returns the first that applies."""
-        observers = [one for one in violation.core if one.type == "ok" and one.result is not None]
+        observers = [
+            operation for operation in violation.core if operation.type == "ok" and operation.result is not None
+        ]
         observers.sort(key=end_of, reverse=True)
-        adds = [one for one in violation.known if one.f == "add" and one.value]
+        adds = [operation for operation in violation.known if operation.f == "add" and operation.value]
         explanation = (
             _not_a_multiple(observers, adds)
             or _out_of_bounds(observers, violation.core, adds)  # yields the shortest explanation
@@ -64,7 +66,11 @@ def _with_repeated_adds(violation: Violation, explanation: Explanation) -> Expla
     """Extend the explanation with indeterminate adds that would explain the sum if they had been applied twice, as by a
     retry.
     """
-    unknown = [one for one in violation.known if one.f == "add" and one.type == "info" and one.value > 0]
+    unknown = [
+        operation
+        for operation in violation.known
+        if operation.f == "add" and operation.type == "info" and operation.value > 0
+    ]
     repeated = find_explaining(violation, unknown) if unknown else []
     if not repeated:
         return explanation
@@ -74,22 +80,22 @@ def _with_repeated_adds(violation: Violation, explanation: Explanation) -> Expla
 
 
 def _have_one_sign(adds: Sequence[HistoryOperation]) -> bool:
-    return len({one.value > 0 for one in adds}) < 2
+    return len({add.value > 0 for add in adds}) < 2
 
 
 def _not_a_multiple(observers: Sequence[HistoryOperation], adds: Sequence[HistoryOperation]) -> Explanation | None:
     """Explain a sum that is not a multiple of the common divisor of the amounts, such as 7 when only even amounts were
     added.
     """
-    for one in observers:
-        in_time = [add for add in adds if not precedes(one, add)]
-        amounts = {add.value for add in in_time}
+    for observer in observers:
+        invoked_adds = [add for add in adds if not precedes(observer, add)]
+        amounts = {add.value for add in invoked_adds}
         divisor = math.gcd(*amounts)
-        if divisor and one.result % divisor:
+        if divisor and observer.result % divisor:
             added = f"Only multiples of {divisor} had been added by then."
             if len(amounts) == 1:
-                added = f"Every add until then had the amount {show(in_time[0].value)}."
-            return Explanation("no such sum", finding_lines(_NO_SUCH_SUM, fact(one, _did), added))
+                added = f"Every add until then had the amount {show(invoked_adds[0].value)}."
+            return Explanation("no such sum", finding_lines(_NO_SUCH_SUM, fact(observer, _did), added))
     return None
 
 
@@ -104,31 +110,31 @@ def _out_of_bounds(
     See `_Bounds` for the meaning of `counted` and `by_sums`.
     """
     for late in observers:
-        for early in (None, *(one for one in observers if precedes(one, late))):
-            limits = _Limits(early, late, counted, adds, by_sums)
+        for early in (None, *(observer for observer in observers if precedes(observer, late))):
+            bounds = _Bounds(early, late, counted, adds, by_sums)
             before = [] if early is None else [fact(early, _did)]
-            if late.result < limits.least:
-                done = limits.done
+            if late.result < bounds.least:
+                applied = bounds.done
                 sentence = finding_lines(
                     "The counter returned a sum that was too low.",
-                    *([*before, *_listed(done)] or ["No negative amount can have been added."]),
+                    *([*before, *_listed(applied)] or ["No negative amount can have been added."]),
                     fact(late, _did),
-                    f"The sum must have been at least {limits.least} by then.",
+                    f"The sum must have been at least {bounds.least} by then.",
                 )
-                return Explanation("counter too low", sentence, tuple(done[:_MAX_LISTED]))
-            if late.result > limits.most:
+                return Explanation("counter too low", sentence, tuple(applied[:_MAX_LISTED]))
+            if late.result > bounds.most:
                 sentence = finding_lines(
                     "The counter returned a sum that was too high.",
                     *before,
                     fact(late, _did),
-                    _count_of_adds(limits.possible_increases, early is not None, by_sums),
-                    f"The sum can have been at most {limits.most} by then.",
+                    _count_of_adds(bounds.possible_increases, early is not None, by_sums),
+                    f"The sum can have been at most {bounds.most} by then.",
                 )
                 return Explanation("counter too high", sentence)
     return None
 
 
-class _Limits:
+class _Bounds:
     """The lowest and the highest sum that the operation `late` can return, given a single earlier sum."""
 
     def __init__(
@@ -148,9 +154,9 @@ class _Limits:
           the two operations. This is correct only if all amounts have the same sign.
         """
         first = 0 if early is None else early.result
-        own = late.value if late.f == "add" else 0
-        last = late.result - own
-        self.least = self.most = first + own
+        own_amount = late.value if late.f == "add" else 0
+        last = late.result - own_amount
+        self.least = self.most = first + own_amount
         self.done: list[HistoryOperation] = []
         """The adds that are treated as certainly applied between the two sums."""
         self.possible_increases = 0
@@ -161,8 +167,8 @@ class _Limits:
             is_placed = by_sums and add.result is not None
             if is_placed and not abs(first) < abs(add.result) <= abs(last):
                 continue
-            is_done = is_placed or (precedes(add, late) and (early is None or precedes(early, add)))
-            if is_done and add in counted:
+            is_applied = is_placed or (precedes(add, late) and (early is None or precedes(early, add)))
+            if is_applied and add in counted:
                 self.done.append(add)
                 self.least += add.value
                 self.most += add.value
@@ -196,11 +202,15 @@ def _no_adds_fit(violation: Violation) -> Explanation:
     then.
     """
     late = violation.last
-    adds = [one for one in violation.known if one.f == "add" and one.result is not None and one not in violation.core]
-    open_adds = [one for one in adds if not precedes(one, late)][:_MAX_ADDS_NAMED] if not violation.others else []
-    others = [*violation.others, *open_adds]
+    adds = [
+        operation
+        for operation in violation.known
+        if operation.f == "add" and operation.result is not None and operation not in violation.core
+    ]
+    concurrent_adds = [add for add in adds if not precedes(add, late)][:_MAX_ADDS_NAMED] if not violation.others else []
+    others = [*violation.others, *concurrent_adds]
     sentence = finding_lines(_NO_SUCH_SUM, *_listed(others), fact(late, _did))
-    return Explanation("no such sum", sentence, tuple(open_adds))
+    return Explanation("no such sum", sentence, tuple(concurrent_adds))
 
 
 def _did(operation: HistoryOperation) -> str:

@@ -42,8 +42,14 @@ def linearize(operations: Sequence[HistoryOperation], budget: Budget) -> list[Hi
     amounts = _amounts(operations)
     if len(amounts) > 1:
         original = {operation.index: operation for operation in operations}
-        order = [original[one.index] for one in register.linearize(_as_register(operations, budget), 0, budget)]
-        without_effect = [one for one in operations if one.type == "ok" and one.value == 0 and one.result is None]
+        order = [
+            original[operation.index] for operation in register.linearize(_as_register(operations, budget), 0, budget)
+        ]
+        without_effect = [
+            operation
+            for operation in operations
+            if operation.type == "ok" and operation.value == 0 and operation.result is None
+        ]
         return merge_orders([order, without_effect])
     counter = _Counter(operations, next(iter(amounts), 1), budget)
     counter.steps.assign()
@@ -72,8 +78,8 @@ class _Counter:
         if operation.type == "info" or operation.result is None:
             (self.steps.unplaced if is_step else self.without_effect).append(operation)
             return
-        steps, rest = divmod(operation.result, self.amount)
-        if rest or steps < is_step:
+        steps, remainder = divmod(operation.result, self.amount)
+        if remainder or steps < is_step:
             raise Contradiction("no number of adds produces that sum", [operation], is_minimal=True)
         if is_step:
             self.steps.add_placed(steps, operation)
@@ -94,14 +100,14 @@ def _decide_as_register(operations: Sequence[HistoryOperation], budget: Budget) 
 def _as_register(operations: Sequence[HistoryOperation], budget: Budget) -> list[HistoryOperation]:
     """Translate the adds to compare-and-sets on a register. Raises `Undecided` if that could change the verdict."""
     adds = [operation for operation in operations if operation.f == "add" and operation.value]
-    if not (all(one.value > 0 for one in adds) or all(one.value < 0 for one in adds)):
+    if not (all(operation.value > 0 for operation in adds) or all(operation.value < 0 for operation in adds)):
         raise Undecided("the amounts differ and have both signs")
-    has_crashed_adds = False
+    has_indeterminate_adds = False
     sums = {0}
     translated: list[HistoryOperation] = []
     for operation in budget.checking(operations):
         if operation.f == "add" and operation.type == "info":
-            has_crashed_adds |= operation.value != 0
+            has_indeterminate_adds |= operation.value != 0
         elif operation.f == "add" and operation.value == 0 and operation.result is None:
             continue
         elif operation.f == "add" and operation.result is None:
@@ -112,7 +118,7 @@ def _as_register(operations: Sequence[HistoryOperation], budget: Budget) -> list
             sums.add(operation.result)
         elif operation.type == "ok":
             translated.append(replace(operation, f="read", value=None))
-    if has_crashed_adds and not all(_sum_seen(operation) in sums for operation in translated):
+    if has_indeterminate_adds and not all(_sum_seen(operation) in sums for operation in translated):
         raise Undecided("the amounts differ, and the verdict depends on which indeterminate adds took effect")
     return translated
 

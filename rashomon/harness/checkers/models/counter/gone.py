@@ -23,11 +23,11 @@ def count_gone(
     if any(change.value * sign < 0 for change in changes):
         return 0, []
     added = [change for change in changes if change.type == "ok" and change.value]
-    lacking = sum(change.value * sign for change in added) - max(read.result * sign for read in last_reads)
+    shortfall = sum(change.value * sign for change in added) - max(read.result * sign for read in last_reads)
     count = 0
     for amount in sorted((change.value * sign for change in added), reverse=True):
-        if lacking <= 0:
+        if shortfall <= 0:
             break
-        lacking -= amount
+        shortfall -= amount
         count += 1
     return count, added

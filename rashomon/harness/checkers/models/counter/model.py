@@ -44,16 +44,16 @@ class Counter(Model):
 
     def problem(self, operation: HistoryOperation) -> str | None:
         if operation.f == "add":
-            if not _is_whole(operation.value):
+            if not _is_integer(operation.value):
                 return f"an add takes a whole number, not {show(operation.value)}"
-            if operation.result is not None and not _is_whole(operation.result):
+            if operation.result is not None and not _is_integer(operation.result):
                 return f"an add returns a whole number or null, not {show(operation.result)}"
         elif operation.f == "read" and operation.value is not None:
             return describe_unexpected_value("read", operation.value)
-        elif operation.f == "read" and operation.type == "ok" and not _is_whole(operation.result):
+        elif operation.f == "read" and operation.type == "ok" and not _is_integer(operation.result):
             return f"a read of a counter returns a whole number, not {show(operation.result)}"
         return super().problem(operation)
 
 
-def _is_whole(value: Any) -> bool:
+def _is_integer(value: Any) -> bool:
     return isinstance(value, int) and not isinstance(value, bool)

@@ -57,34 +57,38 @@ class CounterChecker(SinglePassChecker):
 
     def _check_sum(self, history: KeyHistory, read: HistoryOperation, returned_adds: _Sums, called_adds: _Sums) -> None:
         """Check the sum returned by `read`, which is either a read or an add."""
-        own = read.value if read.f == "add" else 0
+        own_amount = read.value if read.f == "add" else 0
         end = read.ended or 0
         # The sum that an add returns certainly includes its own amount, which is not yet in `returned_adds`.
-        least = returned_adds.positive(read.began) + called_adds.negative(end) + max(own, 0)
-        most = called_adds.positive(end) + returned_adds.negative(read.began) + min(own, 0)
+        lower_bound = returned_adds.positive(read.began) + called_adds.negative(end) + max(own_amount, 0)
+        upper_bound = called_adds.positive(end) + returned_adds.negative(read.began) + min(own_amount, 0)
         self.count("reads")
-        self.statistics["loosest"] = max(self.statistics["loosest"], most - least)
-        if least <= read.result <= most:
+        self.statistics["loosest"] = max(self.statistics["loosest"], upper_bound - lower_bound)
+        if lower_bound <= read.result <= upper_bound:
             return
-        low = read.result < least
+        low = read.result < lower_bound
         self.count("too_low" if low else "too_high")
         if len(self.findings) >= MOST_FINDINGS:
             return
-        verb = "read" if read.f == "read" else f"added {own} and got the sum"
+        verb = "read" if read.f == "read" else f"added {own_amount} and got the sum"
         sentence = finding_lines(
             f"The counter returned a sum that was too {'low' if low else 'high'}.",
             action(read, f"{verb} {read.result}"),
-            f"The sum must have been at least {least} by then."
+            f"The sum must have been at least {lower_bound} by then."
             if low
-            else f"The sum can have been at most {most} by then.",
+            else f"The sum can have been at most {upper_bound} by then.",
         )
         # The bound includes the adds that had certainly been applied. Show the largest of them, until they suffice as a
         # proof.
         sign = 1 if low else -1
-        known = [add for add in history.ok("add") if add.value * sign > 0 and precedes(add, read)]
-        bound = least - returned_adds.positive(read.began) if low else most - returned_adds.negative(read.began)
+        preceding_adds = [add for add in history.ok("add") if add.value * sign > 0 and precedes(add, read)]
+        bound = (
+            lower_bound - returned_adds.positive(read.began)
+            if low
+            else upper_bound - returned_adds.negative(read.began)
+        )
         proof = [read]
-        for add in sorted(known, key=lambda add: -abs(add.value)):
+        for add in sorted(preceding_adds, key=lambda add: -abs(add.value)):
             if (bound - read.result) * sign > 0:
                 break
             bound += add.value

@@ -169,8 +169,8 @@ class _Appends:
                 last = writer
             elif self.before.setdefault(later, writer) is not writer:
                 raise self._appended_twice(later, get)
-            known = self.read_in.setdefault(writer, (whole, end, get))
-            if known[2] is not get and known[1] == end and known[0][:end] == whole[:end]:
+            sighting = self.read_in.setdefault(writer, (whole, end, get))
+            if sighting[2] is not get and sighting[1] == end and sighting[0][:end] == whole[:end]:
                 break  # an earlier get with the same prefix has been checked
             end -= len(writer.value)
             if writer.f == "put" and end:
@@ -247,7 +247,7 @@ class _Appends:
         return Contradiction("no order of the writes produces the value that was read", proof, is_minimal=True)
 
     def _appended_twice(self, append: HistoryOperation, get: HistoryOperation) -> Contradiction:
-        gets = sorted({self.read_in[append][2], get}, key=lambda one: one.began)
+        gets = sorted({self.read_in[append][2], get}, key=lambda operation: operation.began)
         proof = [*self._writers_in(*gets), *gets]
         return Contradiction("an append was read at two positions", proof, is_minimal=True)
 

@@ -115,11 +115,11 @@ def explain_lost_append(
     The append must have returned before the read was invoked. If every value was written only once, it also suffices
     that the append returned before the invocation of another append whose value the read contains.
     """
-    for late in reversed([one for one in shown if one.f == "get" and one.type == "ok"]):
+    for late in reversed([operation for operation in shown if operation.f == "get" and operation.type == "ok"]):
         for early in shown:
             if early.f not in ("append", "put") or early.ended is None or _holds(late.result, early.value):
                 continue
-            if any(_may_have_replaced(one, early, late) for one in history):
+            if any(_may_have_replaced(operation, early, late) for operation in history):
                 continue
             explanation = _missing(early, late, history, final_reads)
             if explanation is None and values_are_unique:
@@ -147,10 +147,14 @@ def _skipped(
     final_reads: int | None,
 ) -> Explanation | None:
     """Explain a read (`late`) that lacks the value of an append (`early`), but contains the value of a later append."""
-    behind = [one for one in shown if one.f == "append" and precedes(early, one) and _holds(late.result, one.value)]
-    if not behind:
+    later_appends = [
+        operation
+        for operation in shown
+        if operation.f == "append" and precedes(early, operation) and _holds(late.result, operation.value)
+    ]
+    if not later_appends:
         return None
-    (later, *_) = behind
+    (later, *_) = later_appends
     sentence = finding_lines(
         "A read missed an acknowledged write, but contained a later append.",
         acknowledged(early),
@@ -161,11 +165,11 @@ def _skipped(
     return Explanation("lost write" if is_lost else "order reversed", sentence)
 
 
-def _may_have_replaced(one: HistoryOperation, early: HistoryOperation, late: HistoryOperation) -> bool:
+def _may_have_replaced(operation: HistoryOperation, early: HistoryOperation, late: HistoryOperation) -> bool:
     """Return whether the operation may have replaced the value written by `early` before `late` read the key."""
-    if one.f in ("append", "get") or precedes(one, early) or precedes(late, one):
+    if operation.f in ("append", "get") or precedes(operation, early) or precedes(late, operation):
         return False
-    return one.f != "put" or _holds(late.result, one.value)
+    return operation.f != "put" or _holds(late.result, operation.value)
 
 
 def _lost_or_stale(
@@ -181,10 +185,10 @@ def _lost_or_stale(
     lost then.
     """
 
-    def finds(one: HistoryOperation) -> bool | None:
-        if one.f == "get":
-            return _holds(one.result, early.value) if one.type == "ok" else None
-        return None if one.f == "append" or one.result is False else True
+    def finds(operation: HistoryOperation) -> bool | None:
+        if operation.f == "get":
+            return _holds(operation.result, early.value) if operation.type == "ok" else None
+        return None if operation.f == "append" or operation.result is False else True
 
     return lost_or_stale(history, early, late, finds, "lost write", found_newer, final_reads)
 
@@ -194,15 +198,17 @@ def _holds(result: object, part: object) -> bool:
     if isinstance(result, str) and isinstance(part, str):
         return part in result
     if isinstance(result, list) and isinstance(part, list):
-        return any(_are_equal(result[place : place + len(part)], part) for place in range(len(result)))
+        return any(_are_equal(result[offset : offset + len(part)], part) for offset in range(len(result)))
     return canonical(result) == canonical(part)
 
 
 def _appended_twice(violation: Violation) -> Explanation | None:
     """Explain an append that was read at two positions: twice in one read, or after different prefixes in two reads."""
-    reads = [one for one in violation.core if one.f == "get" and isinstance(one.result, str | list)]
-    places = [(read, *part) for read in reads for part in _all_parts(read, violation.known)]
-    for (read, append, start), (other, other_append, other_start) in combinations(places, 2):
+    reads = [
+        operation for operation in violation.core if operation.f == "get" and isinstance(operation.result, str | list)
+    ]
+    occurrences = [(read, *part) for read in reads for part in _all_parts(read, violation.known)]
+    for (read, append, start), (other, other_append, other_start) in combinations(occurrences, 2):
         if append is other_append and not _are_equal(read.result[:start], other.result[:other_start]):
             sentence = finding_lines(
                 "A value that was written once was read at two different positions.",
@@ -214,11 +220,11 @@ def _appended_twice(violation: Violation) -> Explanation | None:
 
 
 def _all_parts(read: HistoryOperation, history: Sequence[HistoryOperation]) -> list[tuple[HistoryOperation, int]]:
-    parts, unknown = _take_apart(read, history)
-    return parts if unknown == 0 else []
+    parts, unmatched_end = _split_result(read, history)
+    return parts if unmatched_end == 0 else []
 
 
-def _take_apart(
+def _split_result(
     read: HistoryOperation, history: Sequence[HistoryOperation]
 ) -> tuple[list[tuple[HistoryOperation, int]], int | None]:
     """Split the result of a read into the values that were written, starting from its end.
@@ -227,15 +233,19 @@ def _take_apart(
     first. The offset is the end of the prefix that matches no write. It is 0 if everything matched, and None if a part
     matches several writes.
     """
-    writes = [one for one in history if one.f in ("append", "put") and type(one.value) is type(read.result)]
+    writes = [
+        operation
+        for operation in history
+        if operation.f in ("append", "put") and type(operation.value) is type(read.result)
+    ]
     parts: list[tuple[HistoryOperation, int]] = []
     end = len(read.result or "")
     while end:
-        fitting = [one for one in writes if _ends_with(read.result[:end], one.value)]
-        if len(fitting) != 1:
-            return parts, None if fitting else end
-        end -= len(fitting[0].value)
-        parts.append((fitting[0], end))
+        matching = [write for write in writes if _ends_with(read.result[:end], write.value)]
+        if len(matching) != 1:
+            return parts, None if matching else end
+        end -= len(matching[0].value)
+        parts.append((matching[0], end))
     return parts, 0
 
 
@@ -250,27 +260,31 @@ def _are_equal(first: Any, second: Any) -> bool:
 
 def _from_nowhere(violation: Violation, late: HistoryOperation) -> Explanation | None:
     """Explain a read of a value that was never written, or that no order of the writes produces."""
-    if late.result is None or any(one.f == "get" for one in violation.others):
+    if late.result is None or any(operation.f == "get" for operation in violation.others):
         return None
 
     def from_nowhere(headline: str, detail: str = "", *also_named: HistoryOperation) -> Explanation:
         return Explanation("value from nowhere", finding_lines(headline, fact(late), detail), also_named)
 
     if isinstance(late.result, str | list):
-        parts, unknown = _take_apart(late, violation.history)
+        parts, unmatched_end = _split_result(late, violation.history)
         too_late = next((write for write, _ in parts if precedes(late, write)), None)
-        if too_late is not None and unknown == 0:
+        if too_late is not None and unmatched_end == 0:
             sentence = finding_lines("A read returned a value before it was written.", fact(late), invoked(too_late))
             return Explanation("value from the future", sentence, (too_late,))
         put = next((write for write, start in parts if write.f == "put" and start), None)
-        if put is not None and unknown is not None:
+        if put is not None and unmatched_end is not None:
             detail = f"The part {show(put.value)} was written by a put, which replaces everything before it."
             return from_nowhere(_NO_ORDER, detail, put)
-        if unknown and parts:
+        if unmatched_end and parts:
             return from_nowhere("A read returned a value that contains a part that was never written.")
     if len(violation.core) > 1:
         return None
-    writers = [one for one in violation.history if one.f in ("put", "append", "cas") and one.result is not False]
+    writers = [
+        operation
+        for operation in violation.history
+        if operation.f in ("put", "append", "cas") and operation.result is not False
+    ]
     if any(_holds(late.result, write.value[1] if write.f == "cas" else write.value) for write in writers):
         return from_nowhere(_NO_ORDER)
     never_written = "A read returned a value that was never written."

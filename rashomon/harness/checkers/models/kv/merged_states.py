@@ -49,20 +49,25 @@ class LookaheadModel(ModelWithAbstractions):
     name = "lookahead"
     functions = {}
 
-    def __init__(self, model: Model, operations: Sequence[HistoryOperation], texts: _Texts) -> None:
+    def __init__(self, model: Model, operations: Sequence[HistoryOperation], texts: _TextEncoder) -> None:
         self.model = model
         self._texts = texts
         self._events = sorted(
-            position for one in operations for position in (one.began, one.ended) if position is not None
+            position
+            for operation in operations
+            for position in (operation.began, operation.ended)
+            if position is not None
         )
-        self._expected = [observation for one in operations for observation in _expected_value(one, model, texts)]
+        self._expected = [
+            observation for operation in operations for observation in _expected_value(operation, model, texts)
+        ]
         self._values = sorted({text for _, _, text in self._expected})
-        replacing = [one for one in operations if _replaces_value(one, model)]
-        self._replacing_calls = [one.began for one in replacing]
+        replacing = [operation for operation in operations if _replaces_value(operation, model)]
+        self._replacing_calls = [operation.began for operation in replacing]
         ends: list[float] = []
-        for one in reversed(replacing):
-            assert one.ended is not None
-            ends.append(min(one.ended, ends[-1]) if ends else one.ended)
+        for operation in reversed(replacing):
+            assert operation.ended is not None
+            ends.append(min(operation.ended, ends[-1]) if ends else operation.ended)
         self._replaced_by = [*reversed(ends), NEVER]
         """For each put or delete, the earliest return among that operation and all puts and deletes invoked after it."""
 
@@ -79,11 +84,11 @@ class LookaheadModel(ModelWithAbstractions):
         """Yield each abstraction, together with the position of the first event to which it applies."""
         rank = {text: number for number, text in enumerate(self._values)}
         expected: list[tuple[float, int]] = []
-        added = place = 0
-        while place < len(self._events):
+        added = index = 0
+        while index < len(self._events):
             length = max(_MIN_EVENTS, len(expected) // 2)
-            first, last = self._events[place], self._events[min(place + length, len(self._events)) - 1]
-            place += length
+            first, last = self._events[index], self._events[min(index + length, len(self._events)) - 1]
+            index += length
             until = self._replaced_by[bisect_right(self._replacing_calls, last)]
             while added < len(self._expected) and self._expected[added][0] < until:
                 _, end, text = self._expected[added]
@@ -109,7 +114,7 @@ class StateAbstraction(Abstraction):
     name = "abstraction"
     functions = {}
 
-    def __init__(self, model: Model, values: Sequence[str], texts: _Texts) -> None:
+    def __init__(self, model: Model, values: Sequence[str], texts: _TextEncoder) -> None:
         """`values` must be sorted, and none of them may be a prefix of another."""
         self.model = model
         self._values = values
@@ -123,7 +128,7 @@ class StateAbstraction(Abstraction):
 
     def step(self, state: State, operation: HistoryOperation) -> Sequence[State] | str:
         if state != NEVER_READ:
-            answer = self.model.step(state, operation)
+            outcome = self.model.step(state, operation)
         elif operation.f == "append":
             return [NEVER_READ]
         elif operation.f == "get":
@@ -135,8 +140,8 @@ class StateAbstraction(Abstraction):
                 else [NEVER_READ]
             )
         else:  # a put, or a delete: the key certainly has a value
-            answer = self.model.step(NEVER_READ, operation)
-        return answer if isinstance(answer, str) else [self.abstract(after) for after in answer]
+            outcome = self.model.step(NEVER_READ, operation)
+        return outcome if isinstance(outcome, str) else [self.abstract(after) for after in outcome]
 
     def abstract(self, state: State) -> State:
         """Return the state unchanged if it is a prefix of a value that will be read, and `NEVER_READ` otherwise."""
@@ -145,11 +150,11 @@ class StateAbstraction(Abstraction):
         text = self._texts.encode(state)
         if text is None:
             return NEVER_READ
-        place = bisect_left(self._values, text)
-        return state if place < len(self._values) and self._values[place].startswith(text) else NEVER_READ
+        index = bisect_left(self._values, text)
+        return state if index < len(self._values) and self._values[index].startswith(text) else NEVER_READ
 
 
-class _Texts:
+class _TextEncoder:
     """Encodes arrays as strings, with one character for each distinct item, so that prefixes can be compared quickly.
 
     Strings are left unchanged.
@@ -179,17 +184,21 @@ def with_lookahead(model: Model, operations: Sequence[HistoryOperation]) -> Mode
     Otherwise, return the model unchanged. If a key holds both types, an append can fail, so even values that are never
     read matter.
     """
-    if not any(one.f == "append" for one in operations):
+    if not any(operation.f == "append" for operation in operations):
         return model
-    written = [canonical(one.value[1] if one.f == "cas" else one.value) for one in operations if _writes(one)]
-    kinds = {type(value) for value in written}
-    if len(kinds) > 1 or not kinds <= {str, tuple}:
+    written = [
+        canonical(operation.value[1] if operation.f == "cas" else operation.value)
+        for operation in operations
+        if _writes(operation)
+    ]
+    types = {type(value) for value in written}
+    if len(types) > 1 or not types <= {str, tuple}:
         return model
     if any(isinstance(value, tuple) and value[0] != "array" for value in written):
         return model
-    if model.initial() is not None and not isinstance(model.initial(), kinds.pop()):
+    if model.initial() is not None and not isinstance(model.initial(), types.pop()):
         return model
-    texts = _Texts()
+    texts = _TextEncoder()
     if not all(map(texts.add, written)) or not texts.add(model.initial()):
         return model
     return LookaheadModel(model, operations, texts)
@@ -213,7 +222,7 @@ def _replaces_value(operation: HistoryOperation, model: Model) -> bool:
     return operation.f in ("put", "delete") and operation.type == "ok" and not model.pure(operation)
 
 
-def _expected_value(operation: HistoryOperation, model: Model, texts: _Texts) -> Iterator[tuple[int, float, str]]:
+def _expected_value(operation: HistoryOperation, model: Model, texts: _TextEncoder) -> Iterator[tuple[int, float, str]]:
     """If the operation read or expected a value, yield its invocation, its return and the encoded value.
 
     A delete with a result counts, because it reveals whether the key held its initial value.

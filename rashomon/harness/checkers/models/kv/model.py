@@ -52,8 +52,8 @@ class KeyValue(OneValue):
                 return [state] if unknown else "the value cannot be appended to the key's current value"
             return [longer]
         if operation.f == "delete":
-            was_there = state != self._initial
-            if not unknown and operation.result is not None and operation.result is not was_there:
+            existed = state != self._initial
+            if not unknown and operation.result is not None and operation.result is not existed:
                 if operation.result:
                     return "the delete returned true although the key did not exist"
                 return "the delete returned false although the key existed"
@@ -61,8 +61,8 @@ class KeyValue(OneValue):
         return compare_and_set(state, operation)
 
     def pure(self, operation: HistoryOperation) -> bool:
-        is_refused = operation.f == "delete" and operation.result is False
-        return operation.f == "get" or is_refused or super().pure(operation)
+        found_nothing = operation.f == "delete" and operation.result is False
+        return operation.f == "get" or found_nothing or super().pure(operation)
 
     def problem(self, operation: HistoryOperation) -> str | None:
         if operation.f == "cas":

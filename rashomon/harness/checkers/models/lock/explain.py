@@ -42,14 +42,14 @@ class LockExplainer(ModelExplainer[Model]):
         """Explain a violation of a lock."""
         explanation = (
             _wrong_token(violation)
-            or _wrong_refusal(violation)
+            or _wrong_rejection(violation)
             or _wrong_release(violation)
             or _two_holders(violation)
             or any_model.explain(violation)
         )
         if explanation.anomaly != "no order":
             return explanation
-        acquires = {one for release in _releases(violation) for one in _acquires_of(violation, release)}
+        acquires = {operation for release in _releases(violation) for operation in _acquires_of(violation, release)}
         return (
             dataclasses.replace(explanation, also_named=tuple(acquires))
             if len(acquires) <= _MAX_ACQUIRES
@@ -68,7 +68,7 @@ class LockExplainer(ModelExplainer[Model]):
         model = self.model
         if len(operations) > _MAX_WITHOUT_OWNERS and all(operation.value is None for operation in operations):
             owned = {operation: replace(operation, value=operation.process) for operation in operations}
-            before, after = (prefix_until(list(owned.values()), moment, model) for moment in (end, end + 1))
+            before, after = (prefix_until(list(owned.values()), position, model) for position in (end, end + 1))
             if decide(before, model, budget).linearizable and not decide(after, model, budget).linearizable:
                 core = find_core(list(owned.values()), [owned[operation] for operation in certain], model, budget)
                 if core is not None and core.is_minimal:
@@ -89,28 +89,29 @@ def _holds_between(since: int, until: int, operations: Sequence[HistoryOperation
     cannot be paired with certainty, returns all operations.
     """
     holds: list[list[HistoryOperation]] = []
-    of_owner: dict[Hashable, list[HistoryOperation]] = {}
-    for one in operations:
-        if one.type == "info" or one.result is False:
+    hold_by_owner: dict[Hashable, list[HistoryOperation]] = {}
+    for operation in operations:
+        if operation.type == "info" or operation.result is False:
             continue
-        owner = canonical(one.value)
-        hold = of_owner.get(owner)
-        if owner is None or (hold is not None and end_of(hold[-1]) >= one.began):
+        owner = canonical(operation.value)
+        hold = hold_by_owner.get(owner)
+        if owner is None or (hold is not None and end_of(hold[-1]) >= operation.began):
             return operations
-        if hold is None or hold[-1].f == "release" or one.f == "acquire":
-            hold = of_owner[owner] = []
+        if hold is None or hold[-1].f == "release" or operation.f == "acquire":
+            hold = hold_by_owner[owner] = []
             holds.append(hold)
-        hold.append(one)
+        hold.append(operation)
     earlier = [hold for hold in holds if hold[-1].f == "release" and end_of(hold[-1]) < since]
     kept = [hold for hold in holds if hold[0].began < until and (hold[-1].f == "acquire" or end_of(hold[-1]) >= since)]
     kept.append(max(earlier, key=lambda hold: end_of(hold[-1]), default=[]))
     # An indeterminate operation may have started or ended any of these holds.
     others = [
-        one
-        for one in operations
-        if one.type == "info" or (one.result is False and since <= one.began and end_of(one) <= until)
+        operation
+        for operation in operations
+        if operation.type == "info"
+        or (operation.result is False and since <= operation.began and end_of(operation) <= until)
     ]
-    return sorted([*others, *(one for hold in kept for one in hold)], key=lambda one: one.began)
+    return sorted([*others, *(operation for hold in kept for operation in hold)], key=lambda operation: operation.began)
 
 
 def _is_token(result: object) -> bool:
@@ -123,17 +124,21 @@ def _wrong_token(violation: Violation) -> Explanation | None:
     Applies only if the operations would be linearizable without their tokens.
     """
     released = _released_holds(violation)
-    known = {one.index: one for one in (*violation.core, *released)}
-    given = [one for one in known.values() if one.f == "acquire" and _is_token(one.result)]
+    known = {operation.index: operation for operation in (*violation.core, *released)}
+    with_tokens = [
+        operation for operation in known.values() if operation.f == "acquire" and _is_token(operation.result)
+    ]
     explanations = (
         _compare_tokens(early, late, released.get(early))
-        for late, early in permutations(reversed(given), 2)
+        for late, early in permutations(reversed(with_tokens), 2)
         if early.result >= late.result
     )
     explanation = next((candidate for candidate in explanations if candidate is not None), None)
     if explanation is None:
         return None
-    without_tokens = [replace(one, result=True) if _is_token(one.result) else one for one in violation.known]
+    without_tokens = [
+        replace(operation, result=True) if _is_token(operation.result) else operation for operation in violation.known
+    ]
     is_violation = is_contradiction(violation.core, without_tokens, violation.model, violation.budget)
     return explanation if is_violation is False else None
 
@@ -156,19 +161,19 @@ def _compare_tokens(
 
 
 def _releases(violation: Violation) -> list[HistoryOperation]:
-    return [one for one in violation.core if one.f == "release" and one.result is not False]
+    return [operation for operation in violation.core if operation.f == "release" and operation.result is not False]
 
 
 def _acquires_of(violation: Violation, release: HistoryOperation) -> list[HistoryOperation]:
     """Return the acquires whose hold on the lock this release may have ended."""
     owner = canonical(release.value)
     return [
-        one
-        for one in violation.history
-        if one.f == "acquire"
-        and one.result is not False
-        and not precedes(release, one)
-        and (owner is None or one.value is None or canonical(one.value) == owner)
+        operation
+        for operation in violation.history
+        if operation.f == "acquire"
+        and operation.result is not False
+        and not precedes(release, operation)
+        and (owner is None or operation.value is None or canonical(operation.value) == owner)
     ]
 
 
@@ -201,40 +206,46 @@ def _assumption(violation: Violation) -> str:
     return "This assumes that each process releases only a lock that it acquired." if violation.assumes_owners else ""
 
 
-def _wrong_refusal(violation: Violation) -> Explanation | None:
+def _wrong_rejection(violation: Violation) -> Explanation | None:
     """Explain an acquire that was rejected although the lock was free."""
-    refusal = next((one for one in violation.core if one.f == "acquire" and one.result is False), None)
-    if refusal is None:
+    rejected = next(
+        (operation for operation in violation.core if operation.f == "acquire" and operation.result is False), None
+    )
+    if rejected is None:
         return None
-    others = [one for one in violation.core if one is not refusal and one.type == "ok"]
-    freed = [one for one in others if one.f == "release" and one.result is not False and precedes(one, refusal)]
+    others = [operation for operation in violation.core if operation is not rejected and operation.type == "ok"]
+    freed = [
+        operation
+        for operation in others
+        if operation.f == "release" and operation.result is not False and precedes(operation, rejected)
+    ]
     if freed:
         last = max(freed, key=end_of)
-        others = [one for one in others if not precedes(one, last)]
-    crashed = _crashed_acquires(violation, refusal)
+        others = [operation for operation in others if not precedes(operation, last)]
+    pending = _pending_acquires(violation, rejected)
     regardless = ""
-    if crashed:
-        more = f" and {len(crashed) - 1} more" if len(crashed) > 1 else ""
-        regardless = f"That is true whatever the outcome of {what(crashed[0])} at {called(crashed[0])}{more}."
+    if pending:
+        more = f" and {len(pending) - 1} more" if len(pending) > 1 else ""
+        regardless = f"That is true whatever the outcome of {what(pending[0])} at {called(pending[0])}{more}."
     sentence = finding_lines(
         "An acquire was rejected although the lock was free.",
-        *timeline([*others, refusal], _did),
+        *timeline([*others, rejected], _did),
         "No client can have held the lock during the rejected acquire.",
         regardless,
         _assumption(violation),
     )
-    return Explanation("acquire refused wrongly", sentence, tuple(crashed[:1]))
+    return Explanation("acquire refused wrongly", sentence, tuple(pending[:1]))
 
 
-def _crashed_acquires(violation: Violation, refusal: HistoryOperation) -> list[HistoryOperation]:
+def _pending_acquires(violation: Violation, rejected: HistoryOperation) -> list[HistoryOperation]:
     """Return the acquires that were still pending at the violation and may have taken effect before the rejected acquire."""
     return [
-        one
-        for one in violation.history
-        if one.f == "acquire"
-        and one.result is not False
-        and not precedes(refusal, one)
-        and end_of(one) > end_of(violation.last)
+        operation
+        for operation in violation.history
+        if operation.f == "acquire"
+        and operation.result is not False
+        and not precedes(rejected, operation)
+        and end_of(operation) > end_of(violation.last)
     ]
 
 
@@ -258,14 +269,14 @@ def _wrong_release(violation: Violation) -> Explanation | None:
     return Explanation("released without holding", finding_lines(headline, *facts))
 
 
-def _owner(one: HistoryOperation) -> str:
+def _owner(operation: HistoryOperation) -> str:
     """Return ` for "ann"` if the operation names an owner other than its own process, and otherwise an empty string."""
-    return "" if one.value is None or one.value == who(one) else f" for {show(one.value)}"
+    return "" if operation.value is None or operation.value == who(operation) else f" for {show(operation.value)}"
 
 
 def _last_change(violation: Violation) -> list[HistoryOperation]:
     """Return the last successful acquire or release among the proof's other operations, as a list of at most one item."""
-    changes = [one for one in violation.others if one.result is not False and one.type == "ok"]
+    changes = [operation for operation in violation.others if operation.result is not False and operation.type == "ok"]
     return [max(changes, key=end_of)] if changes else []
 
 
@@ -274,19 +285,27 @@ def _two_holders(violation: Violation) -> Explanation | None:
 
     If both acquires have the same holder, the anomaly is `acquired twice` instead of `two holders`.
     """
-    acquires = [one for one in violation.core if one.f == "acquire" and one.type == "ok" and one.result is not False]
+    acquires = [
+        operation
+        for operation in violation.core
+        if operation.f == "acquire" and operation.type == "ok" and operation.result is not False
+    ]
     for early, late in permutations(sorted(acquires, key=end_of), 2):
         owner = canonical(early.value)
-        releases = [one for one in _releases(violation) if canonical(one.value) == owner and not precedes(one, early)]
+        releases = [
+            operation
+            for operation in _releases(violation)
+            if canonical(operation.value) == owner and not precedes(operation, early)
+        ]
         is_same = holder_of(early) == holder_of(late)
-        name: Anomaly = "acquired twice" if is_same else "two holders"
+        anomaly: Anomaly = "acquired twice" if is_same else "two holders"
         headline = (
             "A client acquired a lock that it already held."
             if is_same
             else "Two clients held the lock at the same time."
         )
         if releases:
-            release = min(releases, key=lambda one: one.began)
+            release = min(releases, key=lambda operation: operation.began)
             if release.began <= end_of(late) or end_of(early) >= end_of(late):
                 continue
             reason = [f"{who(release)} did not begin to release the lock{via(release)} until {called(release)}."]
@@ -295,5 +314,5 @@ def _two_holders(violation: Violation) -> Explanation | None:
         else:
             continue
         hint = f"Hint: {REENTRANT_LOCK}." if is_same else ""
-        return Explanation(name, finding_lines(headline, *timeline([early, late], _did), *reason, hint))
+        return Explanation(anomaly, finding_lines(headline, *timeline([early, late], _did), *reason, hint))
     return None

@@ -78,7 +78,7 @@ class _Lock:
 
     def __init__(self, operations: Sequence[HistoryOperation], budget: Budget) -> None:
         self.budget = budget
-        self.refused = [one for one in operations if one.result is False]
+        self.refused = [operation for operation in operations if operation.result is False]
         self.of_owner: defaultdict[Hashable, list[HistoryOperation]] = defaultdict(list)
         """The successful acquires and releases of each owner."""
         self.crashed_releases: defaultdict[Hashable, list[HistoryOperation]] = defaultdict(list)
@@ -91,10 +91,10 @@ class _Lock:
             if operation.result is False:
                 continue
             if operation.type == "ok":
-                known = self.of_owner[owner]
-                if known and end_of(known[-1]) > operation.began:
+                successful = self.of_owner[owner]
+                if successful and end_of(successful[-1]) > operation.began:
                     raise Undecided("an owner had two concurrent operations")
-                known.append(operation)
+                successful.append(operation)
             elif operation.f == "acquire":
                 self.crashed_acquires.append(operation)
             else:
@@ -110,22 +110,24 @@ class _Lock:
         is free.
         """
 
-    def _may_be_released(self, crashed: HistoryOperation) -> bool:
-        owner = canonical(crashed.value)
-        known = self.of_owner.get(owner)
-        return owner in self.crashed_releases or (known is not None and end_of(known[-1]) > crashed.began)
+    def _may_be_released(self, indeterminate: HistoryOperation) -> bool:
+        owner = canonical(indeterminate.value)
+        successful = self.of_owner.get(owner)
+        return owner in self.crashed_releases or (
+            successful is not None and end_of(successful[-1]) > indeterminate.began
+        )
 
     def may_be_released_in(self, proof: Sequence[HistoryOperation]) -> bool:
         """Return whether an indeterminate release could end a hold that has no release within the proof."""
-        successful = [one for one in proof if one.type == "ok" and one.result is not False]
-        released = {canonical(one.value) for one in successful if one.f == "release"}
-        acquired = {canonical(one.value) for one in successful if one.f == "acquire"}
+        successful = [operation for operation in proof if operation.type == "ok" and operation.result is not False]
+        released = {canonical(operation.value) for operation in successful if operation.f == "release"}
+        acquired = {canonical(operation.value) for operation in successful if operation.f == "acquire"}
         return not (acquired - released).isdisjoint(self.crashed_releases)
 
     def linearize(self) -> list[HistoryOperation]:
         self.budget.check()
         holds = sorted(
-            (hold for owner in self.of_owner for hold in self._holds(owner)), key=lambda h: end_of(h.acquire)
+            (hold for owner in self.of_owner for hold in self._holds(owner)), key=lambda hold: end_of(hold.acquire)
         )
         self._release_all(holds)
         self._check_fencing_tokens(holds)
@@ -163,17 +165,17 @@ class _Lock:
 
         Raises `Contradiction` if there is no such release.
         """
-        crashed = self._crashed_releases_of(hold)
-        if not crashed or crashed[-1].began > end_of(next_acquire):
+        indeterminate = self._crashed_releases_of(hold)
+        if not indeterminate or indeterminate[-1].began > end_of(next_acquire):
             raise Contradiction("two holders", [hold.acquire, next_acquire], is_minimal=True)
-        hold.release = crashed.pop()
+        hold.release = indeterminate.pop()
 
     def _release_all(self, holds: Sequence[_Hold]) -> None:
         """Assign indeterminate releases to the holds that have no release. The last hold gets a release only if one is
         left.
         """
-        if holds and holds[-1].release is None and (crashed := self._crashed_releases_of(holds[-1])):
-            holds[-1].release = crashed.pop()
+        if holds and holds[-1].release is None and (indeterminate := self._crashed_releases_of(holds[-1])):
+            holds[-1].release = indeterminate.pop()
         for hold, next_hold in pairwise(holds):
             if hold.release is not None:
                 continue
@@ -223,9 +225,9 @@ class _Lock:
         for operation in reversed(self.sequence):
             latest.append(min(end_of(operation), latest[-1] if latest else NEVER))
         latest.reverse()
-        for place, (since, until) in enumerate(zip(earliest, latest, strict=True)):
+        for index, (since, until) in enumerate(zip(earliest, latest, strict=True)):
             if until < since:
-                raise self._two_holders(place, since, until)
+                raise self._two_holders(index, since, until)
         return earliest, latest
 
     def _with_refused(
@@ -237,31 +239,31 @@ class _Lock:
         """
         gaps: list[float] = []
         """`gaps[i]` is the position of the event just before which `sequence[i]` takes effect."""
-        for place, until in enumerate(latest):
-            gap: float = earliest[place] + 1
-            if self.owner_after[place + 1] is None:
-                next_call = earliest[place + 1] if place + 1 < len(earliest) else NEVER
+        for index, until in enumerate(latest):
+            gap: float = earliest[index] + 1
+            if self.owner_after[index + 1] is None:
+                next_call = earliest[index + 1] if index + 1 < len(earliest) else NEVER
                 gap = max(gap, min(until, next_call + 1))
             gaps.append(max(gap, gaps[-1] if gaps else 0))
-        entries = [(place, 0, 0, operation) for place, operation in enumerate(self.sequence, start=1)]
+        entries = [(index, 0, 0, operation) for index, operation in enumerate(self.sequence, start=1)]
         for operation in self.refused:
             first, last = bisect_left(gaps, operation.began + 1), bisect_right(gaps, end_of(operation))
-            fitting = next((place for place in range(first, last + 1) if self._explains(place, operation)), None)
-            if fitting is None:
+            chosen = next((index for index in range(first, last + 1) if self._explains(index, operation)), None)
+            if chosen is None:
                 raise self._wrongly_refused(operation, first, earliest, latest, uncertain_from)
-            entries.append((fitting, 1, operation.began, operation))
+            entries.append((chosen, 1, operation.began, operation))
         entries.sort(key=lambda entry: entry[:3])
         return [operation for _, _, _, operation in entries]
 
-    def _explains(self, place: int, refused: HistoryOperation) -> bool:
-        """Return whether the lock would reject the operation after the first `place` operations of the sequence."""
-        owner = self.owner_after[place]
-        return owner is not None if refused.f == "acquire" else owner != canonical(refused.value)
+    def _explains(self, index: int, rejected: HistoryOperation) -> bool:
+        """Return whether the lock would reject the operation after the first `index` operations of the sequence."""
+        owner = self.owner_after[index]
+        return owner is not None if rejected.f == "acquire" else owner != canonical(rejected.value)
 
     def _wrongly_refused(
         self,
-        refused: HistoryOperation,
-        place: int,
+        rejected: HistoryOperation,
+        index: int,
         earliest: Sequence[int],
         latest: Sequence[float],
         uncertain_from: float,
@@ -271,33 +273,33 @@ class _Lock:
         It is a `Contradiction` if the lock certainly did not change hands during the operation, and `Undecided`
         otherwise.
         """
-        before = latest[place - 1] if place else -1
-        after = earliest[place] if place < len(earliest) else NEVER
-        if uncertain_from < end_of(refused) or before > refused.began or after < end_of(refused):
+        before = latest[index - 1] if index else -1
+        after = earliest[index] if index < len(earliest) else NEVER
+        if uncertain_from < end_of(rejected) or before > rejected.began or after < end_of(rejected):
             return Undecided("the state of the lock during a rejected operation is uncertain")
-        around = self.sequence[max(0, place - (2 if refused.f == "acquire" else 1)) : place + 1]
-        if refused.f == "acquire":
-            crashed = [one for one in self.crashed_acquires if one.began < end_of(refused)]
+        around = self.sequence[max(0, index - (2 if rejected.f == "acquire" else 1)) : index + 1]
+        if rejected.f == "acquire":
+            indeterminate = [operation for operation in self.crashed_acquires if operation.began < end_of(rejected)]
             return Contradiction(
-                "rejected although the lock was free", [refused, *around, *crashed[:1]], is_minimal=True
+                "rejected although the lock was free", [rejected, *around, *indeterminate[:1]], is_minimal=True
             )
-        crashed = self.crashed_releases.get(canonical(refused.value), [])
-        if crashed and crashed[-1].began < end_of(refused):
+        indeterminate = self.crashed_releases.get(canonical(rejected.value), [])
+        if indeterminate and indeterminate[-1].began < end_of(rejected):
             return Undecided("an indeterminate release may have freed the lock earlier")
-        return Contradiction("the holder's release was rejected", [refused, *around], is_minimal=True)
+        return Contradiction("the holder's release was rejected", [rejected, *around], is_minimal=True)
 
-    def _two_holders(self, place: int, since: int, until: float) -> Contradiction:
+    def _two_holders(self, index: int, since: int, until: float) -> Contradiction:
         """Build the proof that two holds overlap.
 
         It consists of the operation that returned too early, the operation that was invoked too late, and the rest of
         their holds.
         """
-        early = next(one for one in self.sequence[place:] if one.ended == until)
-        late = next(one for one in self.sequence[: place + 1] if one.began == since)
+        early = next(operation for operation in self.sequence[index:] if operation.ended == until)
+        late = next(operation for operation in self.sequence[: index + 1] if operation.began == since)
         proof = {early, late}
-        for one in (early, late):
-            number = self.sequence.index(one)
-            proof.add(self.sequence[number - 1 if self.owner_after[number + 1] is None else number])
-            if self.owner_after[number + 1] is not None and number + 1 < len(self.sequence):
-                proof.add(self.sequence[number + 1])
+        for operation in (early, late):
+            position = self.sequence.index(operation)
+            proof.add(self.sequence[position - 1 if self.owner_after[position + 1] is None else position])
+            if self.owner_after[position + 1] is not None and position + 1 < len(self.sequence):
+                proof.add(self.sequence[position + 1])
         return Contradiction("two holders", proof, is_minimal=True)

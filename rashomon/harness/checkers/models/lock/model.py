@@ -57,13 +57,13 @@ class Lock(Model):
         assert isinstance(state, _LockState)
         if operation.f == "acquire":
             return self._acquire(state, operation)
-        mine = state.held and self._may_release(state.owner, canonical(operation.value))
+        is_holder = state.held and self._may_release(state.owner, canonical(operation.value))
         free = _LockState(False, None, state.token)
         if operation.type == "info":
-            return [free if mine else state]
+            return [free if is_holder else state]
         if operation.result is False:
-            return "the release was rejected although the lock was held" if mine else [state]
-        if mine:
+            return "the release was rejected although the lock was held" if is_holder else [state]
+        if is_holder:
             return [free]
         return "the lock was released by a client that did not own it" if state.held else "the lock was not held"
 
@@ -81,8 +81,8 @@ class Lock(Model):
             return f"the fencing token {operation.result} is not greater than the earlier token {state.token}"
         return [taken._replace(token=operation.result)]
 
-    def _may_release(self, owner: Hashable, who: Hashable) -> bool:
-        return owner is None or who is None or owner == who
+    def _may_release(self, owner: Hashable, requester: Hashable) -> bool:
+        return owner is None or requester is None or owner == requester
 
     def pure(self, operation: HistoryOperation) -> bool:
         return operation.result is False
@@ -90,7 +90,7 @@ class Lock(Model):
     def problem(self, operation: HistoryOperation) -> str | None:
         if operation.f == "release" and not is_boolean_or_null(operation.result):
             return f"a release returns true, null or false, not {show(operation.result)}"
-        if operation.f == "acquire" and not _is_answer(operation.result):
+        if operation.f == "acquire" and not _is_acquire_result(operation.result):
             return f"an acquire returns true, null, a number (the fencing token) or false, not {show(operation.result)}"
         return super().problem(operation)
 
@@ -109,24 +109,24 @@ class ReentrantLock(Lock):
     def step(self, state: State, operation: HistoryOperation) -> Sequence[State] | str:
         """Apply the operation. The state is a tuple of the hold count, the holder, and the greatest known fencing token."""
         assert isinstance(state, tuple)
-        times, holder, token = state
+        hold_count, holder, token = state
         owner = canonical(operation.value)
-        mine = times > 0 and holder == owner
+        is_holder = hold_count > 0 and holder == owner
         if operation.result is False:
             if operation.f == "acquire":
-                return [state] if times else "the acquire was rejected although the lock was free"
-            return "the release was rejected although the lock was held" if mine else [state]
+                return [state] if hold_count else "the acquire was rejected although the lock was free"
+            return "the release was rejected although the lock was held" if is_holder else [state]
         if operation.f == "release":
-            if mine:
-                return [(times - 1, holder if times > 1 else None, token)]
+            if is_holder:
+                return [(hold_count - 1, holder if hold_count > 1 else None, token)]
             return [state] if operation.type == "info" else "the lock was released by a client that did not hold it"
-        if times and not mine:
+        if hold_count and not is_holder:
             return [state] if operation.type == "info" else "the lock was acquired although another client held it"
         if operation.result is None or operation.result is True:
-            return [(times + 1, owner, token)]
-        if operation.result < token or (operation.result == token and not mine):
+            return [(hold_count + 1, owner, token)]
+        if operation.result < token or (operation.result == token and not is_holder):
             return f"the fencing token {operation.result} is not greater than the earlier token {token}"
-        return [(times + 1, owner, operation.result)]
+        return [(hold_count + 1, owner, operation.result)]
 
     def problem(self, operation: HistoryOperation) -> str | None:
         if operation.value is None and operation.f in self.functions:
@@ -139,5 +139,5 @@ def holder_of(operation: HistoryOperation) -> Hashable:
     return ("process", operation.process) if operation.value is None else canonical(operation.value)
 
 
-def _is_answer(result: Any) -> bool:
+def _is_acquire_result(result: Any) -> bool:
     return result is None or (isinstance(result, bool | int | float) and result == result)

@@ -13,7 +13,7 @@ from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import canonical
 
 
-class _Held(NamedTuple):
+class _HeldInterval(NamedTuple):
     """An interval in which one client certainly held the lock."""
 
     acquire: HistoryOperation
@@ -68,8 +68,8 @@ class LockChecker(SinglePassChecker):
             problems.append(f"{self.statistics['acquired_twice']} by a client that already held the lock")
         if self.statistics["tokens_back"]:
             problems.append(f"{self.statistics['tokens_back']} with a token that did not increase")
-        found = " and ".join(problems) or "there were never two holders, and the tokens always increased"
-        return f"{self.statistics['acquired']} acquisitions: {found}"
+        outcome = " and ".join(problems) or "there were never two holders, and the tokens always increased"
+        return f"{self.statistics['acquired']} acquisitions: {outcome}"
 
     def check_key(self, history: KeyHistory) -> None:
         acquires = [acquire for acquire in history.ok("acquire") if acquire.result is not False]
@@ -82,20 +82,20 @@ class LockChecker(SinglePassChecker):
         releases = [
             release for release in history.possible("release") if release.result is not False or release.type == "info"
         ]
-        intervals = [_Held(acquire, _first_release(acquire, releases)) for acquire in acquires]
+        intervals = [_HeldInterval(acquire, _first_release(acquire, releases)) for acquire in acquires]
         intervals = [held for held in intervals if held.begin < held.end]
         for acquire, release in intervals:
             if release is not None:
                 seconds = round((release.call_ns - (acquire.return_ns or 0)) / 1e9, 3)
                 self.statistics["longest_held_seconds"] = max(self.statistics["longest_held_seconds"], seconds)
-        longest: _Held | None = None
+        longest: _HeldInterval | None = None
         for held in sorted(intervals, key=lambda held: held.begin):
             if longest is not None and held.begin < longest.end:
                 self._add_overlap(history, longest, held)
             if longest is None or held.end > longest.end:
                 longest = held
 
-    def _add_overlap(self, history: KeyHistory, first: _Held, second: _Held) -> None:
+    def _add_overlap(self, history: KeyHistory, first: _HeldInterval, second: _HeldInterval) -> None:
         is_same = holder_of(first.acquire) == holder_of(second.acquire)
         self.count("acquired_twice" if is_same else "two_holders")
         holder = who(first.acquire)
@@ -118,12 +118,12 @@ class LockChecker(SinglePassChecker):
         by_return = sorted(with_token, key=lambda acquire: acquire.ended or 0)
         greatest: HistoryOperation | None = None
         """The acquire with the greatest token among the acquires that returned before the current `acquire` was invoked."""
-        place = 0
+        index = 0
         for acquire in with_token:
-            while place < len(by_return) and (by_return[place].ended or 0) < acquire.began:
-                earlier = by_return[place]
+            while index < len(by_return) and (by_return[index].ended or 0) < acquire.began:
+                earlier = by_return[index]
                 greatest = earlier if greatest is None or earlier.result > greatest.result else greatest
-                place += 1
+                index += 1
             if greatest is not None and acquire.result <= greatest.result:
                 self.count("tokens_back")
                 twice = acquire.result == greatest.result
@@ -150,8 +150,8 @@ def _first_release(acquire: HistoryOperation, releases: list[HistoryOperation]) 
         if can_free and release.began > (acquire.ended or 0):
             return release
         # A release that is concurrent with the acquire may take effect right after it.
-        was_open = release.ended is None or release.ended > acquire.began
-        if can_free and was_open and release.began < (acquire.ended or 0):
+        was_pending = release.ended is None or release.ended > acquire.began
+        if can_free and was_pending and release.began < (acquire.ended or 0):
             return release
     return None
 

@@ -37,17 +37,17 @@ class LogExplainer(ModelExplainer[Model]):
 
     def explain(self, violation: Violation) -> Explanation:
         """Explain a violation of a log."""
-        reads = [one for one in violation.core if one.f == "read" and one.type == "ok"]
+        reads = [operation for operation in violation.core if operation.f == "read" and operation.type == "ok"]
         reads.sort(key=end_of, reverse=True)
         entries = list(_entries(violation, reads))
         return (
             explain_unwritten_element(violation, reads, "append")
             or _read_twice(violation, reads)
-            or _two_places(entries, reads)
+            or _conflicting_positions(entries, reads)
             or _reads_differ(reads)
             or _missing_entry(violation, reads)
             or _out_of_order(entries)
-            or _no_such_place(violation, entries)
+            or _impossible_position(violation, entries)
             or _no_room(violation, entries)
             or _no_order_of_appends(violation)
             or any_model.explain(violation)
@@ -100,37 +100,37 @@ def _describe(*entries: _LogPosition) -> list[str]:
 
 def _entries(violation: Violation, reads: Sequence[HistoryOperation]) -> Iterator[_LogPosition]:
     """Yield the known positions of the appends. Reads reveal a position only for values that were appended exactly once."""
-    times = Counter(canonical(one.value) for one in violation.history if one.f == "append")
-    for one in violation.shown:
-        if one.f != "append":
+    times = Counter(canonical(operation.value) for operation in violation.history if operation.f == "append")
+    for operation in violation.shown:
+        if operation.f != "append":
             continue
-        if one.type == "ok" and one.result is not None:
-            yield _LogPosition(one, one.result, None)
+        if operation.type == "ok" and operation.result is not None:
+            yield _LogPosition(operation, operation.result, None)
         for read in reads:
-            values = [canonical(value) for value in read.result] if times[canonical(one.value)] == 1 else []
-            if canonical(one.value) in values:
-                yield _LogPosition(one, values.index(canonical(one.value)), read)
+            values = [canonical(value) for value in read.result] if times[canonical(operation.value)] == 1 else []
+            if canonical(operation.value) in values:
+                yield _LogPosition(operation, values.index(canonical(operation.value)), read)
 
 
 def _read_twice(violation: Violation, reads: Sequence[HistoryOperation]) -> Explanation | None:
     """Explain a value that occurs in a read more often than it was appended."""
-    appended = Counter(canonical(one.value) for one in violation.history if one.f == "append")
+    appended = Counter(canonical(operation.value) for operation in violation.history if operation.f == "append")
     for read in reads:
         values = list(map(canonical, read.result))
         value = next((value for value, times in Counter(values).items() if times > appended[value] > 0), None)
         if value is not None:
-            places = " and ".join(str(place) for place, other in enumerate(values) if other == value)
+            positions = " and ".join(str(position) for position, other in enumerate(values) if other == value)
             often = "once" if appended[value] == 1 else f"{appended[value]} times"
             sentence = finding_lines(
                 "A value occurs in the log more often than it was appended.",
-                action(read, f"read {show(read.result[values.index(value)])} at positions {places}"),
+                action(read, f"read {show(read.result[values.index(value)])} at positions {positions}"),
                 f"The value was appended only {often}.",
             )
             return Explanation("appended twice", sentence)
     return None
 
 
-def _two_places(entries: Sequence[_LogPosition], reads: Sequence[HistoryOperation]) -> Explanation | None:
+def _conflicting_positions(entries: Sequence[_LogPosition], reads: Sequence[HistoryOperation]) -> Explanation | None:
     """Explain a value that has two positions, or a position that has two values."""
     reported = [entry for entry in entries if entry.read is None]
     for entry, other in product(reported, entries):
@@ -153,9 +153,9 @@ def _reads_differ(reads: Sequence[HistoryOperation]) -> Explanation | None:
     """Explain two reads that have different values at the same position."""
     for late, early in permutations(reads, 2):
         pairs = zip(early.result, late.result, strict=False)
-        place = next((place for place, (a, b) in enumerate(pairs) if canonical(a) != canonical(b)), None)
-        if place is not None:
-            facts = in_order(_read_at(early, place), _read_at(late, place))
+        position = next((position for position, (a, b) in enumerate(pairs) if canonical(a) != canonical(b)), None)
+        if position is not None:
+            facts = in_order(_read_at(early, position), _read_at(late, position))
             sentence = finding_lines("Two reads found different values at the same position in the log.", *facts)
             return Explanation("logs differ", sentence)
     return None
@@ -164,20 +164,20 @@ def _reads_differ(reads: Sequence[HistoryOperation]) -> Explanation | None:
 def _missing_entry(violation: Violation, reads: Sequence[HistoryOperation]) -> Explanation | None:
     """Explain a read that lacks a value that had been appended or read before the read was invoked."""
     for read in reads:
-        for one in violation.core:
-            if not precedes(one, read):
+        for operation in violation.core:
+            if not precedes(operation, read):
                 continue
-            if one.f == "append" and not _holds(read, one.value):
-                value = one.value
-                headline, earlier = "A read missed an acknowledged append.", acknowledged(one)
-            elif one.f == "read" and len(one.result) > len(read.result):
-                value = one.result[len(read.result)]
+            if operation.f == "append" and not _holds(read, operation.value):
+                value = operation.value
+                headline, earlier = "A read missed an acknowledged append.", acknowledged(operation)
+            elif operation.f == "read" and len(operation.result) > len(read.result):
+                value = operation.result[len(read.result)]
                 headline = "A read missed an entry that an earlier read had returned."
-                earlier = action(one, f"read the log with {show(value)}")
+                earlier = action(operation, f"read the log with {show(value)}")
             else:
                 continue
             sentence = finding_lines(headline, earlier, action(read, f"read the log without {show(value)}"))
-            return Explanation(_lost_or_stale(violation, one, read, [value]), sentence)
+            return Explanation(_lost_or_stale(violation, operation, read, [value]), sentence)
     return None
 
 
@@ -191,8 +191,12 @@ def _lost_or_stale(
     """
     wanted = Counter(map(canonical, values))
 
-    def finds(one: HistoryOperation) -> bool | None:
-        return wanted <= Counter(map(canonical, one.result)) if one.f == "read" and one.type == "ok" else None
+    def finds(operation: HistoryOperation) -> bool | None:
+        return (
+            wanted <= Counter(map(canonical, operation.result))
+            if operation.f == "read" and operation.type == "ok"
+            else None
+        )
 
     found_newer = late.f == "append" or has_newer_value(violation.history, early, late, "append")
     return lost_or_stale(violation.history, early, late, finds, "lost entry", found_newer, violation.final_reads)
@@ -216,10 +220,10 @@ def _out_of_order(entries: Sequence[_LogPosition]) -> Explanation | None:
     return None
 
 
-def _no_such_place(violation: Violation, entries: Sequence[_LogPosition]) -> Explanation | None:
+def _impossible_position(violation: Violation, entries: Sequence[_LogPosition]) -> Explanation | None:
     """Explain an append whose position is negative, or greater than the number of appends that can precede it."""
     for entry in entries:
-        one = entry.append
+        operation = entry.append
         if entry.read is not None:
             continue
 
@@ -229,8 +233,8 @@ def _no_such_place(violation: Violation, entries: Sequence[_LogPosition]) -> Exp
 
         if entry.place < 0:
             return impossible("Positions start at 0.")
-        others = [other for other in violation.history if other.f == "append" and other.began < end_of(one)]
-        others.remove(one)
+        others = [other for other in violation.history if other.f == "append" and other.began < end_of(operation)]
+        others.remove(operation)
         later = [other for other in others if other.result is not None and other.result > entry.place]
         later += [other.append for other in entries if other.append in others and other.place > entry.place]
         possible = len(others) - len(set(later))
@@ -252,13 +256,13 @@ def _no_such_place(violation: Violation, entries: Sequence[_LogPosition]) -> Exp
 
 def _no_room(violation: Violation, entries: Sequence[_LogPosition]) -> Explanation | None:
     """Explain a position or a read that is too small to leave room for all previously acknowledged appends."""
-    rooms = [(entry.append, entry.place, str(entry)) for entry in entries]
-    reads = [one for one in violation.core if one.f == "read" and one.type == "ok"]
-    rooms += [(read, len(read.result), fact(read)) for read in reads]
+    lengths = [(entry.append, entry.place, str(entry)) for entry in entries]
+    reads = [operation for operation in violation.core if operation.f == "read" and operation.type == "ok"]
+    lengths += [(read, len(read.result), fact(read)) for read in reads]
     for appends in (violation.core, violation.known):
-        for late, room, said in rooms:
-            earlier = [one for one in appends if one.f == "append" and precedes(one, late)]
-            if len(earlier) > room:
+        for late, length, line in lengths:
+            earlier = [append for append in appends if append.f == "append" and precedes(append, late)]
+            if len(earlier) > length:
                 named = earlier[:_MAX_LISTED]
                 more = len(earlier) - len(named)
                 sentence = finding_lines(
@@ -266,12 +270,14 @@ def _no_room(violation: Violation, entries: Sequence[_LogPosition]) -> Explanati
                     *map(acknowledged, named),
                     f"Earlier appends that are not listed: {more}." if more else "",
                     invoked(late) if any(entry.append is late and entry.read for entry in entries) else "",
-                    said,
+                    line,
                 )
-                name = _lost_or_stale(violation, max(earlier, key=end_of), late, [one.value for one in earlier])
-                if late.f == "append" and name == "stale read":
-                    name = "out of order"
-                return Explanation(name, sentence, tuple(named))
+                anomaly = _lost_or_stale(
+                    violation, max(earlier, key=end_of), late, [operation.value for operation in earlier]
+                )
+                if late.f == "append" and anomaly == "stale read":
+                    anomaly = "out of order"
+                return Explanation(anomaly, sentence, tuple(named))
     return None
 
 
@@ -281,7 +287,9 @@ def _no_order_of_appends(violation: Violation) -> Explanation | None:
     if more or read.f != "read":
         return None
     values = set(map(canonical, read.result))
-    appends = [one for one in violation.known if one.f == "append" and canonical(one.value) in values]
+    appends = [
+        operation for operation in violation.known if operation.f == "append" and canonical(operation.value) in values
+    ]
     if not 0 < len(appends) <= _MAX_LISTED:
         return None
     sentence = finding_lines(

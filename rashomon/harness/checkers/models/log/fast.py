@@ -67,15 +67,15 @@ class _Log:
             self._add_read(read)
 
     def _add_longest_read(self, read: HistoryOperation) -> None:
-        for place, value in enumerate(self.budget.checking(read.result), start=1):
+        for position, value in enumerate(self.budget.checking(read.result), start=1):
             append = self.appends.get(canonical(value))
             if append is None:
                 raise Contradiction("a value was read that nobody appended", [read], is_minimal=True)
             if isinstance(value, list | tuple | dict) or value in (0, 1):
-                self.lookalikes.append(place - 1)
+                self.lookalikes.append(position - 1)
             if append in self.place_read:
                 raise Contradiction("a value was read at two positions", [append, read], is_minimal=True)
-            self.place_read[append] = place
+            self.place_read[append] = position
 
     def _add_read(self, read: HistoryOperation) -> None:
         self.budget.check()
@@ -84,8 +84,10 @@ class _Log:
         length = len(read.result)
         # Python's list comparison is fast, but differs from JSON equality. Values that it may confuse are compared
         # again.
-        places = self.lookalikes if read.result == longest.result[:length] else range(length)
-        if any(canonical(read.result[at]) != canonical(longest.result[at]) for at in places if at < length):
+        indexes = self.lookalikes if read.result == longest.result[:length] else range(length)
+        if any(
+            canonical(read.result[index]) != canonical(longest.result[index]) for index in indexes if index < length
+        ):
             raise Contradiction("two reads differ at the same position", [read, longest], is_minimal=True)
         self.steps.add_observer(length, read)
 
@@ -97,18 +99,18 @@ class _Log:
             self._place(append)
 
     def _place(self, append: HistoryOperation) -> None:
-        place_read = self.place_read.get(append)
+        position_read = self.place_read.get(append)
         returned = append.result + 1 if append.type == "ok" and append.result is not None else None
         if returned is not None and returned < 1:
             raise Contradiction("an append returned a negative position", [append], is_minimal=True)
-        if returned is not None and place_read is not None and place_read != returned:
+        if returned is not None and position_read is not None and position_read != returned:
             assert self.longest is not None
             raise Contradiction("read at a different position than returned", [append, self.longest], is_minimal=True)
-        place = place_read or returned
-        if place is None:
+        position = position_read or returned
+        if position is None:
             self.steps.unplaced.append(append)
         else:
-            self.steps.add_placed(place, append)
+            self.steps.add_placed(position, append)
 
     def with_evidence(self, operations: Sequence[HistoryOperation]) -> list[HistoryOperation]:
         """Extend a proof with the read that shows the positions of its appends, if that read is needed.
@@ -122,6 +124,8 @@ class _Log:
                 for append in operations:
                     if append.f == "append" and precedes(append, read) and canonical(append.value) not in seen:
                         return [append, read]
-        if self.longest is not None and any(one in self.place_read and one.result is None for one in operations):
+        if self.longest is not None and any(
+            operation in self.place_read and operation.result is None for operation in operations
+        ):
             return [*operations, self.longest]
         return list(operations)

@@ -34,12 +34,12 @@ class Log(Model):
 
     def step(self, state: State, operation: HistoryOperation) -> Sequence[State] | str:
         assert isinstance(state, tuple)
-        known = operation.type == "ok"
+        is_acknowledged = operation.type == "ok"
         if operation.f == "read":
-            if known and tuple(map(canonical, operation.result)) != state:
+            if is_acknowledged and tuple(map(canonical, operation.result)) != state:
                 return "the log had different contents than the read returned"
             return [state]
-        if known and operation.result is not None and operation.result != len(state):
+        if is_acknowledged and operation.result is not None and operation.result != len(state):
             return f"the append returned position {operation.result}, but the log had {len(state)} values"
         return [(*state, canonical(operation.value))]
 

@@ -48,38 +48,53 @@ class MailboxExplainer(ModelExplainer[Model]):
         return (canonical(operation.value),) if was_marked else ()
 
 
-def _seen(one: HistoryOperation, message: object) -> str:
-    verb = "marked" if one.f == "mark" else "listed"
-    return f"{who(one)} {verb} {show(message)}{via(one)} by {returned(one)}"
+def _seen(operation: HistoryOperation, message: object) -> str:
+    verb = "marked" if operation.f == "mark" else "listed"
+    return f"{who(operation)} {verb} {show(message)}{via(operation)} by {returned(operation)}"
 
 
 def _sent_before(violation: Violation, late: HistoryOperation) -> list[HistoryOperation]:
     """Return the sends that returned before `late` was invoked, for the messages that other listings in the proof contain."""
-    listed = {canonical(message) for one in violation.others if one.f == "list" for message in values_read(one)}
-    sends = [one for one in violation.history if one.f == "send" and one.type == "ok" and precedes(one, late)]
-    return [one for one in sends if canonical(one.value) in listed]
+    listed = {
+        canonical(message)
+        for operation in violation.others
+        if operation.f == "list"
+        for message in values_read(operation)
+    }
+    sends = [
+        operation
+        for operation in violation.history
+        if operation.f == "send" and operation.type == "ok" and precedes(operation, late)
+    ]
+    return [send for send in sends if canonical(send.value) in listed]
 
 
 def _missing(violation: Violation, late: HistoryOperation, others: Sequence[HistoryOperation]) -> Explanation | None:
     """Explain a message that `late` did not find, although an operation in `others` had sent or seen it earlier."""
-    for one in others:
-        messages = [one.value] if one.f == "send" or one.result is True else values_read(one) if one.f == "list" else []
+    for operation in others:
+        messages = (
+            [operation.value]
+            if operation.f == "send" or operation.result is True
+            else values_read(operation)
+            if operation.f == "list"
+            else []
+        )
         for message in messages:
-            if not precedes(one, late) or _finds(late, message) is not False:
+            if not precedes(operation, late) or _finds(late, message) is not False:
                 continue
             sentence = finding_lines(
                 "A message was missing from the mailbox.",
-                acknowledged(one) if one.f == "send" else f"{_seen(one, message)}.",
+                acknowledged(operation) if operation.f == "send" else f"{_seen(operation, message)}.",
                 action(late, f"did not find {show(message)}"),
             )
-            return Explanation(_lost_or_stale(violation, one, late, message), sentence)
+            return Explanation(_lost_or_stale(violation, operation, late, message), sentence)
     return None
 
 
 def _skipped(violation: Violation, late: HistoryOperation) -> Explanation | None:
     """Explain a listing that contains a message but lacks another message that was sent earlier."""
-    for one in violation.others:
-        if late.f != "list" or one.f != "send" or _finds(late, one.value) is not False:
+    for operation in violation.others:
+        if late.f != "list" or operation.f != "send" or _finds(late, operation.value) is not False:
             continue
         for message in values_read(late):
             sends = [
@@ -87,15 +102,15 @@ def _skipped(violation: Violation, late: HistoryOperation) -> Explanation | None
                 for other in violation.history
                 if other.f == "send" and canonical(other.value) == canonical(message)
             ]
-            if sends and all(precedes(one, other) for other in sends):
+            if sends and all(precedes(operation, other) for other in sends):
                 later = min(sends, key=lambda other: other.began)
                 sentence = finding_lines(
                     "A listing lacked a message, but contained one that was sent later.",
-                    acknowledged(one),
+                    acknowledged(operation),
                     invoked(later),
-                    action(late, f"listed {show(message)} but not {show(one.value)}"),
+                    action(late, f"listed {show(message)} but not {show(operation.value)}"),
                 )
-                return Explanation(_lost_or_stale(violation, one, late, one.value), sentence)
+                return Explanation(_lost_or_stale(violation, operation, late, operation.value), sentence)
     return None
 
 
@@ -103,32 +118,32 @@ def _lost_or_stale(violation: Violation, early: HistoryOperation, late: HistoryO
     """Classify a message that `late` did not find as lost mail or a stale read. `early` shows that the message existed."""
     found_newer = late.f == "list" and has_newer_value(violation.history, early, late, "send")
 
-    def finds(one: HistoryOperation) -> bool | None:
-        return _finds(one, message)
+    def finds(operation: HistoryOperation) -> bool | None:
+        return _finds(operation, message)
 
     return lost_or_stale(violation.history, early, late, finds, "lost mail", found_newer, violation.final_reads)
 
 
-def _finds(one: HistoryOperation, message: object) -> bool | None:
+def _finds(operation: HistoryOperation, message: object) -> bool | None:
     """Return whether the operation found the message, or None if its result does not say."""
-    if one.type != "ok":
+    if operation.type != "ok":
         return None
-    if one.f == "list":
-        return canonical(message) in map(canonical, values_read(one))
-    return one.result if one.f == "mark" and canonical(one.value) == canonical(message) else None
+    if operation.f == "list":
+        return canonical(message) in map(canonical, values_read(operation))
+    return operation.result if operation.f == "mark" and canonical(operation.value) == canonical(message) else None
 
 
 def _two_orders(violation: Violation, late: HistoryOperation) -> Explanation | None:
     """Explain two listings that have different messages at the same position."""
     messages = values_read(late)
-    for one in violation.others:
-        others = values_read(one) if one.f == "list" else []
+    for operation in violation.others:
+        others = values_read(operation) if operation.f == "list" else []
         pairs = zip(others, messages, strict=False)
-        place = next((place for place, (a, b) in enumerate(pairs) if canonical(a) != canonical(b)), None)
-        if place is not None:
+        index = next((index for index, (a, b) in enumerate(pairs) if canonical(a) != canonical(b)), None)
+        if index is not None:
             facts = in_order(
-                (one, action(one, f"listed {show(others[place])} as message {place + 1}")),
-                (late, action(late, f"listed {show(messages[place])} as message {place + 1}")),
+                (operation, action(operation, f"listed {show(others[index])} as message {index + 1}")),
+                (late, action(late, f"listed {show(messages[index])} as message {index + 1}")),
             )
             sentence = finding_lines("Two listings of the mailbox had different messages at the same position.", *facts)
             return Explanation("order reversed", sentence)

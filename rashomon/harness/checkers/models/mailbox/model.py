@@ -34,18 +34,18 @@ class Mailbox(Model):
 
     def step(self, state: State, operation: HistoryOperation) -> Sequence[State] | str:
         assert isinstance(state, tuple)
-        known = operation.type == "ok"
+        is_acknowledged = operation.type == "ok"
         if operation.f == "list":
-            if known and tuple(canonical(entry[0]) for entry in operation.result) != state:
+            if is_acknowledged and tuple(canonical(entry[0]) for entry in operation.result) != state:
                 return "the mailbox held different messages, or held them in a different order"
             return [state]
         message = canonical(operation.value)
-        there = message in state
+        exists = message in state
         if operation.f == "mark":
-            if known and operation.result is not there:
-                return "the message existed" if there else "the message did not exist"
+            if is_acknowledged and operation.result is not exists:
+                return "the message existed" if exists else "the message did not exist"
             return [state]
-        return [state if there else (*state, message)]
+        return [state if exists else (*state, message)]
 
     def pure(self, operation: HistoryOperation) -> bool:
         return operation.f in ("list", "mark")

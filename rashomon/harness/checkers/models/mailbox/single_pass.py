@@ -97,13 +97,13 @@ class MailboxChecker(SinglePassChecker):
         first_mark: dict[Hashable, int] = {}
         for mark in marks:  # in order of invocation
             first_mark.setdefault(canonical(mark.value), mark.began)
-        found: set[Hashable] = set()
+        reported: set[Hashable] = set()
         for listing, _ in listings:
             for message, marked in listing.result:
                 name = canonical(message)
                 too_early = marked and first_mark.get(name, float("inf")) > (listing.ended or 0)
-                if too_early and name not in found:
-                    found.add(name)
+                if too_early and name not in reported:
+                    reported.add(name)
                     self.count("from_nowhere")
                     sentence = finding_lines(
                         "A message appeared as read before any client had marked it.",

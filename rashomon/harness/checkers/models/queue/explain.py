@@ -40,14 +40,14 @@ class QueueExplainer(ModelExplainer[QueueOrStack]):
     def explain(self, violation: Violation) -> Explanation:
         """Explain a violation of a queue or a stack."""
         put, take = self.model.put, self.model.take
-        takes = [one for one in violation.core if one.f == take and one.type == "ok"]
+        takes = [operation for operation in violation.core if operation.f == take and operation.type == "ok"]
         takes.sort(key=end_of, reverse=True)
-        full = [one for one in takes if one.result is not None]
+        successful_takes = [take for take in takes if take.result is not None]
         return (
-            _from_nowhere(violation, full, put)
-            or _taken_twice(violation, full, put)
-            or _found_empty(violation, [one for one in takes if one.result is None], put)
-            or _wrong_turn(violation, full, put)
+            _from_nowhere(violation, successful_takes, put)
+            or _taken_twice(violation, successful_takes, put)
+            or _found_empty(violation, [take for take in takes if take.result is None], put)
+            or _skipped_value(violation, successful_takes, put)
             or _wrong_order(violation, "first-in, first-out" if self.model.is_fifo else "last-in, first-out")
         )
 
@@ -71,8 +71,8 @@ class QueueExplainer(ModelExplainer[QueueOrStack]):
 
 
 def _from_nowhere(violation: Violation, takes: Sequence[HistoryOperation], put: str) -> Explanation | None:
-    for one in takes:
-        explanation = explain_unwritten_value(violation, one, one.result, put, did_by(one))
+    for take in takes:
+        explanation = explain_unwritten_value(violation, take, take.result, put, did_by(take))
         if explanation is not None:
             return explanation
     return None
@@ -80,10 +80,15 @@ def _from_nowhere(violation: Violation, takes: Sequence[HistoryOperation], put: 
 
 def _taken_twice(violation: Violation, takes: Sequence[HistoryOperation], put: str) -> Explanation | None:
     """Explain a value that was removed more often than it was inserted."""
-    for name, times in Counter(canonical(one.result) for one in takes).items():
-        takers = sorted((one for one in takes if canonical(one.result) == name), key=lambda one: one.began)
-        puts = [one for one in violation.history if one.f == put and canonical(one.value) == name]
-        in_time = [one for one in puts if any(not precedes(taker, one) for taker in takers)]
+    for name, times in Counter(canonical(take.result) for take in takes).items():
+        takers = sorted(
+            (operation for operation in takes if canonical(operation.result) == name),
+            key=lambda operation: operation.began,
+        )
+        puts = [
+            operation for operation in violation.history if operation.f == put and canonical(operation.value) == name
+        ]
+        in_time = [put for put in puts if any(not precedes(taker, put) for taker in takers)]
         if times > len(in_time):
             by_then = " by then" if len(in_time) < len(puts) else ""
             often = "once" if len(in_time) == 1 else f"{len(in_time)} times"
@@ -98,23 +103,27 @@ def _taken_twice(violation: Violation, takes: Sequence[HistoryOperation], put: s
 
 def _found_empty(violation: Violation, empties: Sequence[HistoryOperation], put: str) -> Explanation | None:
     """Explain a dequeue or pop that returned nothing although the container held a value."""
-    puts = [one for one in violation.shown if one.f == put]
+    puts = [operation for operation in violation.shown if operation.f == put]
     container = violation.model.name
     headline = f"A client found the {container} empty although it held a value."
     for empty in empties:
-        lost = [one for one in puts if precedes(one, empty) and not _takers(violation, one)]
-        if len(lost) > _count_crashed_takes(violation, empty) or (lost and len(violation.core) == 2):
+        lost = [put for put in puts if precedes(put, empty) and not _takers(violation, put)]
+        if len(lost) > _count_indeterminate_takes(violation, empty) or (lost and len(violation.core) == 2):
             sentence = finding_lines(
                 headline,
                 fact(lost[0]),
                 action(empty, f"found the {container} empty"),
-                _nobody_took(violation, lost[0]),
-                _too_few_crashed(violation, lost, empty),
+                _never_removed(violation, lost[0]),
+                _too_few_indeterminate(violation, lost, empty),
             )
             return Explanation(_lost_or(violation, lost, put, "empty although it was not"), sentence)
     for empty in empties[:1]:
-        inside = [one for one in puts if not precedes(empty, one)]
-        inside = [one for one in inside if not any(precedes(taker, empty) for taker in _takers(violation, one))] or puts
+        inside = [put for put in puts if not precedes(empty, put)]
+        inside = [
+            operation
+            for operation in inside
+            if not any(precedes(taker, empty) for taker in _takers(violation, operation))
+        ] or puts
         sentence = finding_lines(
             headline,
             *timeline(inside[:3]),
@@ -128,30 +137,36 @@ def _found_empty(violation: Violation, empties: Sequence[HistoryOperation], put:
 def _takers(violation: Violation, put: HistoryOperation) -> list[HistoryOperation]:
     """Return the operations that removed the value inserted by `put`, or an equal value."""
     name = canonical(put.value)
-    takes = [one for one in violation.history if one.f in ("dequeue", "pop") and one.type == "ok"]
-    return [one for one in takes if one.result is not None and canonical(one.result) == name]
+    takes = [
+        operation for operation in violation.history if operation.f in ("dequeue", "pop") and operation.type == "ok"
+    ]
+    return [take for take in takes if take.result is not None and canonical(take.result) == name]
 
 
-def _count_crashed_takes(violation: Violation, until: HistoryOperation) -> int:
+def _count_indeterminate_takes(violation: Violation, until: HistoryOperation) -> int:
     """Return how many indeterminate operations may have removed a value before the operation `until` returned."""
-    crashed = [one for one in violation.history if one.f in ("dequeue", "pop") and one.type == "info"]
-    return sum(one.began < end_of(until) for one in crashed)
+    indeterminate = [
+        operation for operation in violation.history if operation.f in ("dequeue", "pop") and operation.type == "info"
+    ]
+    return sum(operation.began < end_of(until) for operation in indeterminate)
 
 
-def _too_few_crashed(violation: Violation, lost: Sequence[HistoryOperation], until: HistoryOperation) -> str:
-    if len(lost) < 2 or not _count_crashed_takes(violation, until):
+def _too_few_indeterminate(violation: Violation, lost: Sequence[HistoryOperation], until: HistoryOperation) -> str:
+    if len(lost) < 2 or not _count_indeterminate_takes(violation, until):
         return ""
     return f"{len(lost)} values are missing, and operations with an unknown outcome cannot have removed them all."
 
 
-def _nobody_took(violation: Violation, put: HistoryOperation) -> str:
-    unsure = any(one.f in ("dequeue", "pop") and one.type == "info" for one in violation.history)
-    return f"No client {'is known to have removed' if unsure else 'ever removed'} {show(put.value)}."
+def _never_removed(violation: Violation, put: HistoryOperation) -> str:
+    has_indeterminate_takes = any(
+        operation.f in ("dequeue", "pop") and operation.type == "info" for operation in violation.history
+    )
+    return f"No client {'is known to have removed' if has_indeterminate_takes else 'ever removed'} {show(put.value)}."
 
 
-def _wrong_turn(violation: Violation, takes: Sequence[HistoryOperation], put: str) -> Explanation | None:
+def _skipped_value(violation: Violation, takes: Sequence[HistoryOperation], put: str) -> Explanation | None:
     """Explain a value that was removed while another value was ahead of it in the queue, or above it on the stack."""
-    puts, sources = [one for one in violation.core if one.f == put], _puts(violation.known, put)
+    puts, sources = [operation for operation in violation.core if operation.f == put], _puts(violation.known, put)
     for take in takes:
         for first in puts:
             if not _should_come_first(first, take, sources[canonical(take.result)], put):
@@ -166,11 +181,11 @@ def _wrong_turn(violation: Violation, takes: Sequence[HistoryOperation], put: st
                 position = f"The value {skipped} was above {taken} on the stack."
             facts = [*timeline([first, take]), position]
             if not takers:
-                lost = [first, *(one for one in puts if one is not first and not _takers(violation, one))]
-                facts += [_nobody_took(violation, first), _too_few_crashed(violation, lost, take)]
+                lost = [first, *(put for put in puts if put is not first and not _takers(violation, put))]
+                facts += [_never_removed(violation, first), _too_few_indeterminate(violation, lost, take)]
                 return Explanation(_lost_or(violation, lost, put, "out of order"), finding_lines(headline, *facts))
-            if all(precedes(take, one) for one in takers):
-                (next_taker, *_) = sorted(takers, key=lambda one: one.began)
+            if all(precedes(take, taker) for taker in takers):
+                (next_taker, *_) = sorted(takers, key=lambda operation: operation.began)
                 if next_taker in violation.core:
                     facts.append(f"{did(next_taker)} only after {called(next_taker)}.")
                 else:
@@ -182,9 +197,9 @@ def _wrong_turn(violation: Violation, takes: Sequence[HistoryOperation], put: st
 def _puts(history: Sequence[HistoryOperation], put: str) -> defaultdict[Hashable, list[HistoryOperation]]:
     """Group the operations that insert a value by that value."""
     puts = defaultdict(list)
-    for one in history:
-        if one.f == put:
-            puts[canonical(one.value)].append(one)
+    for operation in history:
+        if operation.f == put:
+            puts[canonical(operation.value)].append(operation)
     return puts
 
 
@@ -196,19 +211,23 @@ def _lost_or(violation: Violation, missed: Sequence[HistoryOperation], put: str,
     missed values. If the run has final reads, they must have found the container empty after the last successful
     removal.
     """
-    takes = [one for one in violation.history if one.f in ("dequeue", "pop") and one.type == "ok"]
-    taken = [end_of(one) for one in takes if one.result is not None]
+    takes = [
+        operation for operation in violation.history if operation.f in ("dequeue", "pop") and operation.type == "ok"
+    ]
+    taken = [end_of(take) for take in takes if take.result is not None]
     final_reads = None if violation.final_reads is None else max([violation.final_reads, *taken])
     puts = _puts(violation.history, put)
 
-    def misses(one: HistoryOperation) -> bool:
-        if one.result is None:
-            return precedes(missed[0], one)
-        sources = puts[canonical(one.result)]
-        return bool(sources) and _should_come_first(missed[0], one, sources, put)
+    def misses(operation: HistoryOperation) -> bool:
+        if operation.result is None:
+            return precedes(missed[0], operation)
+        sources = puts[canonical(operation.result)]
+        return bool(sources) and _should_come_first(missed[0], operation, sources, put)
 
-    crashed = sum(one.f in ("dequeue", "pop") and one.type == "info" for one in violation.history)
-    is_lost = len(missed) > crashed and are_enough(list(filter(misses, takes)), final_reads)
+    indeterminate = sum(
+        operation.f in ("dequeue", "pop") and operation.type == "info" for operation in violation.history
+    )
+    is_lost = len(missed) > indeterminate and are_enough(list(filter(misses, takes)), final_reads)
     return "lost element" if is_lost else otherwise
 
 
@@ -221,10 +240,10 @@ def _should_come_first(
     """
     if canonical(first.value) == canonical(take.result):
         return False
-    sources = [one for one in puts if not precedes(take, one)]
+    sources = [put for put in puts if not precedes(take, put)]
     if put == "enqueue":
-        return all(precedes(first, one) for one in sources)
-    return precedes(first, take) and all(precedes(one, first) for one in sources)
+        return all(precedes(first, source) for source in sources)
+    return precedes(first, take) and all(precedes(source, first) for source in sources)
 
 
 def _wrong_order(violation: Violation, order: str) -> Explanation:

@@ -99,8 +99,8 @@ class _Queue:
         occupied = [(value.inside_from, value.inside_until, value) for value in self.budget.checking(self.dequeued)]
         self._check_empty_dequeues(occupied, is_certain=True)
         left_over = self._assign_crashed_dequeues()
-        for value, crashed in zip(self.remaining, left_over, strict=False):
-            value.take(crashed)
+        for value, indeterminate in zip(self.remaining, left_over, strict=False):
+            value.take(indeterminate)
         occupied += [
             (value.inside_from, value.inside_until, value) for value in self.values.values() if value.dequeue is None
         ]
@@ -133,7 +133,7 @@ class _Queue:
             value.take(dequeue)
             return
         others = [] if value is None else [value.enqueue, value.dequeue]
-        proof = [*(one for one in others if one is not None), dequeue]
+        proof = [*(operation for operation in others if operation is not None), dequeue]
         raise Contradiction("a value was dequeued that was not in the queue", proof, is_minimal=True)
 
     def _check_order(self) -> None:
@@ -144,12 +144,12 @@ class _Queue:
         """
         by_call = sorted(self.dequeued, key=lambda value: value.enqueue.began)
         by_return = sorted(self.dequeued, key=lambda value: value.inside_from)
-        place, latest = 0, None
+        index, latest = 0, None
         for later in by_call:
-            while place < len(by_return) and by_return[place].inside_from < later.enqueue.began:
-                if latest is None or by_return[place].inside_until > latest.inside_until:
-                    latest = by_return[place]
-                place += 1
+            while index < len(by_return) and by_return[index].inside_from < later.enqueue.began:
+                if latest is None or by_return[index].inside_until > latest.inside_until:
+                    latest = by_return[index]
+                index += 1
             if latest is not None and later.dequeue is not None and latest.inside_until > (later.dequeue.ended or 0):
                 proof = _operations(latest) | _operations(later)
                 raise Contradiction("two values were dequeued in the wrong order", proof, is_minimal=True)
@@ -170,27 +170,27 @@ class _Queue:
             if value.dequeue is not None:
                 continue
             reasons: list[tuple[float, _QueuedValue | HistoryOperation]] = []
-            if (place := bisect_right(calls, value.inside_from)) < len(first_dequeued):
-                reasons.append(first_dequeued[place])
-            if (place := bisect_right(empty_calls, value.inside_from)) < len(first_empty):
-                reasons.append(first_empty[place])
+            if (index := bisect_right(calls, value.inside_from)) < len(first_dequeued):
+                reasons.append(first_dequeued[index])
+            if (index := bisect_right(empty_calls, value.inside_from)) < len(first_empty):
+                reasons.append(first_empty[index])
             if reasons:
                 deadline, reason = min(reasons, key=lambda entry: entry[0])
                 due.append((deadline, value.enqueue.began, value, reason))
             else:
                 self.remaining.append(value)
         due.sort(key=lambda entry: entry[:2])
-        for number, (deadline, _, value, _) in enumerate(due):
-            if number >= len(self.crashed_dequeues) or self.crashed_dequeues[number].began > deadline:
-                raise self._never_dequeued(due[: number + 1])
-            value.take(self.crashed_dequeues[number])
+        for ordinal, (deadline, _, value, _) in enumerate(due):
+            if ordinal >= len(self.crashed_dequeues) or self.crashed_dequeues[ordinal].began > deadline:
+                raise self._never_dequeued(due[: ordinal + 1])
+            value.take(self.crashed_dequeues[ordinal])
         return self.crashed_dequeues[len(due) :]
 
     def _never_dequeued(
         self, due: Sequence[tuple[float, int, _QueuedValue, _QueuedValue | HistoryOperation]]
     ) -> Contradiction:
         last_deadline = due[-1][0]
-        proof = {crashed for crashed in self.crashed_dequeues if crashed.began < last_deadline}
+        proof = {indeterminate for indeterminate in self.crashed_dequeues if indeterminate.began < last_deadline}
         for _, _, value, reason in due:
             proof |= {value.enqueue}
             proof |= {reason} if isinstance(reason, HistoryOperation) else _operations(reason)
@@ -202,9 +202,9 @@ class _Queue:
         `is_certain` says whether the intervals in `occupied` are independent of which values the indeterminate dequeues
         removed. A failure raises `Contradiction` if they are, and `Undecided` otherwise.
         """
-        moments = first_empty_moments(self.empty_dequeues, occupied)
-        for empty, moment in zip(self.empty_dequeues, moments, strict=True):
-            if end_of(empty) < moment:
+        points = first_empty_moments(self.empty_dequeues, occupied)
+        for empty, point in zip(self.empty_dequeues, points, strict=True):
+            if end_of(empty) < point:
                 if not is_certain:
                     raise Undecided(
                         "whether the queue was empty depends on which values indeterminate dequeues removed"
@@ -227,28 +227,28 @@ def _linearize(
     points divide the values into groups. Every value that can be dequeued before such a point is dequeued before it,
     and all other values are enqueued after it.
     """
-    moments = first_empty_moments(empty_dequeues, ((value.inside_from, value.inside_until, value) for value in values))
-    borders = sorted(set(moments))
-    groups: list[list[_QueuedValue]] = [[] for _ in range(len(borders) + 1)]
+    points = first_empty_moments(empty_dequeues, ((value.inside_from, value.inside_until, value) for value in values))
+    boundaries = sorted(set(points))
+    groups: list[list[_QueuedValue]] = [[] for _ in range(len(boundaries) + 1)]
     for value in budget.checking(values):
-        groups[bisect_left(borders, max(value.enqueue.began, value.inside_until))].append(value)
+        groups[bisect_left(boundaries, max(value.enqueue.began, value.inside_until))].append(value)
     entries: list[tuple[float, int, int, int, HistoryOperation]] = []
     """Tuples that sort into linearization order: (linearization point, group, rank, position in the queue, operation).
     The rank is 0 for an enqueue, 1 for a dequeue and 2 for an empty dequeue.
     """
-    for moment, empty in zip(moments, empty_dequeues, strict=True):
-        entries.append((moment, bisect_left(borders, moment), 2, empty.began, empty))
+    for point, empty in zip(points, empty_dequeues, strict=True):
+        entries.append((point, bisect_left(boundaries, point), 2, empty.began, empty))
     enqueued = dequeued = -1.0
-    place = 0
-    for number, group in enumerate(groups):
-        enqueued = max(enqueued, borders[number - 1] if number else -1)
+    index = 0
+    for ordinal, group in enumerate(groups):
+        enqueued = max(enqueued, boundaries[ordinal - 1] if ordinal else -1)
         for value in budget.checking(_in_queue_order(group, budget)):
-            place += 1
+            index += 1
             enqueued = max(enqueued, value.enqueue.began)
-            entries.append((enqueued, number, 0, place, value.enqueue))
+            entries.append((enqueued, ordinal, 0, index, value.enqueue))
             if value.taker is not None:
                 dequeued = max(dequeued, value.inside_until, enqueued)
-                entries.append((dequeued, number, 1, place, value.taker))
+                entries.append((dequeued, ordinal, 1, index, value.taker))
     budget.check()
     entries.sort()  # the first four fields are unique, so operations are never compared
     return [entry[4] for entry in entries]

@@ -26,6 +26,6 @@ def count_gone(
     last_taken = max(map(end_of, taken), default=-1.0)
     if sum(take.result is None and take.began > last_taken for take in last_reads) < FEWEST_FINAL_READS:
         return 0, []
-    came_out = Counter(canonical(take.result) for take in taken)
-    count, candidates = count_missing(changes, came_out.__getitem__)
+    removed = Counter(canonical(take.result) for take in taken)
+    count, candidates = count_missing(changes, removed.__getitem__)
     return max(0, count - sum(take.type == "info" for take in takes)), candidates

@@ -58,7 +58,7 @@ _Choice = tuple[int, int]
 `_INDETERMINATE` in place of an index stands for an indeterminate operation. `_NONE` in place of the enqueue means that
 the dequeue found the queue empty.
 """
-_CRASHED, _NONE = -1, -2
+_INDETERMINATE, _NONE = -1, -2
 
 
 def search_queue(
@@ -79,8 +79,8 @@ class CompletedOperations:
     def __init__(self, operations: Sequence[HistoryOperation], values: Sequence[Hashable]) -> None:
         self.operations = operations
         self.values = values
-        self.calls = [*(one.began for one in operations), NEVER]
-        self.returns = [*(end_of(one) for one in operations), NEVER]
+        self.calls = [*(operation.began for operation in operations), NEVER]
+        self.returns = [*(end_of(operation) for operation in operations), NEVER]
         self.known: dict[Frontier, tuple[dict[Hashable, list[int]], float]] = {}
 
     def next(self, frontier: Frontier) -> tuple[dict[Hashable, list[int]], float]:
@@ -93,18 +93,18 @@ class CompletedOperations:
         known = self.known.get(frontier)
         if known is not None:
             return known
-        place, skipped = frontier
+        index, skipped = frontier
         calls, returns, values = self.calls, self.returns, self.values
-        places = list(skipped)
+        indexes = list(skipped)
         first = min([returns[index] for index in skipped]) if skipped else NEVER
-        while calls[place] < first:
-            places.append(place)
-            if returns[place] < first:
-                first = returns[place]
-            place += 1
-        places.sort(key=returns.__getitem__)
+        while calls[index] < first:
+            indexes.append(index)
+            if returns[index] < first:
+                first = returns[index]
+            index += 1
+        indexes.sort(key=returns.__getitem__)
         by_value: dict[Hashable, list[int]] = {}
-        for candidate in places:
+        for candidate in indexes:
             equals = by_value.setdefault(values[candidate], [])
             if not equals or calls[candidate] < calls[equals[-1]]:
                 equals.append(candidate)
@@ -139,9 +139,9 @@ class _QueueSearch:
                     enqueues.append(operation)
             else:
                 (self.crashed_dequeues if operation.ended is None else dequeues).append(operation)
-        self.enqueues = CompletedOperations(enqueues, [canonical(one.value) for one in enqueues])
-        self.dequeues = CompletedOperations(dequeues, [canonical(one.result) for one in dequeues])
-        self.counter_of = {value: place for place, value in enumerate(self.crashed_enqueues, start=3)}
+        self.enqueues = CompletedOperations(enqueues, [canonical(enqueue.value) for enqueue in enqueues])
+        self.dequeues = CompletedOperations(dequeues, [canonical(dequeue.result) for dequeue in dequeues])
+        self.counter_of = {value: index for index, value in enumerate(self.crashed_enqueues, start=3)}
         self.path: list[tuple[_Configuration, list[_Choice], _Choice]] = []
         """The search's stack. Each entry has a configuration, its untried choices, and the choice that was taken."""
         self.left: Frontier = (0, ())
@@ -200,9 +200,9 @@ class _QueueSearch:
         choices: list[_Choice] = []
         used = costs[2]
         if used < len(self.crashed_dequeues) and self.crashed_dequeues[used].began < first_dequeue:
-            choices = [(put, _CRASHED) for places in puts.values() for put in reversed(places)]
-        for value, places in reversed(takes.items()):
-            for take in reversed(places):
+            choices = [(put, _INDETERMINATE) for indexes in puts.values() for put in reversed(indexes)]
+        for value, indexes in reversed(takes.items()):
+            for take in reversed(indexes):
                 end = self.dequeues.returns[take]
                 if value is None:
                     if max(costs[1], self.dequeues.calls[take]) < min(end, first_enqueue):
@@ -210,9 +210,9 @@ class _QueueSearch:
                 elif last_enqueue < end:
                     if value in self.crashed_enqueues:
                         used = costs[self.counter_of[value]]
-                        crashed = self.crashed_enqueues[value]
-                        if used < len(crashed) and crashed[used].began < min(first_enqueue, end):
-                            choices.append((_CRASHED, take))
+                        indeterminate = self.crashed_enqueues[value]
+                        if used < len(indeterminate) and indeterminate[used].began < min(first_enqueue, end):
+                            choices.append((_INDETERMINATE, take))
                     if value in puts:
                         choices += [(put, take) for put in reversed(puts[value]) if enqueue_calls[put] < end]
         return choices
@@ -232,7 +232,7 @@ class _QueueSearch:
             last_enqueue = max(last_enqueue, enqueue.began)
         if put >= 0:
             enqueues = self.enqueues.without(enqueues, put)
-        elif put == _CRASHED and not self.is_relaxed:
+        elif put == _INDETERMINATE and not self.is_relaxed:
             used[self.counter_of[self.dequeues.values[take]] - 2] += 1
         if take >= 0:
             dequeues = self.dequeues.without(dequeues, take)
@@ -245,10 +245,10 @@ class _QueueSearch:
     ) -> tuple[HistoryOperation | None, HistoryOperation]:
         """Return the enqueue and the dequeue of a choice. The enqueue is None if the dequeue found the queue empty."""
         (put, take), costs = choice, configuration[2]
-        if take == _CRASHED:
+        if take == _INDETERMINATE:
             return self.enqueues.operations[put], self.crashed_dequeues[costs[2]]
         dequeue = self.dequeues.operations[take]
-        if put == _CRASHED:
+        if put == _INDETERMINATE:
             value = self.dequeues.values[take]
             return self.crashed_enqueues[value][costs[self.counter_of[value]]], dequeue
         return (None if put == _NONE else self.enqueues.operations[put]), dequeue
@@ -261,21 +261,21 @@ class _QueueSearch:
         """
         enqueued = dequeued = -1
         times_empty = 0
-        for place, (configuration, _, choice) in enumerate(self.path):
+        for index, (configuration, _, choice) in enumerate(self.path):
             enqueue, dequeue = self._operations(configuration, choice)
             if enqueue is None:
                 enqueued = dequeued = max(enqueued, dequeued, dequeue.began)
-                entries.append((dequeued, times_empty, 2, place, dequeue))
+                entries.append((dequeued, times_empty, 2, index, dequeue))
                 times_empty += 1
                 continue
             enqueued = max(enqueued, enqueue.began)
             dequeued = max(dequeued, enqueued, dequeue.began)
-            entries.append((enqueued, times_empty, 0, place, enqueue))
-            entries.append((dequeued, times_empty, 1, place, dequeue))
+            entries.append((enqueued, times_empty, 0, index, enqueue))
+            entries.append((dequeued, times_empty, 1, index, dequeue))
         start, skipped = self.left
-        for place in (*skipped, *range(start, len(self.enqueues.operations))):
-            enqueue = self.enqueues.operations[place]
+        for index in (*skipped, *range(start, len(self.enqueues.operations))):
+            enqueue = self.enqueues.operations[index]
             enqueued = max(enqueued, enqueue.began)
-            entries.append((enqueued, times_empty, 0, len(self.path) + place, enqueue))
+            entries.append((enqueued, times_empty, 0, len(self.path) + index, enqueue))
         entries.sort(key=lambda entry: entry[:4])
         return [entry[4] for entry in entries]

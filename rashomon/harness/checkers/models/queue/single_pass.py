@@ -61,8 +61,10 @@ class QueueChecker(SinglePassChecker):
             "reordered": "out of order",
         }
         problems = [f"{self.statistics[name]} {text}" for name, text in words.items() if self.statistics[name]]
-        found = ", ".join(problems) or "none lost, repeated or out of order"
-        return f"{self.statistics['enqueued']} values were enqueued and {self.statistics['dequeued']} dequeued: {found}"
+        outcome = ", ".join(problems) or "none lost, repeated or out of order"
+        return (
+            f"{self.statistics['enqueued']} values were enqueued and {self.statistics['dequeued']} dequeued: {outcome}"
+        )
 
     def check_key(self, history: KeyHistory) -> None:
         dequeues = [dequeue for dequeue in history.ok("dequeue") if dequeue.result is not None]
@@ -112,13 +114,13 @@ class QueueChecker(SinglePassChecker):
 
     def _find_lost(self, history: KeyHistory, dequeues: list[HistoryOperation]) -> None:
         """Find acknowledged values that were never dequeued, although the queue was later found empty."""
-        out = Counter(canonical(dequeue.result) for dequeue in dequeues)
+        unmatched_dequeues = Counter(canonical(dequeue.result) for dequeue in dequeues)
         missing = []
         # Among equal values, the earliest enqueues count as dequeued, so the missing enqueues are the latest possible.
         for enqueue in sorted(history.ok("enqueue"), key=lambda enqueue: enqueue.ended or 0):
             value = canonical(enqueue.value)
-            if out[value]:
-                out[value] -= 1
+            if unmatched_dequeues[value]:
+                unmatched_dequeues[value] -= 1
             else:
                 missing.append(enqueue)
         found_empty = [dequeue for dequeue in history.ok("dequeue") if dequeue.result is None]
@@ -126,32 +128,36 @@ class QueueChecker(SinglePassChecker):
         if last is None:
             self.count("unaccounted", len(missing))
             return
-        gone = [enqueue for enqueue in missing if precedes(enqueue, last)]
-        unknown = [
+        missed = [enqueue for enqueue in missing if precedes(enqueue, last)]
+        indeterminate = [
             dequeue
             for dequeue in history.possible("dequeue")
             if dequeue.type == "info" and dequeue.began < (last.ended or 0)
         ]
-        lost = max(0, len(gone) - len(unknown))
+        lost = max(0, len(missed) - len(indeterminate))
         self.count("lost", lost)
         self.count("unaccounted", len(missing) - lost)
         if not lost:
             return
         sentence = finding_lines(
             "An acknowledged value was lost from the queue.",
-            acknowledged(gone[0]),
+            acknowledged(missed[0]),
             action(last, "found the queue empty"),
-            f"No client dequeued {show(gone[0].value)}.",
-            f"In total, {len(gone)} values are missing from this queue." if len(gone) > 1 else "",
-            f"Dequeues with an unknown outcome may have removed {len(unknown)} of them." if unknown else "",
+            f"No client dequeued {show(missed[0].value)}.",
+            f"In total, {len(missed)} values are missing from this queue." if len(missed) > 1 else "",
+            f"Dequeues with an unknown outcome may have removed {len(indeterminate)} of them." if indeterminate else "",
         )
         # Earlier enqueues of equal values are part of the proof, because a dequeue of that value may belong to one of
         # them.
-        shown = gone[: len(unknown) + 1]
+        shown = missed[: len(indeterminate) + 1]
         values = {canonical(enqueue.value) for enqueue in shown}
-        equal = [one for one in history.ok("enqueue") if one not in shown and canonical(one.value) in values]
-        earlier = [one for one in equal if precedes(one, last)]
-        self.add_finding("lost element", sentence, history, [*shown, last, *earlier, *unknown])
+        equal = [
+            operation
+            for operation in history.ok("enqueue")
+            if operation not in shown and canonical(operation.value) in values
+        ]
+        earlier = [operation for operation in equal if precedes(operation, last)]
+        self.add_finding("lost element", sentence, history, [*shown, last, *earlier, *indeterminate])
 
     def _find_reordered(self, history: KeyHistory, dequeues: list[HistoryOperation], enqueues: _Enqueues) -> None:
         """Find values that were dequeued out of order. Considers only values that were enqueued once and dequeued once."""
@@ -172,10 +178,10 @@ class QueueChecker(SinglePassChecker):
         earliest.reverse()
         calls = [enqueue.began for enqueue, _ in pairs]
         for enqueue, dequeue in pairs:
-            place = len(calls) if enqueue.ended is None else bisect_right(calls, enqueue.ended)
-            if place == len(calls):
+            index = len(calls) if enqueue.ended is None else bisect_right(calls, enqueue.ended)
+            if index == len(calls):
                 continue
-            later_enqueue, earlier_dequeue = earliest[place]
+            later_enqueue, earlier_dequeue = earliest[index]
             if precedes(earlier_dequeue, dequeue):
                 self.count("reordered")
                 proof = [enqueue, later_enqueue, earlier_dequeue, dequeue]

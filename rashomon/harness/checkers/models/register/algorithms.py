@@ -58,8 +58,8 @@ def decide_windows(
             continue
         model = WithInitialState(Register(), window.initial)
         last_operations = search_last_operations(window.operations, model, budget, progress)
-        found = search_both_ways(window.operations, model, budget, progress, last_operations)
-        if not found.linearizable:
-            failing = None if found.failing_operation is None else originals[found.failing_operation.index]
-            return PartitionResult(False, "search", found.proof, failing)
+        result = search_both_ways(window.operations, model, budget, progress, last_operations)
+        if not result.linearizable:
+            failing = None if result.failing_operation is None else originals[result.failing_operation.index]
+            return PartitionResult(False, "search", result.proof, failing)
     return PartitionResult(True, "search")

@@ -154,7 +154,7 @@ class RegisterHistory:
         self._compare_chains()
 
     def _collect_writers(self) -> None:
-        cluster_of = self.cluster_of
+        cluster_by_value = self.cluster_of
         for operation in self.budget.checking(self.operations):
             if operation.f == "write":
                 value = operation.value
@@ -168,12 +168,12 @@ class RegisterHistory:
                 cluster = ValueCluster(operation, expected, True)
             else:
                 continue
-            if value in cluster_of:
+            if value in cluster_by_value:
                 raise Undecided(f"the value {show(operation.value)} was written more than once")
-            cluster_of[value] = cluster
+            cluster_by_value[value] = cluster
 
     def _collect_observers(self) -> None:
-        cluster_of = self.cluster_of
+        cluster_by_value = self.cluster_of
         for operation in self.budget.checking(self.operations):
             if operation.ended is None or operation.f == "write":
                 continue
@@ -182,7 +182,7 @@ class RegisterHistory:
                 if type(seen) is not int:
                     seen = canonical(seen)
             elif operation.result is False:
-                cluster = cluster_of.get(canonical(operation.value[0]))
+                cluster = cluster_by_value.get(canonical(operation.value[0]))
                 if cluster is not None:
                     self.failed_cas.append(FailedCas(operation, cluster, operation.began, operation.ended))
                 continue
@@ -190,7 +190,7 @@ class RegisterHistory:
                 seen, value = map(canonical, operation.value)
                 if seen != value:
                     continue
-            cluster = cluster_of.get(seen)
+            cluster = cluster_by_value.get(seen)
             if cluster is None:
                 raise Contradiction("a value was seen that nobody wrote", [operation])
             cluster.happened = True
@@ -204,9 +204,9 @@ class RegisterHistory:
 
         This also proves that the write of the replaced value took effect.
         """
-        todo = [cluster for cluster in self.cluster_of.values() if cluster.happened and cluster.is_cas]
-        while todo:
-            cluster = todo.pop()
+        pending = [cluster for cluster in self.cluster_of.values() if cluster.happened and cluster.is_cas]
+        while pending:
+            cluster = pending.pop()
             replaced = self.cluster_of.get(cluster.replaced_value)
             if replaced is None:
                 raise Contradiction("a cas replaced a value that nobody wrote", self._evidence_for(cluster))
@@ -217,7 +217,7 @@ class RegisterHistory:
             if not replaced.happened:
                 replaced.happened = True
                 if replaced.is_cas:
-                    todo.append(replaced)
+                    pending.append(replaced)
 
     def _make_chains(self) -> None:
         in_chains = 0
@@ -231,8 +231,8 @@ class RegisterHistory:
             self.chains.append(self._chain(clusters))
         happened = [cluster for cluster in self.cluster_of.values() if cluster.happened]
         if in_chains < len(happened):
-            in_circle = next(cluster for cluster in happened if cluster.chain is None)
-            raise Contradiction("compare-and-sets form a cycle", self._evidence_for(in_circle))
+            in_cycle = next(cluster for cluster in happened if cluster.chain is None)
+            raise Contradiction("compare-and-sets form a cycle", self._evidence_for(in_cycle))
 
     def _chain(self, clusters: list[ValueCluster]) -> Chain:
         if len(clusters) == 1 and clusters[0].first_return >= clusters[0].began:
@@ -242,8 +242,8 @@ class RegisterHistory:
             cluster.chain = Chain(clusters, len(self.chains))
             return cluster.chain
         last_call = -1
-        for place, cluster in enumerate(clusters):
-            cluster.place_in_chain = place
+        for index, cluster in enumerate(clusters):
+            cluster.place_in_chain = index
             if last_call > cluster.began:
                 cluster.begins_after = last_call
             if cluster.last_call > last_call:
@@ -265,16 +265,20 @@ class RegisterHistory:
         return chain
 
     def _compare_chains(self) -> None:
-        self.forward = sorted((chain for chain in self.chains if chain.is_forward), key=lambda c: c.first_return)
-        self.backward = sorted((chain for chain in self.chains if not chain.is_forward), key=lambda c: c.last_call)
+        self.forward = sorted(
+            (chain for chain in self.chains if chain.is_forward), key=lambda chain: chain.first_return
+        )
+        self.backward = sorted(
+            (chain for chain in self.chains if not chain.is_forward), key=lambda chain: chain.last_call
+        )
         for earlier, later in pairwise(self.forward):
             if later.first_return < earlier.last_call:
                 raise self._mutual(earlier, later)
         begins = [chain.first_return for chain in self.forward]
         for chain in self.backward:
-            place = bisect_left(begins, chain.last_call) - 1
-            if place >= 0 and chain.first_return < self.forward[place].last_call:
-                raise self._mutual(self.forward[place], chain)
+            index = bisect_left(begins, chain.last_call) - 1
+            if index >= 0 and chain.first_return < self.forward[index].last_call:
+                raise self._mutual(self.forward[index], chain)
 
     def dissolve(self) -> None:
         """Drop the chains. This breaks the reference cycles, so the memory is freed without waiting for garbage
@@ -319,19 +323,19 @@ class RegisterHistory:
         """Extend a proof with the writes of all values that its operations saw, and with evidence that indeterminate
         writes took effect.
         """
-        todo, kept = list(operations), set[HistoryOperation]()
-        while todo:
-            operation = todo.pop()
+        pending, kept = list(operations), set[HistoryOperation]()
+        while pending:
+            operation = pending.pop()
             if operation in kept:
                 continue
             kept.add(operation)
             for value in observed_values(operation):
                 cluster = self.cluster_of.get(value)
                 if cluster is not None and cluster.writer is not None:
-                    todo.append(cluster.writer)
+                    pending.append(cluster.writer)
             if operation.ended is None:
                 cluster = self.cluster_of.get(written_value(operation))
-                todo += [] if cluster is None else self._evidence_for(cluster)
+                pending += [] if cluster is None else self._evidence_for(cluster)
         return sorted(kept, key=lambda operation: operation.began)
 
 

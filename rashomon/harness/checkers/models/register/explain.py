@@ -87,10 +87,10 @@ class _AbstractRegister(Register):
         self._mentioned = mentioned
 
     def step(self, state: State, operation: HistoryOperation) -> Sequence[State] | str:
-        answer = super().step(state, operation)
-        if isinstance(answer, str):
-            return answer
-        return [after if after in self._mentioned else NEVER_READ for after in answer]
+        outcome = super().step(state, operation)
+        if isinstance(outcome, str):
+            return outcome
+        return [after if after in self._mentioned else NEVER_READ for after in outcome]
 
 
 def _find_core_of_register(
@@ -101,14 +101,17 @@ def _find_core_of_register(
     At the start of the range, the register may hold any value that had been written by then.
     """
     width = _FIRST_WIDTH
-    calls = sorted(one.began for one in certain)
+    calls = sorted(operation.began for operation in certain)
     while True:
         since = calls[-width] if width < len(calls) else 0
-        recent = [one for one in operations if end_of(one) > since]
-        mentioned = {value for one in recent for value in observed_values(one)}
-        earlier = {model.initial(), *(written_value(one) for one in operations if one.began < since and is_writer(one))}
+        recent = [operation for operation in operations if end_of(operation) > since]
+        mentioned = {value for operation in recent for value in observed_values(operation)}
+        earlier = {
+            model.initial(),
+            *(written_value(operation) for operation in operations if operation.began < since and is_writer(operation)),
+        }
         before = [*(earlier & mentioned), *([] if earlier <= mentioned else [NEVER_READ])]
-        last = [one for one in certain if one.began >= since]
+        last = [operation for operation in certain if operation.began >= since]
         core = find_core(recent, last, _AbstractRegister(mentioned), budget, before)
         if core is not None or not since:
             return core

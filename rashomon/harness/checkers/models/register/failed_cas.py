@@ -60,7 +60,7 @@ from rashomon.harness.history.operations import NEVER, HistoryOperation
 
 _WIDTHS = (1, 4, 64)
 """The number of partial schedules that each successive sweep keeps. The first sweep is the fastest, and usually succeeds."""
-_ALWAYS_THERE = "a cas failed although the register held its expected value throughout"
+_EXPECTED_VALUE_HELD = "a cas failed although the register held its expected value throughout"
 
 
 def check_failed_cas(history: RegisterHistory) -> None:
@@ -73,40 +73,40 @@ def check_failed_cas(history: RegisterHistory) -> None:
     failed_cas = _depending_on_order(history)
     for failed in failed_cas:
         if _is_impossible(failed):
-            raise Contradiction(_ALWAYS_THERE, _proof(history, failed))
+            raise Contradiction(_EXPECTED_VALUE_HELD, _proof(history, failed))
     _find_schedule(history, failed_cas)
 
 
 def linearize_clusters(history: RegisterHistory) -> list[HistoryOperation]:
     """Return a linearization of the operations. Call `check_failed_cas` first. May raise `Undecided`."""
     schedule = _late_schedule(history) or _find_schedule(history, _depending_on_order(history))
-    place_of = {cluster: place for place, (_, cluster) in enumerate(schedule)}
+    index_by_cluster = {cluster: index for index, (_, cluster) in enumerate(schedule)}
     gaps = [gap for gap, _ in schedule]
     entries: list[tuple[int, int, HistoryOperation]] = []
     for operation in history.budget.checking(history.operations):
         if is_writer(operation):
             cluster = history.cluster_of[written_value(operation)]
-            if cluster in place_of:
-                entries.append((place_of[cluster], -1, operation))
+            if cluster in index_by_cluster:
+                entries.append((index_by_cluster[cluster], -1, operation))
         elif operation.type == "ok" and not is_failed_cas(operation):
             (value,) = observed_values(operation)
-            entries.append((place_of[history.cluster_of[value]], operation.began, operation))
+            entries.append((index_by_cluster[history.cluster_of[value]], operation.began, operation))
         elif operation.type == "ok":
             expected = history.cluster_of.get(observed_values(operation)[0])
-            place = _place_of_failed_cas(operation, None if expected is None else place_of.get(expected), gaps)
-            entries.append((place, operation.began, operation))
+            index = _index_of_failed_cas(operation, None if expected is None else index_by_cluster.get(expected), gaps)
+            entries.append((index, operation.began, operation))
     entries.sort(key=lambda entry: entry[:2])
     return [operation for _, _, operation in entries]
 
 
-def _place_of_failed_cas(failed: HistoryOperation, expected: int | None, gaps: Sequence[int]) -> int:
+def _index_of_failed_cas(failed: HistoryOperation, expected: int | None, gaps: Sequence[int]) -> int:
     """Return the index of a scheduled cluster in which the cas can fail. `expected` is the index of its expected value."""
-    place = bisect_right(gaps, failed.began + 1) - 1
-    if place != expected:
-        return place
+    index = bisect_right(gaps, failed.began + 1) - 1
+    if index != expected:
+        return index
     # `verify` guarantees that the previous cluster lasts until just after the invocation, or that the next cluster
     # begins before the return.
-    return place - 1 if gaps[place] == failed.began + 1 else place + 1
+    return index - 1 if gaps[index] == failed.began + 1 else index + 1
 
 
 def _late_schedule(history: RegisterHistory) -> Schedule | None:
@@ -136,19 +136,21 @@ def _depending_on_order(history: RegisterHistory) -> list[FailedCas]:
     after the invocation of the cas. Or it certainly ends before the return, because the next cluster of its chain, or a
     chain that must come later, begins before then.
     """
-    chains = sorted((c for c in history.chains if c.head.writer is not None), key=lambda c: c.head.begins_after)
+    chains = sorted(
+        (chain for chain in history.chains if chain.head.writer is not None), key=lambda chain: chain.head.begins_after
+    )
     begins_after = [chain.head.begins_after for chain in chains]
     first_return_from = list(accumulate((chain.first_return for chain in reversed(chains)), min, initial=NEVER))
     first_return_from.reverse()
     depending = []
     for failed in history.failed_cas:
         cluster = failed.cluster
-        suits_every_order = cluster.happened and (
+        fits_every_order = cluster.happened and (
             cluster.begins_after > failed.call
             or (cluster.successor is not None and cluster.successor.begins_before < failed.returned)
             or first_return_from[bisect_right(begins_after, cluster.begins_before)] < failed.returned
         )
-        if not suits_every_order:
+        if not fits_every_order:
             depending.append(failed)
     return depending
 
@@ -488,4 +490,4 @@ class _Sweep:
                     return
             if any(other.began < gap for other in history.cluster_of.values() if not other.happened):
                 return
-        raise Contradiction(_ALWAYS_THERE, _proof(history, failed))
+        raise Contradiction(_EXPECTED_VALUE_HELD, _proof(history, failed))

@@ -41,8 +41,8 @@ def count_gone(
         if len(written) == 1 and not is_initial:
             written_by = min(written_by, seen_by[value])
         cutoff = max(cutoff, written_by)
-    gone = [change for change in changes if change.type == "ok" and change.began > cutoff]
-    return len(gone), gone
+    lost = [change for change in changes if change.type == "ok" and change.began > cutoff]
+    return len(lost), lost
 
 
 _NOTHING = object()

@@ -32,10 +32,10 @@ from rashomon.harness.checkers.models.register.clusters import (
 )
 from rashomon.harness.history.operations import NEVER
 
-_MOST_CHAINS = 100
+_MAX_CHAINS = 100
 """The maximum number of later chains that the repair of one failed cas considers."""
 
-_Place = tuple[float, bool, int, Chain]
+_Slot = tuple[float, bool, int, Chain]
 """The slot of a chain in the schedule: the gap in which it begins, whether it is forward, its number, and the chain
 itself. A forward chain sorts last within its gap.
 """
@@ -50,7 +50,7 @@ def late_schedule(history: RegisterHistory) -> list[tuple[float, ValueCluster]] 
 
 class _LateSchedule:
     def __init__(self, history: RegisterHistory) -> None:
-        self._places = _latest_places(history)
+        self._places = _latest_slots(history)
         self._begins: dict[ValueCluster, float] = {}
         self._budget = history.budget
         self._failed_cas: defaultdict[ValueCluster, list[FailedCas]] = defaultdict(list)
@@ -110,7 +110,7 @@ class _LateSchedule:
         cluster, gap, begins = failed.cluster, failed.returned, self._begins
         chain = cluster.chain
         assert chain is not None
-        place = bisect_left(self._places, (begins[chain.head], chain.is_forward, chain.number))
+        index = bisect_left(self._places, (begins[chain.head], chain.is_forward, chain.number))
         successor = cluster.successor
         if successor is not None:
             if begins[successor] > gap:
@@ -119,49 +119,49 @@ class _LateSchedule:
                 # Only the successor can come next. Any failed cas that this move makes impossible returns later, and is
                 # repaired later.
                 begins[successor] = gap
-                self._add_impossible(successor, gap, self._end_of(successor, place))
+                self._add_impossible(successor, gap, self._end_of(successor, index))
             return True
-        end = self._begin_of(place + 1)
+        end = self._begin_of(index + 1)
         if end <= gap:
             return True
         if chain.last_call >= gap:
             return False
         if end < NEVER:
-            following = self._places[place + 1][3]
-            if self._begin_early(following.head, place + 1, gap):
-                self._places[place + 1] = (gap, following.is_forward, following.number, following)
+            following = self._places[index + 1][3]
+            if self._begin_early(following.head, index + 1, gap):
+                self._places[index + 1] = (gap, following.is_forward, following.number, following)
                 return True
-        for later in range(place + 2, min(place + _MOST_CHAINS, len(self._places))):
+        for later in range(index + 2, min(index + _MAX_CHAINS, len(self._places))):
             other = self._places[later][3]
             if other.last_call < gap and self._can_move(later, gap, end):
                 moved = (gap, False, other.number, other)
-                self._places[place + 1 : later + 1] = [moved, *self._places[place + 1 : later]]
+                self._places[index + 1 : later + 1] = [moved, *self._places[index + 1 : later]]
                 begins.update(dict.fromkeys(other.clusters, gap))
                 return True
         if self._unseen_writes and self._unseen_writes[-1].began < gap:
             write = self._unseen_writes.pop()
             if not self._covers(write, gap, end):
-                self._places.insert(place + 1, (gap, False, -write.began, Chain([write], -write.began)))
+                self._places.insert(index + 1, (gap, False, -write.began, Chain([write], -write.began)))
                 begins[write] = gap
                 return True
         return False
 
-    def _begin_early(self, cluster: ValueCluster, place: int, gap: float) -> bool:
+    def _begin_early(self, cluster: ValueCluster, index: int, gap: float) -> bool:
         """Move the start of a cluster to the earlier `gap`, leaving its end unchanged. Returns False if that is
         impossible.
 
-        `place` is the index of the cluster's chain in the schedule.
+        `index` is the index of the cluster's chain in the schedule.
         """
-        if cluster.begins_after >= gap or self._covers(cluster, gap, self._end_of(cluster, place)):
+        if cluster.begins_after >= gap or self._covers(cluster, gap, self._end_of(cluster, index)):
             return False
         self._begins[cluster] = gap
         return True
 
-    def _end_of(self, cluster: ValueCluster, place: int) -> float:
-        return self._begin_of(place + 1) if cluster.successor is None else self._begins[cluster.successor]
+    def _end_of(self, cluster: ValueCluster, index: int) -> float:
+        return self._begin_of(index + 1) if cluster.successor is None else self._begins[cluster.successor]
 
-    def _begin_of(self, place: int) -> float:
-        return self._places[place][0] if place < len(self._places) else NEVER
+    def _begin_of(self, index: int) -> float:
+        return self._places[index][0] if index < len(self._places) else NEVER
 
     def _can_move(self, later: int, gap: float, end: float) -> bool:
         """Return whether the chain at index `later` can be moved to last from `gap` to `end` without making a failed
@@ -173,16 +173,16 @@ class _LateSchedule:
         )
 
 
-def _latest_places(history: RegisterHistory) -> list[_Place]:
+def _latest_slots(history: RegisterHistory) -> list[_Slot]:
     """Return the slots of all chains in order, with each chain beginning as late as possible."""
     forward, begins = history.forward, [chain.first_return for chain in history.forward]
-    places: list[_Place] = []
+    slots: list[_Slot] = []
     for chain in history.chains:
         gap = chain.first_return
         if not chain.is_forward:
             before = bisect_left(begins, gap) - 1
             if before >= 0 and gap <= forward[before].last_call:
                 gap = begins[before]
-        places.append((gap, chain.is_forward, chain.number, chain))
-    places.sort()
-    return places
+        slots.append((gap, chain.is_forward, chain.number, chain))
+    slots.sort()
+    return slots

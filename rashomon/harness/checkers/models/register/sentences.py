@@ -42,8 +42,8 @@ _NONE = object()  # null is a value
 
 def explain(
     violation: Violation,
-    original: Callable[[HistoryOperation], HistoryOperation] = lambda one: one,
-    read_of: Callable[[HistoryOperation], HistoryOperation | None] = lambda one: None,
+    original: Callable[[HistoryOperation], HistoryOperation] = lambda operation: operation,
+    read_of: Callable[[HistoryOperation], HistoryOperation | None] = lambda operation: None,
 ) -> Explanation:
     """Explain which operations on a register contradict each other. Returns the first explanation that applies.
 
@@ -97,9 +97,9 @@ class _Explainer:
             if is_writer(operation):
                 self.writer_of.setdefault(written_value(operation), operation)
         self.observers = [
-            one
-            for one in self.proof
-            if observed_values(one) and not is_failed_cas(one) and self._shown_by(one) is not None
+            operation
+            for operation in self.proof
+            if observed_values(operation) and not is_failed_cas(operation) and self._shown_by(operation) is not None
         ]
         """The reads and successful cas operations in the proof. An indeterminate cas counts if the value that it wrote
         was seen.
@@ -151,16 +151,16 @@ class _Explainer:
                     and other is not operation
                     and written_value(operation) in observed_values(other)
                 ):
-                    shown_by = self._shown_by(other, (*path, operation))
-                    known += [] if shown_by is None else [shown_by]
-        return min(known, key=lambda o: o.ended or 0, default=None)
+                    witness = self._shown_by(other, (*path, operation))
+                    known += [] if witness is None else [witness]
+        return min(known, key=lambda operation: operation.ended or 0, default=None)
 
     def _facts(self, operation: HistoryOperation) -> list[str]:
         """Describe an operation in one line. If another operation proves earlier that it took effect, add a line for that."""
-        shown_by = self._shown_by(operation)
-        if shown_by is None or shown_by is operation:
+        witness = self._shown_by(operation)
+        if witness is None or witness is operation:
             return [self._fact(operation)]
-        return [self._fact(operation), f"That operation took effect, because {self._fact(shown_by)}"]
+        return [self._fact(operation), f"That operation took effect, because {self._fact(witness)}"]
 
     def _kind(self, observer: HistoryOperation) -> str:
         """Return the start of a headline about an operation that saw a value, such as `A read returned`."""
@@ -169,9 +169,9 @@ class _Explainer:
 
     def is_ambiguous(self) -> bool:
         """Return whether a value that the proof's operations saw has more than one possible source."""
-        places = Counter(written_value(operation) for operation in self.proof if is_writer(operation))
-        places[self.initial] += 1
-        return any(places[value] > 1 for operation in self.observers for value in observed_values(operation))
+        sources = Counter(written_value(operation) for operation in self.proof if is_writer(operation))
+        sources[self.initial] += 1
+        return any(sources[value] > 1 for operation in self.observers for value in observed_values(operation))
 
     def from_nowhere(self) -> Explanation | None:
         """Explain a value that was seen although no successful operation wrote it."""
@@ -192,9 +192,9 @@ class _Explainer:
         anyway.
         """
         attempts = [
-            one
-            for one in self.history
-            if is_failed_cas(one) and written_value(one) == value and not precedes(observer, one)
+            operation
+            for operation in self.history
+            if is_failed_cas(operation) and written_value(operation) == value and not precedes(observer, operation)
         ]
         shown = show(_seen_json(observer))
         sentence = finding_lines(f"{self._kind(observer)} a value that was never written.", *self._facts(observer))
@@ -221,14 +221,14 @@ class _Explainer:
         for observer in self.observers:
             (value,) = observed_values(observer)
             writers = self._writers_in_history(value)
-            shown_by = self._shown_by(observer)
-            if value == self.initial or not writers or shown_by is None:
+            witness = self._shown_by(observer)
+            if value == self.initial or not writers or witness is None:
                 continue
-            if all(precedes(shown_by, writer) for writer in writers):
+            if all(precedes(witness, writer) for writer in writers):
                 first = min(writers, key=lambda writer: writer.began)
                 reader = self.read_of(observer)
                 if reader is not None:
-                    return self._appended_too_early(observer, shown_by, first, reader)
+                    return self._appended_too_early(observer, witness, first, reader)
                 hint = self._default_value_hint(observer)
                 sentence = finding_lines(
                     f"{self._kind(observer)} a value before it was written.",
@@ -249,7 +249,7 @@ class _Explainer:
         return f"If new keys start with this value, use `rashomon check --initial {shlex.quote(show(value))}`."
 
     def _appended_too_early(
-        self, append: HistoryOperation, shown_by: HistoryOperation, writer: HistoryOperation, reader: HistoryOperation
+        self, append: HistoryOperation, witness: HistoryOperation, writer: HistoryOperation, reader: HistoryOperation
     ) -> Explanation:
         """Explain a read that shows an append after a value whose write was invoked only after that append had taken
         effect.
@@ -260,7 +260,7 @@ class _Explainer:
             return Explanation("value from the future", sentence, (writer, reader))
         sentence = finding_lines(
             "A read returned two writes in the opposite of their real-time order.",
-            self._acknowledged(append) if shown_by is append else self._fact(shown_by),
+            self._acknowledged(append) if witness is append else self._fact(witness),
             self._invoked_only(writer),
             fact(reader),
             f"In that value, {show(self.original(append).value)} comes after {show(_seen_json(append))}.",
@@ -278,8 +278,12 @@ class _Explainer:
         if value not in self.repeated:
             return None
         shown = show(_seen_json(late))
-        sources = [one for one in self._writers_in_history(value) if one is not late and one.began < (late.ended or 0)]
-        past = [one for one in sources if precedes(one, early)]
+        sources = [
+            operation
+            for operation in self._writers_in_history(value)
+            if operation is not late and operation.began < (late.ended or 0)
+        ]
+        past = [source for source in sources if precedes(source, early)]
         sentence = finding_lines(
             self._stale_headline(late),
             self._acknowledged(max(past, key=end_of)) if past else "",
@@ -291,16 +295,16 @@ class _Explainer:
 
     def cas_refused_wrongly(self) -> Explanation | None:
         """Explain a cas that was rejected although the register held its expected value throughout."""
-        refusal = next((operation for operation in reversed(self.proof) if is_failed_cas(operation)), None)
-        if refusal is None:
+        rejected = next((operation for operation in reversed(self.proof) if is_failed_cas(operation)), None)
+        if rejected is None:
             return None
-        (expected,) = observed_values(refusal)
+        (expected,) = observed_values(rejected)
         writer = self.writer_of.get(expected)
-        shown = show(refusal.value[0])
+        shown = show(rejected.value[0])
         sentence = finding_lines(
             "A compare-and-set was rejected although the expected value was present.",
             f"The initial value was {shown}." if writer is None else self._fact(writer),
-            f"{self._what(refusal)} was rejected {during(refusal)}.",
+            f"{self._what(rejected)} was rejected {during(rejected)}.",
             f"The value cannot have been anything other than {shown} during that interval.",
         )
         return Explanation("cas refused wrongly", sentence)
@@ -332,23 +336,23 @@ class _Explainer:
         -> 1.
         """
         for operation in self.observers:
-            ring = [operation]
-            while (writer := self.writer_of.get(observed_values(ring[-1])[0])) is not None and writer.f == "cas":
-                if writer in ring:
-                    return self._explain_circle(ring[ring.index(writer) :])
-                ring.append(writer)
+            cycle = [operation]
+            while (writer := self.writer_of.get(observed_values(cycle[-1])[0])) is not None and writer.f == "cas":
+                if writer in cycle:
+                    return self._explain_circle(cycle[cycle.index(writer) :])
+                cycle.append(writer)
         return None
 
-    def _explain_circle(self, ring: Sequence[HistoryOperation]) -> Explanation:
+    def _explain_circle(self, cycle: Sequence[HistoryOperation]) -> Explanation:
         # An indeterminate cas in the cycle took effect too, because the next cas replaced its value.
-        known = None if any(one.type == "ok" for one in ring) else self._shown_by(ring[0])
+        known = None if any(operation.type == "ok" for operation in cycle) else self._shown_by(cycle[0])
         sentence = finding_lines(
             "Compare-and-sets replaced each other's values in a cycle.",
-            *timeline(ring, self._did),
+            *timeline(cycle, self._did),
             "" if known is None else f"These operations took effect, because {self._fact(known)}",
-            f"Each of them requires {'the other' if len(ring) == 2 else 'another of them'} to have come first.",
+            f"Each of them requires {'the other' if len(cycle) == 2 else 'another of them'} to have come first.",
         )
-        return Explanation("cas in a circle", sentence, tuple(ring) if known is None else (*ring, known))
+        return Explanation("cas in a circle", sentence, tuple(cycle) if known is None else (*cycle, known))
 
     def _for_appends(self, of_cas: Anomaly, of_append: Anomaly, operation: HistoryOperation) -> Anomaly:
         """Return the anomaly `of_append` if the operation is an append that was translated to a cas, and `of_cas`
@@ -370,7 +374,11 @@ class _Explainer:
                 if not is_writer(writer) or writer is late or written_value(writer) == old:
                     continue
                 new = written_value(writer)
-                before_late = [o for o in (writer, *self._observers_of(new)) if o is not late and precedes(o, late)]
+                before_late = [
+                    operation
+                    for operation in (writer, *self._observers_of(new))
+                    if operation is not late and precedes(operation, late)
+                ]
                 if not before_late:
                     continue
                 chain = self._cas_chain(old)
@@ -385,7 +393,7 @@ class _Explainer:
         return None
 
     def _observers_of(self, value: Hashable) -> list[HistoryOperation]:
-        return [o for o in self.observers if observed_values(o)[0] == value]
+        return [operation for operation in self.observers if observed_values(operation)[0] == value]
 
     def _cas_chain(self, value: Hashable) -> list[Hashable]:
         """Return the value and its predecessors along successful cas operations.
@@ -429,11 +437,11 @@ class _Explainer:
         old: Hashable,
         older: Hashable,
         writer: HistoryOperation,
-        shown_by: HistoryOperation,
+        witness: HistoryOperation,
     ) -> Explanation:
         """Explain that `late` saw the value `old` after `writer` had replaced it.
 
-        `older` is either `old`, or a value from which a sequence of cas operations led to `old`. `shown_by` is the
+        `older` is either `old`, or a value from which a sequence of cas operations led to `old`. `witness` is the
         operation that proves that `writer` took effect before `late` was invoked.
         """
         new = written_value(writer)
@@ -450,13 +458,13 @@ class _Explainer:
             after.append(f"No other write of {stale} can have taken effect in between.")
         elif older_writer is not None and precedes(older_writer, writer) and not self._replaced(older_writer, writer):
             before.append(self._acknowledged(older_writer))
-        if shown_by is writer:
+        if witness is writer:
             before.append(self._acknowledged(writer))
             observer = None if new in self.repeated else self._first_observer(new, late)
             if observer is not None:
                 before.append(self._fact(observer))
         else:
-            before += [invoked(self.original(writer)), f"That operation took effect, because {self._fact(shown_by)}"]
+            before += [invoked(self.original(writer)), f"That operation took effect, because {self._fact(witness)}"]
         anomaly, reason = self._name_stale_value(late, old, writer)
         headline = self._stale_headline(late)
         if anomaly == "lost write":
@@ -472,7 +480,7 @@ class _Explainer:
         """Return the first operation in the whole history that saw the value and returned before `late` was invoked, if
         any.
         """
-        observers = [o for o in self.history if precedes(o, late) and _sees(o, value)]
+        observers = [operation for operation in self.history if precedes(operation, late) and _sees(operation, value)]
         return min(observers, key=lambda operation: operation.ended or 0, default=None)
 
     def _name_stale_value(self, late: HistoryOperation, old: Hashable, writer: HistoryOperation) -> tuple[Anomaly, str]:
@@ -490,20 +498,24 @@ class _Explainer:
         if self.repeated & {old, new}:
             return "stale read", ""  # the same value may come from another write
         came_after = self._order_of_values(writer)
-        seen = [(one, came_after(observed_values(one)[0])) for one in self.history if _is_observer(one)]
+        seen = [
+            (operation, came_after(observed_values(operation)[0]))
+            for operation in self.history
+            if _is_observer(operation)
+        ]
         final_reads = self.final_reads
         until = late.began if final_reads is None else min(late.began, final_reads)
-        if any(is_newer is not False and end_of(one) > until for one, is_newer in seen):
+        if any(is_newer is not False and end_of(operation) > until for operation, is_newer in seen):
             return "stale read", ""
         since = late.began if writer.ended is None else writer.ended
-        olds = [one for one, is_newer in seen if is_newer is False and one.began > since]
-        has_cas = final_reads is None and any(one.f == "cas" for one in olds)
-        if not has_cas and not are_enough(olds, final_reads):
+        stale_observers = [operation for operation, is_newer in seen if is_newer is False and operation.began > since]
+        has_cas = final_reads is None and any(operation.f == "cas" for operation in stale_observers)
+        if not has_cas and not are_enough(stale_observers, final_reads):
             return "stale read", ""
-        newer = [one for one, is_newer in seen if is_newer]
+        newer = [operation for operation, is_newer in seen if is_newer]
         if not newer:
             return "lost write", f"No client ever saw {show(_written_json(writer))}."
-        if any(_sees(one, new) for one in newer):
+        if any(_sees(operation, new) for operation in newer):
             return "lost write", f"No client saw {show(_written_json(writer))} again."
         return "lost write", f"No client saw the even newer value {show(_seen_json(newer[-1]))} again."
 
@@ -526,21 +538,21 @@ class _Explainer:
             chain: list[tuple[Hashable, HistoryOperation]] = []
             while value not in known:
                 writers, only = self._writers_in_history(value), self._only_writer(value)
-                if all(precedes(one, writer) for one in writers):
+                if all(precedes(operation, writer) for operation in writers):
                     known[value] = False if writers or value == self.initial else None
                 elif only is not None and only.f == "cas":
                     known[value] = None  # in case the cas operations form a cycle
                     chain.append((value, only))
                     (value,) = observed_values(only)
-                elif value != self.initial and all(precedes(writer, one) for one in writers):
+                elif value != self.initial and all(precedes(writer, operation) for operation in writers):
                     known[value] = True
                 else:
                     was_there = only is not None and self.first_seen.get(value, NEVER) < writer.began
                     known[value] = False if was_there else None
-            answer = known[value]
+            is_newer = known[value]
             for value, cas in reversed(chain):
-                answer = known[value] = True if answer is None and precedes(writer, cas) else answer
-            return answer
+                is_newer = known[value] = True if is_newer is None and precedes(writer, cas) else is_newer
+            return is_newer
 
         return came_after
 

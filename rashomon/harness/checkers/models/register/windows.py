@@ -70,11 +70,12 @@ class WithInitialState(Model):
 
 def split_into_windows(operations: Sequence[HistoryOperation], initial: Hashable) -> list[Window]:
     """Split the history into consecutive windows. The history is linearizable if and only if every window is."""
-    crashed = [one for one in operations if one.type == "info" and is_writer(one)]
+    indeterminate = [operation for operation in operations if operation.type == "info" and is_writer(operation)]
     seen = _TimesSeen(operations)
-    has_failed_cas = any(is_failed_cas(one) for one in operations)
+    has_failed_cas = any(is_failed_cas(operation) for operation in operations)
     obstacles = sorted(
-        (one.began, NEVER) if has_failed_cas else seen.interval(written_value(one), one.began) for one in crashed
+        (operation.began, NEVER) if has_failed_cas else seen.interval(written_value(operation), operation.began)
+        for operation in indeterminate
     )
     cuts = _cuts(operations, obstacles)
     if not cuts:
@@ -82,11 +83,11 @@ def split_into_windows(operations: Sequence[HistoryOperation], initial: Hashable
     windows = [Window(initial, [])] + [Window(value, []) for _, value in cuts]
     positions = [position for position, _ in cuts]
     for operation in operations:
-        moment: float = operation.began
+        position_in_history: float = operation.began
         if operation.type == "info" and is_writer(operation) and not has_failed_cas:
             first, last = seen.interval(written_value(operation), operation.began)
-            moment = first if first < last else moment
-        windows[bisect_right(positions, moment)].operations.append(operation)
+            position_in_history = first if first < last else position_in_history
+        windows[bisect_right(positions, position_in_history)].operations.append(operation)
     for window in windows:
         window.operations.sort(key=lambda operation: operation.began)
     return [window for window in windows if window.operations]
@@ -163,7 +164,7 @@ class _TimesSeen:
         are no such operations, it ends before it starts.
         """
         returns = self.returns.get(value, [])
-        place = bisect_right(returns, since)
-        if place == len(returns):
+        index = bisect_right(returns, since)
+        if index == len(returns):
             return since, -1.0
-        return max(since, self.first_call_from[value][place]), returns[-1]
+        return max(since, self.first_call_from[value][index]), returns[-1]

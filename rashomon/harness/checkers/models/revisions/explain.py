@@ -62,29 +62,33 @@ class RevisionsExplainer(ModelExplainer[Revisions]):
 
 def _too_low(violation: Violation) -> Explanation | None:
     """Explain a revision that is too low for the revision that the store had at the start of the history."""
-    model, one = violation.model, violation.last
-    if not isinstance(model, Revisions) or revision_of(one) >= model.first_revision + is_change(one):
+    model, operation = violation.model, violation.last
+    if not isinstance(model, Revisions) or revision_of(operation) >= model.first_revision + is_change(operation):
         return None
     sentence = finding_lines(
         "The store returned a revision from before the start of the history.",
         f"The store was at revision {model.first_revision} when the history began.",
-        fact(one, _saw),
+        fact(operation, _describe),
     )
     return Explanation("revision went back", sentence)
 
 
 def _missing_revision(violation: Violation) -> Explanation | None:
     """Explain a revision that is higher than the number of possible earlier changes allows."""
-    model, one = violation.model, violation.last
+    model, operation = violation.model, violation.last
     if not isinstance(model, Revisions) or model.gaps or len(violation.core) > 1:
         return None
-    made = {revision_of(other) for other in violation.history if other.type == "ok" and is_change(other)}
-    before = sum(model.first_revision < revision <= revision_of(one) for revision in made)
-    missing = revision_of(one) - model.first_revision - before
+    created = {revision_of(other) for other in violation.history if other.type == "ok" and is_change(other)}
+    before = sum(model.first_revision < revision <= revision_of(operation) for revision in created)
+    missing = revision_of(operation) - model.first_revision - before
     possible = [other for other in violation.known if other.type == "info" and other.f not in ("get", "range")]
     if missing <= len(possible):
         return None
-    latest = next(number for number in range(revision_of(one), model.first_revision, -1) if number not in made)
+    latest = next(
+        revision_number
+        for revision_number in range(revision_of(operation), model.first_revision, -1)
+        if revision_number not in created
+    )
     reasons = [f"No operation can have created revision {latest}."]
     if missing > 1:
         reasons = [
@@ -93,9 +97,9 @@ def _missing_revision(violation: Violation) -> Explanation | None:
             if possible
             else "No other operation can have created them.",
         ]
-    if model.first_revision + 1 not in made:
+    if model.first_revision + 1 not in created:
         reasons.append(f"This assumes that the store started at revision {model.first_revision}.")
-    return Explanation("revision missing", finding_lines(_REVISION_SKIPPED, fact(one, _saw), *reasons))
+    return Explanation("revision missing", finding_lines(_REVISION_SKIPPED, fact(operation, _describe), *reasons))
 
 
 def _went_back(violation: Violation) -> Explanation | None:
@@ -103,7 +107,7 @@ def _went_back(violation: Violation) -> Explanation | None:
     for early, late in permutations(violation.core, 2):
         if precedes(early, late) and revision_of(early) > revision_of(late) - is_change(late):
             headline = "The store returned a revision that was too low, given an earlier response."
-            sentence = finding_lines(headline, *timeline([early, late], _saw))
+            sentence = finding_lines(headline, *timeline([early, late], _describe))
             return Explanation("revision went back", sentence)
     return None
 
@@ -111,7 +115,7 @@ def _went_back(violation: Violation) -> Explanation | None:
 def _given_twice(violation: Violation) -> Explanation | None:
     for first, second in permutations(violation.core, 2):
         if is_change(first) and is_change(second) and revision_of(first) == revision_of(second):
-            sentence = finding_lines("Two changes received the same revision.", *timeline([first, second], _saw))
+            sentence = finding_lines("Two changes received the same revision.", *timeline([first, second], _describe))
             return Explanation("revision given twice", sentence)
     return None
 
@@ -120,23 +124,25 @@ def _unwritten_value(violation: Violation) -> Explanation | None:
     """Explain a read of a value that had not been written by then, or that was written at a different revision."""
     if len(violation.core) > 1:
         return None
-    (one,) = violation.core
-    for key, value, modified in _values_read(one):
+    (operation,) = violation.core
+    for key, value, modified in _values_read(operation):
         writers = [other for other in violation.history if _may_put(other, key) and written(other) == canonical(value)]
-        seen = f"{_saw(one, key)} {during(one)}."
+        seen = f"{_describe(operation, key)} {during(operation)}."
         if not writers:
             return Explanation(
                 "value from nowhere", finding_lines("A read returned a value that was never written.", seen)
             )
         first = min(writers, key=lambda other: other.began)
-        if precedes(one, first):
+        if precedes(operation, first):
             began = f"{who(first)} did not begin to put {key} = {show(value)}{via(first)} until {called(first)}."
             sentence = finding_lines("A read returned a value before it was written.", seen, began)
             return Explanation("value from the future", sentence, (first,))
         if len(writers) == 1 and first.type == "ok" and revision_of(first) != modified:
             headline = "A read returned a value with a different revision than its write had received."
             return Explanation(
-                "no order", finding_lines(headline, *in_order((first, fact(first, _saw)), (one, seen))), (first,)
+                "no order",
+                finding_lines(headline, *in_order((first, fact(first, _describe)), (operation, seen))),
+                (first,),
             )
     return None
 
@@ -146,19 +152,22 @@ def _disagreement(violation: Violation) -> Explanation | None:
 
     The other operations in the proof, if any, show that the key cannot have changed in between.
     """
-    keys = [set(_keys(one)) for one in violation.core]
+    keys = [set(_keys(operation)) for operation in violation.core]
     shared = sorted(set.union(*keys)) if len(keys) > 1 else []
     for key in shared:
-        pair = [one for one in violation.core if _is_about(one, key)]
+        pair = [operation for operation in violation.core if _is_about(operation, key)]
         if len(pair) != 2:
             continue
-        first, second = sorted(pair, key=lambda one: (revision_of(one), not is_change(one)))
-        others = [one for one in violation.core if one not in pair]
+        first, second = sorted(pair, key=lambda operation: (revision_of(operation), not is_change(operation)))
+        others = [operation for operation in violation.core if operation not in pair]
         if _agree(first, second, key, len(others)):
             continue
         anomaly = _name(violation, key, first, second)
         headline = _DISAGREEMENTS[anomaly]
-        facts = [(one, f"{_saw(one, key if one in pair else None)} {during(one)}.") for one in violation.core]
+        facts = [
+            (operation, f"{_describe(operation, key if operation in pair else None)} {during(operation)}.")
+            for operation in violation.core
+        ]
         return Explanation(anomaly, finding_lines(headline, *in_order(*facts)))
     return None
 
@@ -183,10 +192,17 @@ def _name(violation: Violation, key: str, first: HistoryOperation, second: Histo
     changed = revision_of(first) if is_change(first) else _seen(first, key)[1]
     value, modified = _seen(second, key)
     if modified == changed:
-        was_put = any(_may_put(one, key) and written(one) == value for one in history)
+        was_put = any(_may_put(operation, key) and written(operation) == value for operation in history)
         return "value changed" if was_put else "value from nowhere"
-    others = [one for one in history if one.type == "ok" and one is not first and _is_about(one, key)]
-    if any(_seen(one, key)[1] >= changed or (is_change(one) and revision_of(one) > changed) for one in others):
+    others = [
+        operation
+        for operation in history
+        if operation.type == "ok" and operation is not first and _is_about(operation, key)
+    ]
+    if any(
+        _seen(operation, key)[1] >= changed or (is_change(operation) and revision_of(operation) > changed)
+        for operation in others
+    ):
         return "stale read"  # another operation saw this change or a later one
     return "lost write" if final_reads is None or are_enough(others, final_reads) else "stale read"
 
@@ -196,77 +212,89 @@ def _too_few_changes(violation: Violation) -> Explanation | None:
     model = violation.model
     if not isinstance(model, Revisions) or model.gaps:
         return None
-    made = {revision_of(one) for one in violation.history if one.type == "ok" and is_change(one)}
+    created = {
+        revision_of(operation) for operation in violation.history if operation.type == "ok" and is_change(operation)
+    }
     last = max(map(revision_of, violation.core))
-    missing = [number for number in range(model.first_revision + 1, last + 1) if number not in made]
+    missing = [
+        revision_number
+        for revision_number in range(model.first_revision + 1, last + 1)
+        if revision_number not in created
+    ]
     if not missing:
         return None
     which = (
         f"revision {missing[0]}" if len(missing) == 1 else f"the {len(missing)} missing revisions up to {missing[-1]}"
     )
     reason = f"Given these responses, no operation can have created {which}."
-    return Explanation("revision missing", finding_lines(_REVISION_SKIPPED, *timeline(violation.core, _saw), reason))
+    return Explanation(
+        "revision missing", finding_lines(_REVISION_SKIPPED, *timeline(violation.core, _describe), reason)
+    )
 
 
 def _no_order(violation: Violation) -> Explanation:
     headline = "No order of these operations explains their results."
-    return Explanation("no order", finding_lines(headline, *timeline(violation.core, _saw)))
+    return Explanation("no order", finding_lines(headline, *timeline(violation.core, _describe)))
 
 
-def _may_put(one: HistoryOperation, key: str) -> bool:
-    return one.f in ("put", "txn") and one.key == key and (one.type == "info" or is_change(one))
+def _may_put(operation: HistoryOperation, key: str) -> bool:
+    return operation.f in ("put", "txn") and operation.key == key and (operation.type == "info" or is_change(operation))
 
 
-def _keys(one: HistoryOperation) -> Sequence[str]:
-    return [one.key, *one.result[0]] if one.f == "range" else [one.key]
+def _keys(operation: HistoryOperation) -> Sequence[str]:
+    return [operation.key, *operation.result[0]] if operation.f == "range" else [operation.key]
 
 
-def _is_about(one: HistoryOperation, key: str) -> bool:
+def _is_about(operation: HistoryOperation, key: str) -> bool:
     """Return whether the operation addresses the key, directly or as part of its range."""
-    if one.f == "range":
-        return one.key <= key and (one.value is None or key < one.value)
-    return one.key == key
+    if operation.f == "range":
+        return operation.key <= key and (operation.value is None or key < operation.value)
+    return operation.key == key
 
 
-def _seen(one: HistoryOperation, key: str) -> tuple[Hashable, int]:
+def _seen(operation: HistoryOperation, key: str) -> tuple[Hashable, int]:
     """Return the canonical value and the last-modified revision that the operation shows for the key.
 
     A put shows its own value and revision. Other operations show the state of the key just before they took effect.
     """
-    if one.f == "range":
-        value, modified = one.result[0].get(key, (None, 0))
+    if operation.f == "range":
+        value, modified = operation.result[0].get(key, (None, 0))
         return canonical(value), modified
-    return (canonical(one.value), revision_of(one)) if one.f == "put" else claim(one)
+    return (canonical(operation.value), revision_of(operation)) if operation.f == "put" else claim(operation)
 
 
-def _values_read(one: HistoryOperation) -> list[tuple[str, object, int]]:
-    if one.f == "range":
-        return [(key, value, modified) for key, (value, modified) in one.result[0].items()]
-    if one.f == "get" or (one.f == "txn" and not one.result[0]):
-        value, modified = one.result[-3:-1]
-        return [] if value is None else [(one.key, value, modified)]
+def _values_read(operation: HistoryOperation) -> list[tuple[str, object, int]]:
+    if operation.f == "range":
+        return [(key, value, modified) for key, (value, modified) in operation.result[0].items()]
+    if operation.f == "get" or (operation.f == "txn" and not operation.result[0]):
+        value, modified = operation.result[-3:-1]
+        return [] if value is None else [(operation.key, value, modified)]
     return []
 
 
-def _saw(one: HistoryOperation, key: str | None = None) -> str:
+def _describe(operation: HistoryOperation, key: str | None = None) -> str:
     """Describe what the operation did, and at which revision. For a range, `key` selects the key whose value is shown."""
-    f, value, result = one.f, one.value, one.result
-    at = f"{via(one)} at revision {revision_of(one)}"
+    f, value, result = operation.f, operation.value, operation.result
+    at = f"{via(operation)} at revision {revision_of(operation)}"
     if f == "put":
-        return f"{who(one)} put {one.key} = {show(value)}{at}"
+        return f"{who(operation)} put {operation.key} = {show(value)}{at}"
     if f == "delete":
-        return f"{who(one)} {'deleted' if result[0] else 'tried to delete the missing key'} {one.key}{at}"
+        return f"{who(operation)} {'deleted' if result[0] else 'tried to delete the missing key'} {operation.key}{at}"
     if f == "txn" and result[0]:
-        did = f"put {one.key} = {show(value[2])}" if value[1] == "put" else f"deleted {one.key}"
+        change = f"put {operation.key} = {show(value[2])}" if value[1] == "put" else f"deleted {operation.key}"
         expected = f"in place of revision {value[0]}" if value[0] else "expecting no such key"
-        return f"{who(one)} {did} {expected}{at}"
+        return f"{who(operation)} {change} {expected}{at}"
     if f == "txn":
-        return f"{who(one)} expected revision {value[0]} of {one.key}, and found {_content(*result[1:3])}{at}"
+        return (
+            f"{who(operation)} expected revision {value[0]} of {operation.key}, and found {_content(*result[1:3])}{at}"
+        )
     if f == "range" and key is None:
-        return f"{who(one)} read {len(result[0])} key{'s' * (len(result[0]) != 1)} starting at {one.key!r}{at}"
-    name = key or one.key
+        return (
+            f"{who(operation)} read {len(result[0])} key{'s' * (len(result[0]) != 1)} starting at {operation.key!r}{at}"
+        )
+    name = key or operation.key
     content = result[0].get(name, (None, 0)) if f == "range" else result[:2]
-    return f"{who(one)} read {name} = {_content(*content)}{at}"
+    return f"{who(operation)} read {name} = {_content(*content)}{at}"
 
 
 def _content(value: object, modified: int) -> str:

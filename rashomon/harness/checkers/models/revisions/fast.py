@@ -48,7 +48,7 @@ from rashomon.harness.checkers.models.revisions.model import Revisions, is_chang
 from rashomon.harness.history.operations import HistoryOperation, end_of
 from rashomon.harness.history.values import canonical
 
-_ATTEMPTS = 10
+_MAX_ATTEMPTS = 10
 _MISSING = 0
 """A special value for a key's last-modified revision, meaning that the key does not exist."""
 _PRESENT = -1
@@ -74,17 +74,21 @@ def linearize(operations: Sequence[HistoryOperation], model: Revisions, budget: 
     if history.contradiction is not None:
         raise history.contradiction
     history.collect_claims()
-    spared = {one: 1 for reading in history.readings.values() for one in history.writers[reading.key, reading.value]}
-    for attempt in range(_ATTEMPTS):
-        execution = _Execution(history, spared)
+    deferrals = {
+        operation: 1
+        for reading in history.readings.values()
+        for operation in history.writers[reading.key, reading.value]
+    }
+    for attempt in range(_MAX_ATTEMPTS):
+        execution = _Execution(history, deferrals)
         if execution.run():
             return execution.order
         if not attempt:
             _Matching(history, known).find_contradiction()
         if not execution.used_too_early:
             break
-        for one in execution.used_too_early:
-            spared[one] = spared.get(one, 0) + 1
+        for operation in execution.used_too_early:
+            deferrals[operation] = deferrals.get(operation, 0) + 1
     raise Undecided("no indeterminate changes were found that fill the missing revisions")
 
 
@@ -128,23 +132,29 @@ class _ObservedRevisions:
         self.budget = budget
         self.contradiction: Contradiction | None = None
         self._end_of_contradiction: tuple[float, int] = (0, 0)
-        self.unknown = [one for one in operations if one.type == "info" and one.f not in ("get", "range")]
-        known = [(revision_of(one), not is_change(one), one.began, one) for one in operations if one.type == "ok"]
+        self.unknown = [
+            operation for operation in operations if operation.type == "info" and operation.f not in ("get", "range")
+        ]
+        known = [
+            (revision_of(operation), not is_change(operation), operation.began, operation)
+            for operation in operations
+            if operation.type == "ok"
+        ]
         known.sort(key=lambda entry: entry[:3])
         self.order = [entry[3] for entry in known]
         """The acknowledged operations, sorted by revision. Each change comes before the reads at its revision."""
         self.revisions = [entry[0] for entry in known]
         self.changes: dict[int, HistoryOperation] = {}
         """The acknowledged changes, by revision."""
-        for revision, only_read, _, one in known:
+        for revision, only_read, _, operation in known:
             if revision < model.first_revision + (not only_read):
-                self.contradict("the store began at a later revision", one)
-            elif not only_read and self.changes.setdefault(revision, one) is not one:
-                self.contradict("two changes had one revision", self.changes[revision], one)
+                self.contradict("the store began at a later revision", operation)
+            elif not only_read and self.changes.setdefault(revision, operation) is not operation:
+                self.contradict("two changes had one revision", self.changes[revision], operation)
         self.first_returns: list[HistoryOperation] = list(self.order)
         """`first_returns[i]` is the operation in `order[i:]` that returned first."""
-        for place in range(len(self.order) - 2, -1, -1):
-            self.first_returns[place] = min(self.order[place], self.first_returns[place + 1], key=end_of)
+        for index in range(len(self.order) - 2, -1, -1):
+            self.first_returns[index] = min(self.order[index], self.first_returns[index + 1], key=end_of)
         self.readings: dict[int, _Reading] = {}
         """For each missing revision that a response shows as a key's last change, the key and the value that were
         observed.
@@ -153,21 +163,21 @@ class _ObservedRevisions:
         """The indeterminate changes that may have written each `(key, value)`. The entry `(key, _ANY)` lists them for
         all values.
         """
-        for one in self.unknown:
-            if written(one) is not None:
-                self.writers[one.key, written(one)].append(one)
-                self.writers[one.key, _ANY].append(one)
+        for operation in self.unknown:
+            if written(operation) is not None:
+                self.writers[operation.key, written(operation)].append(operation)
+                self.writers[operation.key, _ANY].append(operation)
         self.calls: dict[tuple[str, bool], int] = {}
         """The earliest invocation of an indeterminate change, by `(key, whether the key exists after the change)`."""
-        for one in self.unknown:
-            self.calls.setdefault((one.key, written(one) is not None), one.began)
+        for operation in self.unknown:
+            self.calls.setdefault((operation.key, written(operation) is not None), operation.began)
         self._claims: dict[str, list[tuple[float, int]]] = defaultdict(list)
         """The observations of each key, as (revision of the store, last-modified revision seen). A change observes the
         key half a revision before its own revision.
         """
         self._ranges: list[tuple[int, HistoryOperation]] = []
-        keys = {one.key for one in operations if one.f != "range"}
-        keys.update(key for one in self.order if one.f == "range" for key in one.result[0])
+        keys = {operation.key for operation in operations if operation.f != "range"}
+        keys.update(key for operation in self.order if operation.f == "range" for key in operation.result[0])
         self._keys = sorted(keys)
 
     def contradict(self, reason: str, *operations: HistoryOperation) -> None:
@@ -196,13 +206,13 @@ class _ObservedRevisions:
 
     def compare_times(self) -> None:
         """Find revisions that contradict real-time order, and missing revisions that no operation can have created."""
-        calls = sorted(one.began for one in self.unknown)
+        calls = sorted(operation.began for operation in self.unknown)
         missing, last = 0, self.model.first_revision
-        for one, revision, first in zip(
+        for operation, revision, first in zip(
             self.budget.checking(self.order), self.revisions, self.first_returns, strict=True
         ):
-            if end_of(first) < one.began:
-                self.contradict("it saw an older revision than an operation before it", first, one)
+            if end_of(first) < operation.began:
+                self.contradict("it saw an older revision than an operation before it", first, operation)
             if revision > last:
                 missing += revision - last - (revision in self.changes)
                 last = revision
@@ -210,70 +220,73 @@ class _ObservedRevisions:
                 self.contradict("nobody can have made a revision before this one", first)
                 return
 
-    def compare_contents(self) -> Mapping[str, Sequence[_Known]]:
+    def compare_contents(self) -> Mapping[str, Sequence[_KeyState]]:
         """Find operations that disagree about the value of a key. Returns the known states of each key, in revision order."""
-        for one, revision in zip(self.budget.checking(self.order), self.revisions, strict=True):
-            limit = revision - is_change(one)
-            if one.f == "txn" and not one.result[0] and one.result[2] == one.value[0]:
-                self.contradict("a txn was rejected although the key had the expected revision", one)
-            if one.f == "range" and not all(is_in_range(key, one) for key in one.result[0]):
-                self.contradict("a key was found outside of the range", one)
-            for key, value, modified in self.claims(one):
+        for operation, revision in zip(self.budget.checking(self.order), self.revisions, strict=True):
+            limit = revision - is_change(operation)
+            if operation.f == "txn" and not operation.result[0] and operation.result[2] == operation.value[0]:
+                self.contradict("a txn was rejected although the key had the expected revision", operation)
+            if operation.f == "range" and not all(is_in_range(key, operation) for key in operation.result[0]):
+                self.contradict("a key was found outside of the range", operation)
+            for key, value, modified in self.claims(operation):
                 if (modified == _MISSING and value not in (None, _ANY)) or (modified > 0 and value is None):
-                    self.contradict("a key without a value has no revision", one)
+                    self.contradict("a key without a value has no revision", operation)
                 elif modified > 0:
-                    self._add_reading(one, key, value, modified, limit)
+                    self._add_reading(operation, key, value, modified, limit)
         comparison = _Comparison(self)
-        for one, revision in zip(self.budget.checking(self.order), self.revisions, strict=True):
-            comparison.advance(revision - is_change(one))
-            for key, _, modified in self.claims(one):
-                comparison.compare(one, key, modified)
-            if is_change(one):
-                comparison.add(revision, one.key, written(one), one)
+        for operation, revision in zip(self.budget.checking(self.order), self.revisions, strict=True):
+            comparison.advance(revision - is_change(operation))
+            for key, _, modified in self.claims(operation):
+                comparison.compare(operation, key, modified)
+            if is_change(operation):
+                comparison.add(revision, operation.key, written(operation), operation)
         return comparison.known
 
-    def _add_reading(self, one: HistoryOperation, key: str, value: Hashable, modified: int, limit: int) -> None:
+    def _add_reading(self, operation: HistoryOperation, key: str, value: Hashable, modified: int, limit: int) -> None:
         if not self.model.first_revision < modified <= limit:
-            self.contradict("a key was changed at an impossible revision", one)
+            self.contradict("a key was changed at an impossible revision", operation)
             return
         change = self.changes.get(modified)
         if change is not None:
             if change.key != key or written(change) is None or value not in (_ANY, written(change)):
-                self.contradict("another change had this revision", change, one)
+                self.contradict("another change had this revision", change, operation)
             return
-        reading = self.readings.setdefault(modified, _Reading(key, value, one))
+        reading = self.readings.setdefault(modified, _Reading(key, value, operation))
         if reading.key != key or (_ANY not in (value, reading.value) and value != reading.value):
-            self.contradict("two operations saw different changes at one revision", reading.shown_by, one)
-        elif reading.value == _ANY != value or (reading.value == value and end_of(one) < end_of(reading.shown_by)):
-            self.readings[modified] = _Reading(key, value, one)
+            self.contradict("two operations saw different changes at one revision", reading.shown_by, operation)
+        elif reading.value == _ANY != value or (
+            reading.value == value and end_of(operation) < end_of(reading.shown_by)
+        ):
+            self.readings[modified] = _Reading(key, value, operation)
 
     def find_writers(self) -> None:
         """Find values that were read although no operation can have written them."""
         readers: dict[tuple[str, Hashable], list[HistoryOperation]] = defaultdict(list)
         for revision, reading in sorted(self.readings.items()):
-            what = reading.key, reading.value
-            writers, reader = self.writers.get(what, []), reading.shown_by
-            readers[what].append(reader)
+            key_and_value = reading.key, reading.value
+            writers, reader = self.writers.get(key_and_value, []), reading.shown_by
+            readers[key_and_value].append(reader)
             first = self.first_return(revision)
             if not writers or writers[0].began > end_of(reader):
                 self.contradict("nobody can have put what was read", reader)
             elif writers[0].began > end_of(first):
                 self.contradict("what was read was put too late for its revision", first, reader)
-            elif len(readers[what]) == len(writers) + 1:
-                self.contradict("what was put once had several revisions", *readers[what])
+            elif len(readers[key_and_value]) == len(writers) + 1:
+                self.contradict("what was put once had several revisions", *readers[key_and_value])
 
     def collect_claims(self) -> None:
         """Index the observations of each key, for use by `next_claim`."""
-        for one, revision in zip(self.order, self.revisions, strict=True):
-            if one.f == "range":
-                self._ranges.append((revision, one))
+        for operation, revision in zip(self.order, self.revisions, strict=True):
+            if operation.f == "range":
+                self._ranges.append((revision, operation))
             else:
-                self._claims[one.key].append(
-                    (revision - 0.5 * is_change(one), _NOTHING if one.f == "put" else claim(one)[1])
+                self._claims[operation.key].append(
+                    (revision - 0.5 * is_change(operation), _NOTHING if operation.f == "put" else claim(operation)[1])
                 )
         for revision, reading in self.readings.items():
             expected = {
-                one.value[0] if one.f == "txn" else _NOTHING for one in self.writers[reading.key, reading.value]
+                writer.value[0] if writer.f == "txn" else _NOTHING
+                for writer in self.writers[reading.key, reading.value]
             }
             insort(self._claims[reading.key], (revision - 0.5, expected.pop() if len(expected) == 1 else _NOTHING))
 
@@ -282,18 +295,18 @@ class _ObservedRevisions:
         seen).
         """
         claims = self._claims.get(key, [])
-        place = bisect_left(claims, (revision, _NOTHING))
-        found = claims[place] if place < len(claims) else (math.inf, _NOTHING)
-        for place in range(bisect_left(self._ranges, revision, key=itemgetter(0)), len(self._ranges)):
-            when, one = self._ranges[place]
+        index = bisect_left(claims, (revision, _NOTHING))
+        found = claims[index] if index < len(claims) else (math.inf, _NOTHING)
+        for index in range(bisect_left(self._ranges, revision, key=itemgetter(0)), len(self._ranges)):
+            when, operation = self._ranges[index]
             if when >= found[0]:
                 break
-            if is_in_range(key, one):
-                return when, one.result[0].get(key, (None, _MISSING))[1]
+            if is_in_range(key, operation):
+                return when, operation.result[0].get(key, (None, _MISSING))[1]
         return found
 
 
-class _Known(NamedTuple):
+class _KeyState(NamedTuple):
     """The known state of a key over a range of revisions."""
 
     changed: int
@@ -315,23 +328,25 @@ class _Comparison:
         self._taken: list[tuple[int, HistoryOperation]] = []
         """The revisions so far whose change is known, each with the operation that revealed the change."""
         first = history.model.first_revision
-        self.known: dict[str, list[_Known]] = defaultdict(lambda: [_Known(first, False, None, first, None)])
+        self.known: dict[str, list[_KeyState]] = defaultdict(lambda: [_KeyState(first, False, None, first, None)])
         """The known states of each key, in revision order."""
 
     def advance(self, revision: int) -> None:
         """Record the changes at all missing revisions up to `revision` that some operation observed."""
         while self._readings and self._readings[-1] <= revision:
-            number = self._readings.pop()
-            reading = self._history.readings[number]
+            missing_revision = self._readings.pop()
+            reading = self._history.readings[missing_revision]
             known = self.known[reading.key][-1]
             writers = self._history.writers[reading.key, reading.value]
-            if writers and all(one.f == "txn" and one.value[0] and _is_past(one.value[0], known) for one in writers):
+            if writers and all(
+                writer.f == "txn" and writer.value[0] and _is_outdated(writer.value[0], known) for writer in writers
+            ):
                 self._contradict("what was read can't have been put any more", known.shown_by, reading.shown_by)
-            self.add(number, reading.key, reading.value, reading.shown_by)
+            self.add(missing_revision, reading.key, reading.value, reading.shown_by)
 
     def add(self, revision: int, key: str, value: Hashable | None, shown_by: HistoryOperation) -> None:
         """Record that the key changed at this revision. A value of None means that it was deleted."""
-        self.known[key].append(_Known(revision, value is not None, shown_by, revision, shown_by))
+        self.known[key].append(_KeyState(revision, value is not None, shown_by, revision, shown_by))
         self._taken.append((revision, shown_by))
 
     def compare(self, one: HistoryOperation, key: str, modified: int) -> None:
@@ -339,43 +354,43 @@ class _Comparison:
         known = self.known[key][-1]
         revision = revision_of(one) - is_change(one)
         if modified > 0:
-            if _is_past(modified, known):
+            if _is_outdated(modified, known):
                 self._contradict("a later change of the key was not seen", known.shown_by, one)
             elif modified == known.changed:
                 self.known[key][-1] = known._replace(seen_at=revision, seen_by=one)
             return
-        is_there = modified == _PRESENT
-        if known.is_there is not is_there:
-            self._look_for_change(one, known, self._history.calls.get((key, is_there), math.inf), revision)
-        if not is_there:
-            self.known[key].append(_Known(revision, False, one, revision, one))
+        exists = modified == _PRESENT
+        if known.is_there is not exists:
+            self._look_for_change(one, known, self._history.calls.get((key, exists), math.inf), revision)
+        if not exists:
+            self.known[key].append(_KeyState(revision, False, one, revision, one))
 
-    def _look_for_change(self, one: HistoryOperation, known: _Known, call: float, revision: int) -> None:
+    def _look_for_change(self, operation: HistoryOperation, known: _KeyState, call: float, revision: int) -> None:
         """Verify that an indeterminate change can have created or deleted the key since it was last seen.
 
         `call` is the earliest invocation of such a change. It suffices to try the latest missing revision, which has
         the latest deadline.
         """
-        if call > end_of(one):
-            self._contradict("nobody can have put or deleted the key", known.seen_by, one)
+        if call > end_of(operation):
+            self._contradict("nobody can have put or deleted the key", known.seen_by, operation)
             return
-        place, missing = len(self._taken), revision
-        while place and self._taken[place - 1][0] >= missing > known.seen_at:
-            place -= 1
-            missing = self._taken[place][0] - 1
-        later = [other for _, other in self._taken[place:]]
+        index, missing = len(self._taken), revision
+        while index and self._taken[index - 1][0] >= missing > known.seen_at:
+            index -= 1
+            missing = self._taken[index][0] - 1
+        later = [other for _, other in self._taken[index:]]
         if missing <= known.seen_at:
-            self._contradict("no revision is left for a change", known.seen_by, *later, one)
+            self._contradict("no revision is left for a change", known.seen_by, *later, operation)
             return
         first = self._history.first_return(missing)
         if call > end_of(first):
-            self._contradict("the key was put or deleted too late", known.seen_by, first, *later, one)
+            self._contradict("the key was put or deleted too late", known.seen_by, first, *later, operation)
 
     def _contradict(self, reason: str, *operations: HistoryOperation | None) -> None:
-        self._history.contradict(reason, *(one for one in operations if one is not None))
+        self._history.contradict(reason, *(operation for operation in operations if operation is not None))
 
 
-def _is_past(modified: int, known: _Known) -> bool:
+def _is_outdated(modified: int, known: _KeyState) -> bool:
     """Return whether `modified` is outdated as the key's last-modified revision, given the key's known state."""
     return modified < known.changed or (modified == known.changed and not known.is_there)
 
@@ -388,7 +403,7 @@ class _Matching:
     Hall's theorem.
     """
 
-    def __init__(self, history: _ObservedRevisions, known: Mapping[str, Sequence[_Known]]) -> None:
+    def __init__(self, history: _ObservedRevisions, known: Mapping[str, Sequence[_KeyState]]) -> None:
         self._history = history
         self._known = known
         self._left_out: set[HistoryOperation] = set()
@@ -397,13 +412,13 @@ class _Matching:
     def find_contradiction(self) -> None:
         """Raise `Contradiction`, with a minimal proof, if the indeterminate changes cannot fill all missing revisions."""
         proof = self._find_proof()
-        for one in proof:
-            self._left_out.add(one)
+        for operation in proof:
+            self._left_out.add(operation)
             smaller = self._find_proof()
-            if smaller and one not in smaller:
+            if smaller and operation not in smaller:
                 proof = smaller
             else:
-                self._left_out.remove(one)
+                self._left_out.remove(operation)
         if proof:
             raise Contradiction("nobody can have made a revision", proof, is_minimal=True)
 
@@ -412,15 +427,15 @@ class _Matching:
         wanted = sorted(history.readings)
         if not history.model.gaps and history.revisions:
             numbers = range(history.model.first_revision + 1, history.revisions[-1] + 1)
-            wanted = [number for number in numbers if number not in history.changes]
-        made: dict[HistoryOperation, int] = {}
+            wanted = [missing_revision for missing_revision in numbers if missing_revision not in history.changes]
+        revision_by_change: dict[HistoryOperation, int] = {}
         for revision in history.budget.checking(wanted):
-            proof = self._match(revision, made)
+            proof = self._match(revision, revision_by_change)
             if proof:
                 return proof
         return []
 
-    def _match(self, revision: int, made: dict[HistoryOperation, int]) -> list[HistoryOperation]:
+    def _match(self, revision: int, revision_by_change: dict[HistoryOperation, int]) -> list[HistoryOperation]:
         """Find a change for the revision along an augmenting path, which may reassign other changes.
 
         Returns an empty list on success, and otherwise the operations that prove that no change is available.
@@ -428,40 +443,44 @@ class _Matching:
         proof: dict[HistoryOperation, None] = {}
         came_from: dict[HistoryOperation, int] = {}
         revisions = [revision]
-        for number in revisions:
-            first = self._history.first_return(number)
+        for missing_revision in revisions:
+            first = self._history.first_return(missing_revision)
             proof[first] = None
-            for one in self._history.unknown:
-                if one in came_from:
+            for operation in self._history.unknown:
+                if operation in came_from:
                     continue
-                obstacle = (first,) if one.began > end_of(first) else self._obstacle(one, number)
+                obstacle = (first,) if operation.began > end_of(first) else self._obstacle(operation, missing_revision)
                 if obstacle is not None and self._left_out.isdisjoint(obstacle):
                     proof.update(dict.fromkeys(obstacle))
                     continue
-                came_from[one] = number
-                if one in made:
-                    revisions.append(made[one])
+                came_from[operation] = missing_revision
+                if operation in revision_by_change:
+                    revisions.append(revision_by_change[operation])
                     continue
-                change: HistoryOperation | None = one
+                change: HistoryOperation | None = operation
                 while change is not None:  # reassign the revisions along the augmenting path
-                    number = came_from[change]
-                    before = next((other for other, its in made.items() if its == number), None)
-                    made[change] = number
+                    missing_revision = came_from[change]
+                    before = next(
+                        (other for other, assigned in revision_by_change.items() if assigned == missing_revision), None
+                    )
+                    revision_by_change[change] = missing_revision
                     change = before
                 return []
         return list(proof)
 
-    def _obstacle(self, one: HistoryOperation, revision: int) -> Sequence[HistoryOperation] | None:
+    def _obstacle(self, operation: HistoryOperation, revision: int) -> Sequence[HistoryOperation] | None:
         """Return None if the indeterminate change may have created the revision, and otherwise the operations that rule
         that out.
         """
-        history, value = self._history, written(one)
+        history, value = self._history, written(operation)
         reading = history.readings.get(revision)
-        if reading is not None and (reading.key != one.key or value is None or reading.value not in (_ANY, value)):
+        if reading is not None and (
+            reading.key != operation.key or value is None or reading.value not in (_ANY, value)
+        ):
             return (reading.shown_by,)
-        known = self._known[one.key]
-        place = bisect_left(known, revision, key=itemgetter(0))
-        before, after = known[place - 1], known[place] if place < len(known) else None
+        known = self._known[operation.key]
+        index = bisect_left(known, revision, key=itemgetter(0))
+        before, after = known[index - 1], known[index] if index < len(known) else None
         seen_before = () if before.seen_by is None else (before.seen_by,)
         if before.is_there and revision <= before.seen_at:
             return seen_before
@@ -473,35 +492,35 @@ class _Matching:
             and not after.is_there
         ):
             is_deletion = history.changes.get(after.changed) is after.shown_by
-            if after.changed == revision or not (is_deletion or (one.key, False) in history.calls):
+            if after.changed == revision or not (is_deletion or (operation.key, False) in history.calls):
                 return (after.shown_by,)
-        expected = one.value[0] if one.f == "txn" else None
+        expected = operation.value[0] if operation.f == "txn" else None
         if expected:
             if expected >= revision:
                 return ()
-            if _is_past(expected, before):
+            if _is_outdated(expected, before):
                 return () if before.shown_by is None else (before.shown_by,)
             if before.changed < expected <= before.seen_at:
                 return seen_before
             other = history.changes.get(expected)
-            return (other,) if other is not None and other.key != one.key else None
-        must_be_there = value is None
-        if expected == 0 and must_be_there:
+            return (other,) if other is not None and other.key != operation.key else None
+        must_exist = value is None
+        if expected == 0 and must_exist:
             return ()  # deleting a missing key changes nothing
-        if (expected == 0 or must_be_there) and before.is_there is not must_be_there:
-            return None if (one.key, must_be_there) in history.calls else seen_before
+        if (expected == 0 or must_exist) and before.is_there is not must_exist:
+            return None if (operation.key, must_exist) in history.calls else seen_before
         return None
 
 
 class _Execution:
     """One attempt to replay all operations in revision order, filling missing revisions with indeterminate changes."""
 
-    def __init__(self, history: _ObservedRevisions, spared: Mapping[HistoryOperation, int]) -> None:
+    def __init__(self, history: _ObservedRevisions, deferrals: Mapping[HistoryOperation, int]) -> None:
         self.order: list[HistoryOperation] = []
         self.used_too_early: list[HistoryOperation] = []
         """After a failed attempt, the indeterminate changes that were already used but may have been needed later."""
         self._history = history
-        self._spared = spared
+        self._spared = deferrals
         """How often each indeterminate change was deferred. Among several candidates, the change with the lowest count
         is used first.
         """
@@ -520,35 +539,35 @@ class _Execution:
         """Replay all operations, and return whether that succeeded."""
         history = self._history
         last = history.model.first_revision
-        for one, revision, first in zip(
+        for operation, revision, first in zip(
             history.budget.checking(history.order), history.revisions, history.first_returns, strict=True
         ):
             while self._waiting and self._waiting[-1].began < end_of(first):
                 self._call(self._waiting.pop())
-            if not self._fill(last + 1, revision - is_change(one), end_of(first)):
+            if not self._fill(last + 1, revision - is_change(operation), end_of(first)):
                 return False
-            for key, _, modified in history.claims(one):
+            for key, _, modified in history.claims(operation):
                 if not _fits(self._held.get(key, _MISSING), modified):
                     self.used_too_early = [other for other in self._used if other.key == key]
                     return False
-            if is_change(one):
-                self._execute(one, revision)
+            if is_change(operation):
+                self._execute(operation, revision)
             else:
-                self.order.append(one)
+                self.order.append(operation)
             last = revision
         return True
 
-    def _call(self, one: HistoryOperation) -> None:
-        kind = written(one) is not None, one.value[0] if one.f == "txn" else _NOTHING
-        heap = self._called[one.key].setdefault(kind, [])
-        heappush(heap, (self._spared.get(one, 0), one.began, one))
+    def _call(self, operation: HistoryOperation) -> None:
+        kind = written(operation) is not None, operation.value[0] if operation.f == "txn" else _NOTHING
+        heap = self._called[operation.key].setdefault(kind, [])
+        heappush(heap, (self._spared.get(operation, 0), operation.began, operation))
 
-    def _execute(self, one: HistoryOperation, revision: int) -> None:
-        self.order.append(one)
-        if written(one) is None:
-            del self._held[one.key]
+    def _execute(self, operation: HistoryOperation, revision: int) -> None:
+        self.order.append(operation)
+        if written(operation) is None:
+            del self._held[operation.key]
         else:
-            self._held[one.key] = revision
+            self._held[operation.key] = revision
 
     def _fill(self, revision: int, last: int, deadline: float) -> bool:
         """Fill the revisions from `revision` to `last` with indeterminate changes, and return whether that succeeded.
@@ -561,9 +580,13 @@ class _Execution:
             if reading is not None:
                 writers = history.writers[reading.key, reading.value]
                 usable = [
-                    one for one in writers if one not in self._used and one.began < deadline and self._is_possible(one)
+                    writer
+                    for writer in writers
+                    if writer not in self._used and writer.began < deadline and self._is_possible(writer)
                 ]
-                chosen = min(usable, key=lambda one: (self._spared.get(one, 0), one.f != "txn"), default=None)
+                chosen = min(
+                    usable, key=lambda operation: (self._spared.get(operation, 0), operation.f != "txn"), default=None
+                )
             else:
                 chosen = self._best(revision)
             if chosen is not None:
@@ -571,17 +594,19 @@ class _Execution:
                 self._execute(chosen, revision)
                 revision += 1
             elif reading is None and history.model.gaps:
-                place = bisect_right(self._readings, revision)
-                revision = self._readings[place] if place < len(self._readings) else last + 1
+                index = bisect_right(self._readings, revision)
+                revision = self._readings[index] if index < len(self._readings) else last + 1
             else:
-                self.used_too_early = [one for one in self._used if self._is_possible(one)]
+                self.used_too_early = [operation for operation in self._used if self._is_possible(operation)]
                 return False
         return True
 
-    def _is_possible(self, one: HistoryOperation) -> bool:
+    def _is_possible(self, operation: HistoryOperation) -> bool:
         """Return whether an indeterminate change would modify the store in its current state."""
-        held = self._held.get(one.key, _MISSING)
-        return (one.f != "txn" or one.value[0] == held) and (held != _MISSING or written(one) is not None)
+        held = self._held.get(operation.key, _MISSING)
+        return (operation.f != "txn" or operation.value[0] == held) and (
+            held != _MISSING or written(operation) is not None
+        )
 
     def _best(self, revision: int) -> HistoryOperation | None:
         """Return the best indeterminate change to fill a revision that no read observed, or None if none fits."""
@@ -598,14 +623,14 @@ class _Execution:
                         best = rank, heap[0][2]
         return None if best is None else best[1]
 
-    def _rank(self, one: HistoryOperation, revision: int, when: float, claimed: int) -> tuple[float, ...] | None:
+    def _rank(self, operation: HistoryOperation, revision: int, when: float, claimed: int) -> tuple[float, ...] | None:
         """Rank an indeterminate change as a candidate for this revision, where lower is better.
 
         Returns None if the change should not be used, for example because it contradicts the next read of its key.
         `when` and `claimed` are the result of `next_claim`.
         """
-        held, after = self._held.get(one.key, _MISSING), _MISSING if written(one) is None else revision
-        preference = self._spared.get(one, 0), one.f != "txn"
+        held, after = self._held.get(operation.key, _MISSING), _MISSING if written(operation) is None else revision
+        preference = self._spared.get(operation, 0), operation.f != "txn"
         if not _fits(held, claimed) and _fits(after, claimed):
             return 0, when, *preference  # the next read requires this change
         if self._history.model.gaps:
@@ -614,7 +639,9 @@ class _Execution:
             return 1, 0, *preference
         if claimed not in (_MISSING, _PRESENT):
             return None
-        can_be_undone = any(heap and puts == (claimed == _PRESENT) for (puts, _), heap in self._called[one.key].items())
+        can_be_undone = any(
+            heap and puts == (claimed == _PRESENT) for (puts, _), heap in self._called[operation.key].items()
+        )
         return (2, -when, *preference) if can_be_undone else None
 
 

@@ -99,16 +99,16 @@ class Revisions(Model):
     def step(self, state: State, operation: HistoryOperation) -> Sequence[State] | str:
         assert isinstance(state, _Store)
         f, key, result = operation.f, operation.key, operation.result
-        known = operation.type == "ok"
+        is_acknowledged = operation.type == "ok"
         if f == "txn":
             return self._transact(state, operation)
         if f == "put":
-            return self._change(state, key, operation.value, result if known else None)
+            return self._change(state, key, operation.value, result if is_acknowledged else None)
         if f == "delete":
-            if known and result[0] is (state.find(key) is None):
+            if is_acknowledged and result[0] is (state.find(key) is None):
                 return f"there was {'no' if result[0] else 'a'} key {key!r}"
-            return self._change(state, key, None, result[1] if known else None)
-        if not known:
+            return self._change(state, key, None, result[1] if is_acknowledged else None)
+        if not is_acknowledged:
             return [state]
         if f == "get":
             return self._get(state, key, result)
@@ -119,28 +119,28 @@ class Revisions(Model):
         """Apply a `txn`. If gaps are allowed, the key's last-modified revision may be uncertain, so each possibility is
         a branch.
         """
-        key, result, known = operation.key, operation.result, operation.type == "ok"
+        key, result, is_acknowledged = operation.key, operation.result, operation.type == "ok"
         expected, _, *new = operation.value
         after: list[State] = []
-        refusal = f"the key {key!r} was last changed at a different revision than the result implies"
+        reason = f"the key {key!r} was last changed at a different revision than the result implies"
         for lowest, highest, is_expected in (
             (expected, expected, True),
             (0, expected - 1, False),
             (expected + 1, math.inf, False),
         ):
             branch = _narrow(state, key, lowest, highest)
-            if branch is None or (known and result[0] is not is_expected):
+            if branch is None or (is_acknowledged and result[0] is not is_expected):
                 continue
-            answer: Sequence[State] | str = [branch]
+            outcome: Sequence[State] | str = [branch]
             if is_expected:
-                answer = self._change(branch, key, new[0] if new else None, result[1] if known else None)
-            elif known:
-                answer = self._get(branch, key, result[1:])
-            if isinstance(answer, str):
-                refusal = answer
+                outcome = self._change(branch, key, new[0] if new else None, result[1] if is_acknowledged else None)
+            elif is_acknowledged:
+                outcome = self._get(branch, key, result[1:])
+            if isinstance(outcome, str):
+                reason = outcome
             else:
-                after.extend(answer)
-        return after or refusal
+                after.extend(outcome)
+        return after or reason
 
     def _change(self, state: _Store, key: str, value: Any, revision: int | None) -> Sequence[State] | str:
         """Put the value, or delete the key if the value is None. `revision` is the revision that the store returned, if
@@ -157,11 +157,11 @@ class Revisions(Model):
                 )
             lowest = highest = revision
         changes, distance = list(state.changes), state.distance + 1
-        place = next((place for place, change in enumerate(changes) if change.key == key), None)
-        if place is not None:
-            overwritten = changes.pop(place)
-            if place < len(changes):
-                changes[place] = changes[place]._replace(distance=changes[place].distance + overwritten.distance)
+        index = next((index for index, change in enumerate(changes) if change.key == key), None)
+        if index is not None:
+            overwritten = changes.pop(index)
+            if index < len(changes):
+                changes[index] = changes[index]._replace(distance=changes[index].distance + overwritten.distance)
             else:
                 distance += overwritten.distance
         if value is not None:
@@ -183,21 +183,21 @@ class Revisions(Model):
 
     def _get(self, state: _Store, key: str, result: Sequence[Any]) -> Sequence[State] | str:
         value, modified, revision = result
-        found = {} if value is None and modified == 0 else {key: [value, modified]}
-        return self._read(state, set() if state.find(key) is None else {key}, [found, revision])
+        entries = {} if value is None and modified == 0 else {key: [value, modified]}
+        return self._read(state, set() if state.find(key) is None else {key}, [entries, revision])
 
     def _read(self, state: _Store, keys: set[str], result: Sequence[Any]) -> Sequence[State] | str:
         """Apply a read whose `result` has the format of a range. The result must contain exactly `keys`, with their
         current values.
         """
-        found, revision = result
-        answer = self._pass(state, revision)
-        if isinstance(answer, str):
-            return answer
-        if keys != found.keys():
+        entries, revision = result
+        outcome = self._pass(state, revision)
+        if isinstance(outcome, str):
+            return outcome
+        if keys != entries.keys():
             return "the store held different keys than the read returned"
-        after: _Store | None = answer[0]
-        for key, (value, modified) in found.items():
+        after: _Store | None = outcome[0]
+        for key, (value, modified) in entries.items():
             held = state.find(key)
             if held is None or held.value != canonical(value):
                 return f"the key {key!r} held a different value than the read returned"
@@ -268,15 +268,15 @@ def _consistent(lowest: int, highest: float, distance: int, changes: list[_Chang
 
     Returns None if the bounds contradict each other.
     """
-    for place, change in enumerate(changes):
-        if place:
-            change = change._replace(lowest=max(change.lowest, changes[place - 1].lowest + change.distance))
-        changes[place] = change
+    for index, change in enumerate(changes):
+        if index:
+            change = change._replace(lowest=max(change.lowest, changes[index - 1].lowest + change.distance))
+        changes[index] = change
     if changes:
         lowest = max(lowest, changes[-1].lowest + distance)
     limit = highest - distance
-    for place in range(len(changes) - 1, -1, -1):
-        change = changes[place] = changes[place]._replace(highest=min(changes[place].highest, limit))
+    for index in range(len(changes) - 1, -1, -1):
+        change = changes[index] = changes[index]._replace(highest=min(changes[index].highest, limit))
         if change.highest < change.lowest:
             return None
         limit = change.highest - change.distance

@@ -54,10 +54,10 @@ class SetAlgorithms(ModelAlgorithms[Model]):
         try:
             return find_failing_operation(operations)
         except Undecided:
-            found = self.search(operations, budget, progress)
-            if found.linearizable:
+            result = self.search(operations, budget, progress)
+            if result.linearizable:
                 return None
-            return found.failing_operation or max(operations, key=lambda operation: operation.ended or 0)
+            return result.failing_operation or max(operations, key=lambda operation: operation.ended or 0)
 
 
 def _decide_elements(

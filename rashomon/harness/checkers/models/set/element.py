@@ -38,34 +38,34 @@ def find_failing_operation(operations: Sequence[HistoryOperation]) -> HistoryOpe
     """Two heaps of (return, index): the unused pending operations that add the element, and the ones that remove it."""
     last_seen = [-1, -1]
     """The last event position at which the element was absent (index 0) and present (index 1), before its current state."""
-    inside = place = 0
+    is_present = index = 0
     for operation in sorted(operations, key=end_of):
         now = operation.ended
         if now is None:
             return None
-        while place < len(operations) and operations[place].began < now:
-            other = operations[place]
+        while index < len(operations) and operations[index].began < now:
+            other = operations[index]
             if other.f != "contains":
                 if other.result is True or other.ended is None:
-                    heappush(changes[other.f == "remove"], (end_of(other), place))
+                    heappush(changes[other.f == "remove"], (end_of(other), index))
                 elif other.result is None:
                     raise Undecided("an add or a remove does not report whether it changed the set")
-            place += 1
+            index += 1
         needed = operation.result is (operation.f != "add")
         is_change = operation.result is True and operation.f != "contains"
         if is_change:
             if not changes[needed] or changes[needed][0][0] != now:
                 continue  # this operation has already made its flip
-        elif needed == inside or last_seen[needed] > operation.began:
+        elif needed == is_present or last_seen[needed] > operation.began:
             continue
-        if needed != inside:
-            if not changes[inside]:
+        if needed != is_present:
+            if not changes[is_present]:
                 return operation
-            heappop(changes[inside])
-            last_seen[inside] = now
-            inside = needed
+            heappop(changes[is_present])
+            last_seen[is_present] = now
+            is_present = needed
         if is_change:
-            heappop(changes[inside])
-            last_seen[inside] = now
-            inside = not inside
+            heappop(changes[is_present])
+            last_seen[is_present] = now
+            is_present = not is_present
     return None

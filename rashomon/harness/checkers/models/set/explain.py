@@ -46,7 +46,9 @@ class SetExplainer(ModelExplainer[Model]):
 
     def explain(self, violation: Violation) -> Explanation:
         """Explain a violation of a set."""
-        latest_first = sorted((one for one in violation.core if one.type == "ok"), key=end_of, reverse=True)
+        latest_first = sorted(
+            (operation for operation in violation.core if operation.type == "ok"), key=end_of, reverse=True
+        )
         return (
             _from_nowhere(violation, latest_first)
             or _two_that_differ(violation, latest_first)
@@ -64,8 +66,8 @@ class SetExplainer(ModelExplainer[Model]):
             return ()
         if operation.f == "read":
             return map(canonical, operation.result)
-        was_there = operation.result is False if operation.f == "add" else operation.result
-        return (canonical(operation.value),) if was_there else ()
+        was_present = operation.result is False if operation.f == "add" else operation.result
+        return (canonical(operation.value),) if was_present else ()
 
     def unwritten_values(self, failing: HistoryOperation, operations: Sequence[HistoryOperation]) -> set[Hashable]:
         if failing.f != "read":
@@ -77,12 +79,12 @@ class SetExplainer(ModelExplainer[Model]):
 
 def _from_nowhere(violation: Violation, latest_first: Sequence[HistoryOperation]) -> Explanation | None:
     """Explain an element that was found although it had not been added."""
-    for one in latest_first:
-        if one.f == "read":
-            explanation = explain_unwritten_element(violation, [one], "add")
-        elif _found(one, canonical(one.value)):
-            found = f"{_finding(one, one.value)} by {returned(one)}"
-            explanation = explain_unwritten_value(violation, one, one.value, "add", found)
+    for operation in latest_first:
+        if operation.f == "read":
+            explanation = explain_unwritten_element(violation, [operation], "add")
+        elif _found(operation, canonical(operation.value)):
+            found = f"{_finding(operation, operation.value)} by {returned(operation)}"
+            explanation = explain_unwritten_value(violation, operation, operation.value, "add", found)
         else:
             continue
         if explanation is not None:
@@ -90,22 +92,22 @@ def _from_nowhere(violation: Violation, latest_first: Sequence[HistoryOperation]
     return None
 
 
-def _found(one: HistoryOperation, element: object) -> bool | None:
+def _found(operation: HistoryOperation, element: object) -> bool | None:
     """Return whether the operation found the element in the set, or None if its result does not say."""
-    if one.f == "read":
-        return element in map(canonical, one.result)
-    if canonical(one.value) != element or one.result is None:
+    if operation.f == "read":
+        return element in map(canonical, operation.result)
+    if canonical(operation.value) != element or operation.result is None:
         return None
-    return not one.result if one.f == "add" else bool(one.result)
+    return not operation.result if operation.f == "add" else bool(operation.result)
 
 
-def _is_there_after(one: HistoryOperation, element: object) -> bool | None:
+def _is_present_after(operation: HistoryOperation, element: object) -> bool | None:
     """Return whether the element is in the set directly after the operation, or None if the operation concerns another
     element.
     """
-    if one.f in ("read", "contains"):
-        return _found(one, element)
-    return one.f == "add" if canonical(one.value) == element else None
+    if operation.f in ("read", "contains"):
+        return _found(operation, element)
+    return operation.f == "add" if canonical(operation.value) == element else None
 
 
 def _two_that_differ(violation: Violation, latest_first: Sequence[HistoryOperation]) -> Explanation | None:
@@ -121,17 +123,17 @@ def _two_that_differ(violation: Violation, latest_first: Sequence[HistoryOperati
 
 
 def _differences(early: HistoryOperation, late: HistoryOperation) -> list[object]:
-    elements = _elements([one for one in (early, late) if one.f != "read"] or [early, late])
+    elements = _elements([operation for operation in (early, late) if operation.f != "read"] or [early, late])
     differing = (
-        element for element in elements if {_is_there_after(early, element), _found(late, element)} == {True, False}
+        element for element in elements if {_is_present_after(early, element), _found(late, element)} == {True, False}
     )
     return list(islice(differing, _MAX_TRIED))
 
 
 def _elements(operations: Iterable[HistoryOperation]) -> Iterator[object]:
     seen: set[object] = set()
-    for one in operations:
-        for value in one.result if one.f == "read" else [one.value]:
+    for operation in operations:
+        for value in operation.result if operation.f == "read" else [operation.value]:
             if (element := canonical(value)) not in seen:
                 seen.add(element)
                 yield element
@@ -142,8 +144,8 @@ def _is_contradiction_about(violation: Violation, operations: Sequence[HistoryOp
     outcomes.
     """
     history = project(violation.known, violation.model, {element})
-    indexes = {one.index for one in operations}
-    certain = [one for one in history if one.index in indexes]
+    indexes = {operation.index for operation in operations}
+    certain = [operation for operation in history if operation.index in indexes]
     return is_contradiction(certain, history, violation.model, violation.budget) is True
 
 
@@ -171,8 +173,12 @@ def _one_element(violation: Violation, latest_first: Sequence[HistoryOperation])
     for element in _elements(latest_first):
         if not _is_contradiction_about(violation, latest_first, element):
             continue
-        late = next((one for one in latest_first if _found(one, element) is not None), None)
-        concerned = [one for one in violation.shown if one is not late and _is_there_after(one, element) is not None]
+        late = next((operation for operation in latest_first if _found(operation, element) is not None), None)
+        concerned = [
+            operation
+            for operation in violation.shown
+            if operation is not late and _is_present_after(operation, element) is not None
+        ]
         if late is None or not concerned:
             return None
         value, others = _value(violation.core, element), timeline(concerned)
@@ -186,9 +192,9 @@ def _one_element(violation: Violation, latest_first: Sequence[HistoryOperation])
 
 def _skipped(violation: Violation, latest_first: Sequence[HistoryOperation]) -> Explanation | None:
     """Explain a read that contains an element but lacks another element that was added earlier."""
-    if any(one.f == "remove" for one in violation.known):
+    if any(operation.f == "remove" for operation in violation.known):
         return None
-    adds = [one for one in violation.shown if one.f == "add"]
+    adds = [operation for operation in violation.shown if operation.f == "add"]
     for read in latest_first:
         if read.f != "read":
             continue
@@ -211,17 +217,17 @@ def _skipped(violation: Violation, latest_first: Sequence[HistoryOperation]) -> 
 
 def _two_reads(violation: Violation, latest_first: Sequence[HistoryOperation]) -> Explanation | None:
     """Explain two reads that each contain an element that the other read lacks."""
-    reads = [one for one in latest_first if one.f == "read"]
+    reads = [operation for operation in latest_first if operation.f == "read"]
     if len(reads) != 2:
         return None
     late, early = reads
-    of_late = next((value for value in late.result if not _found(early, canonical(value))), None)
-    of_early = next((value for value in early.result if not _found(late, canonical(value))), None)
-    if of_late is None or of_early is None:
+    only_in_late = next((value for value in late.result if not _found(early, canonical(value))), None)
+    only_in_early = next((value for value in early.result if not _found(late, canonical(value))), None)
+    if only_in_late is None or only_in_early is None:
         return None
     facts = in_order(
-        (early, action(early, f"found {show(of_early)} but not {show(of_late)}")),
-        (late, action(late, f"found {show(of_late)} but not {show(of_early)}")),
+        (early, action(early, f"found {show(only_in_early)} but not {show(only_in_late)}")),
+        (late, action(late, f"found {show(only_in_late)} but not {show(only_in_early)}")),
     )
     sentence = finding_lines("Two reads of the set each contained an element that the other lacked.", *facts)
     return Explanation("order reversed", sentence)
@@ -229,7 +235,11 @@ def _two_reads(violation: Violation, latest_first: Sequence[HistoryOperation]) -
 
 def _value(operations: Iterable[HistoryOperation], element: object) -> object:
     """Return the original JSON form of a canonical element, as it occurs in these operations."""
-    values = (value for one in operations for value in (one.result if one.f == "read" else [one.value]))
+    values = (
+        value
+        for operation in operations
+        for value in (operation.result if operation.f == "read" else [operation.value])
+    )
     return next(value for value in values if canonical(value) == element)
 
 
@@ -238,31 +248,37 @@ def _stale_or_lost(violation: Violation, late: HistoryOperation, element: object
 
     Operations that began after the element was added again are ignored, because they say nothing about the first add.
     """
-    concerned = [one for one in violation.history if one.f == "read" or canonical(one.value) == element]
-    adds = [one for one in concerned if one.f == "add" and one.result is not False]
-    added_again = min((one.began for one in adds[1:] if end_of(one) > late.began), default=NEVER)
-    there = [one for one in concerned if one.type == "ok" and one is not late and _is_there_after(one, element)]
-    early = min(there, key=end_of, default=late)
+    concerned = [
+        operation for operation in violation.history if operation.f == "read" or canonical(operation.value) == element
+    ]
+    adds = [operation for operation in concerned if operation.f == "add" and operation.result is not False]
+    added_again = min((add.began for add in adds[1:] if end_of(add) > late.began), default=NEVER)
+    present = [
+        operation
+        for operation in concerned
+        if operation.type == "ok" and operation is not late and _is_present_after(operation, element)
+    ]
+    early = min(present, key=end_of, default=late)
 
-    def finds(one: HistoryOperation) -> bool | None:
-        if one.f == "remove" and one.result is not False:
+    def finds(operation: HistoryOperation) -> bool | None:
+        if operation.f == "remove" and operation.result is not False:
             return True
-        return _found(one, element) if one.type == "ok" else None
+        return _found(operation, element) if operation.type == "ok" else None
 
-    until = [one for one in concerned if one.began <= added_again]
+    until = [operation for operation in concerned if operation.began <= added_again]
     found_newer = late.f == "read" and has_newer_value(violation.history, early, late, "add")
     return lost_or_stale(until, early, late, finds, "lost element", found_newer, violation.final_reads)
 
 
-def _finding(one: HistoryOperation, value: object) -> str:
-    if one.f == "add":
-        return f"{who(one)}'s add found {show(value)} already in the set{via(one)}"
-    if one.f == "remove":
-        return f"{who(one)}'s remove found {show(value)} in the set{via(one)}"
-    return f"{who(one)} found {show(value)} in the set{via(one)}"
+def _finding(operation: HistoryOperation, value: object) -> str:
+    if operation.f == "add":
+        return f"{who(operation)}'s add found {show(value)} already in the set{via(operation)}"
+    if operation.f == "remove":
+        return f"{who(operation)}'s remove found {show(value)} in the set{via(operation)}"
+    return f"{who(operation)} found {show(value)} in the set{via(operation)}"
 
 
-def _missing(one: HistoryOperation, value: object) -> str:
-    if one.f in ("add", "remove"):
-        return f"{who(one)}'s {one.f} did not find {show(value)} in the set{via(one)}"
-    return f"{who(one)} did not find {show(value)} in the set{via(one)}"
+def _missing(operation: HistoryOperation, value: object) -> str:
+    if operation.f in ("add", "remove"):
+        return f"{who(operation)}'s {operation.f} did not find {show(value)} in the set{via(operation)}"
+    return f"{who(operation)} did not find {show(value)} in the set{via(operation)}"

@@ -108,7 +108,9 @@ class _GrowingSet:
                 earliest, last_called = read.began, read
             for early in (read, *unseen_by_return[-1:]):
                 if end_of(early) < earliest and last_called is not None:
-                    proof = self._with_adds([one for one in (early, last_called) if one.f == "read"] or [read])
+                    proof = self._with_adds(
+                        [operation for operation in (early, last_called) if operation.f == "read"] or [read]
+                    )
                     raise Contradiction("an earlier operation saw more", {*proof, early}, is_minimal=True)
             seen, previous = elements, read
 
@@ -130,4 +132,4 @@ class _GrowingSet:
         proof = set(reads)
         for read in reads:
             proof |= {add for value in read.result if (add := self.adds.get(canonical(value))) is not None}
-        return sorted(proof, key=lambda one: one.began)
+        return sorted(proof, key=lambda operation: operation.began)

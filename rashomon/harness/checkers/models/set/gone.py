@@ -24,10 +24,10 @@ def count_gone(
     found_by_any, found_by_all = frozenset().union(*contents), contents[0].intersection(*contents)
     last_end: dict[tuple[str, Hashable], float] = {}
     for change in changes:
-        place = (change.f, canonical(change.value))
-        last_end[place] = max(last_end.get(place, -1.0), end_of(change))
+        key = (change.f, canonical(change.value))
+        last_end[key] = max(last_end.get(key, -1.0), end_of(change))
 
-    def is_gone(change: HistoryOperation) -> bool:
+    def is_lost(change: HistoryOperation) -> bool:
         element = canonical(change.value)
         if change.f == "add":
             undone_by, is_missing = "remove", element not in found_by_any
@@ -35,5 +35,5 @@ def count_gone(
             undone_by, is_missing = "add", element in found_by_all
         return is_missing and last_end.get((undone_by, element), -1.0) < change.began
 
-    gone = [change for change in changes if change.type == "ok" and is_gone(change)]
-    return len(gone), gone
+    lost = [change for change in changes if change.type == "ok" and is_lost(change)]
+    return len(lost), lost

@@ -36,23 +36,23 @@ class Set(Model):
 
     def step(self, state: State, operation: HistoryOperation) -> Sequence[State] | str:
         assert isinstance(state, frozenset)
-        known = operation.type == "ok"
+        is_acknowledged = operation.type == "ok"
         if operation.f == "read":
-            if known and frozenset(map(canonical, operation.result)) != state:
+            if is_acknowledged and frozenset(map(canonical, operation.result)) != state:
                 return "the set held different elements than the read returned"
             return [state]
         element = canonical(operation.value)
-        inside = element in state
+        is_present = element in state
         if operation.f == "contains":
-            if known and operation.result is not inside:
-                return "the element was in the set" if inside else "the element was not in the set"
+            if is_acknowledged and operation.result is not is_present:
+                return "the element was in the set" if is_present else "the element was not in the set"
             return [state]
-        adds = operation.f == "add"
-        if known and operation.result is not None and operation.result is not (inside != adds):
-            return "the element was in the set already" if inside else "the element was not in the set"
-        if inside == adds:
+        is_add = operation.f == "add"
+        if is_acknowledged and operation.result is not None and operation.result is not (is_present != is_add):
+            return "the element was in the set already" if is_present else "the element was not in the set"
+        if is_present == is_add:
             return [state]
-        return [state | {element} if adds else state - {element}]
+        return [state | {element} if is_add else state - {element}]
 
     def pure(self, operation: HistoryOperation) -> bool:
         return operation.f in ("contains", "read") or operation.result is False

@@ -29,35 +29,45 @@ from rashomon.harness.history.values import canonical
 
 def search_set(operations: Sequence[HistoryOperation], model: Model, budget: Budget) -> Turns:
     """Search for a linearization of a set's history. Ends without a result if it finds none."""
-    adds = Counter(canonical(one.value) for one in operations if one.f == "add")
-    crashed = {
-        element: one
-        for one in operations
-        if one.f == "add" and one.ended is None and adds[element := canonical(one.value)] == 1
+    adds = Counter(canonical(operation.value) for operation in operations if operation.f == "add")
+    indeterminate_adds = {
+        element: operation
+        for operation in operations
+        if operation.f == "add" and operation.ended is None and adds[element := canonical(operation.value)] == 1
     }
-    if not crashed:
+    if not indeterminate_adds:
         return
     found_at: dict[Hashable, list[int]] = {}
-    for one in budget.checking(operations):
-        for element in _found(one):
-            if element in crashed and one.ended is not None and one.ended > crashed[element].began:
-                found_at.setdefault(element, []).append(one.ended)
+    for operation in budget.checking(operations):
+        for element in _found(operation):
+            if (
+                element in indeterminate_adds
+                and operation.ended is not None
+                and operation.ended > indeterminate_adds[element].began
+            ):
+                found_at.setdefault(element, []).append(operation.ended)
     # Event positions must be unique, so scale them up to make room for the new returns. An element that was found less
     # often is assumed to have been added later.
-    room = len(found_at) + 1
+    scale = len(found_at) + 1
     by_rarity = sorted(found_at, key=lambda element: len(found_at[element]))
-    returns = {crashed[element]: min(found_at[element]) * room - nth for nth, element in enumerate(by_rarity, 1)}
-    left_out = set(crashed.values()) - returns.keys()
+    returns = {
+        indeterminate_adds[element]: min(found_at[element]) * scale - rank for rank, element in enumerate(by_rarity, 1)
+    }
+    left_out = set(indeterminate_adds.values()) - returns.keys()
     original = {
-        replace(one, began=one.began * room, ended=returns.get(one) if one.ended is None else one.ended * room): one
-        for one in operations
-        if one not in left_out
+        replace(
+            operation,
+            began=operation.began * scale,
+            ended=returns.get(operation) if operation.ended is None else operation.ended * scale,
+        ): operation
+        for operation in operations
+        if operation not in left_out
     }
     for result in search_any(list(original), model, budget):
         if result is None:
             yield None
         elif result.linearizable:
-            yield SearchResult(True, order=[original[one] for one in result.order])
+            yield SearchResult(True, order=[original[operation] for operation in result.order])
 
 
 def _found(operation: HistoryOperation) -> Iterable[Hashable]:

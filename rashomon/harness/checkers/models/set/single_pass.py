@@ -87,27 +87,27 @@ class SetChecker(SinglePassChecker):
         if not element.found_by:
             return
         self.count("from_nowhere")
-        look = element.found_by[0]
-        sentence = finding_lines("A read found an element that was never added.", fact(look))
-        self.add_finding("value from nowhere", sentence, history, [look])
+        read = element.found_by[0]
+        sentence = finding_lines("A read found an element that was never added.", fact(read))
+        self.add_finding("value from nowhere", sentence, history, [read])
 
     def _check_present(self, history: KeyHistory, element: _ElementHistory, add: HistoryOperation) -> None:
         """Check an element that was added once, successfully, and never removed."""
-        missed_by = [look for look in element.missed_by if precedes(add, look)]
+        missed_by = [read for read in element.missed_by if precedes(add, read)]
         if not missed_by:
-            self.count("never_looked_for", not any(precedes(add, look) for look in element.found_by))
+            self.count("never_looked_for", not any(precedes(add, read) for read in element.found_by))
             return
-        last = max(missed_by, key=lambda look: look.began)
-        if any(look.ended is not None and look.ended > last.began for look in element.found_by):
+        last = max(missed_by, key=lambda read: read.began)
+        if any(read.ended is not None and read.ended > last.began for read in element.found_by):
             self.count("stale", len(missed_by))
             self._stale_seconds.append((last.call_ns - (add.return_ns or 0)) / 1e9)
             return
         self.count("lost")
-        seen_before = [look for look in element.found_by if precedes(look, last)][-1:]
+        seen_before = [read for read in element.found_by if precedes(read, last)][-1:]
         sentence = finding_lines(
             "An acknowledged element was lost from the set.",
             acknowledged(add),
-            *(action(look, f"found {show(add.value)}") for look in seen_before),
+            *(action(read, f"found {show(add.value)}") for read in seen_before),
             action(last, f"did not find {show(add.value)}"),
             "The element was never removed, and no later read found it.",
         )
@@ -118,16 +118,16 @@ class SetChecker(SinglePassChecker):
         for remove in element.removes:
             if remove.type != "ok" or remove.result is False or not precedes(add, remove):
                 continue
-            look = next((look for look in element.found_by if precedes(remove, look)), None)
-            if look is not None:
+            read = next((read for read in element.found_by if precedes(remove, read)), None)
+            if read is not None:
                 self.count("resurrected")
                 sentence = finding_lines(
                     "An element reappeared in the set after it was removed.",
                     acknowledged(remove),
-                    action(look, f"found {show(remove.value)}"),
+                    action(read, f"found {show(remove.value)}"),
                     "The element was not added again.",
                 )
-                self.add_finding("resurrected element", sentence, history, [add, remove, look])
+                self.add_finding("resurrected element", sentence, history, [add, remove, read])
                 return
 
 
@@ -153,5 +153,5 @@ def _elements(history: KeyHistory) -> dict[Hashable, _ElementHistory]:
         for value, element in elements.items():
             (element.found_by if value in values else element.missed_by).append(read)
     for element in elements.values():
-        element.found_by.sort(key=lambda look: look.began)
+        element.found_by.sort(key=lambda read: read.began)
     return elements

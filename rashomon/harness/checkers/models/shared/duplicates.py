@@ -121,7 +121,7 @@ class _TakerMatching:
         self.decide, self.linearize = fast
         self.is_queue = model.is_fifo
         self.put = model.put
-        self.end = 1 + max((max(one.began, one.ended or 0) for one in operations), default=0)
+        self.end = 1 + max((max(operation.began, operation.ended or 0) for operation in operations), default=0)
         self.takers: list[_Taker] = []
         """All takers, ordered by return. Only the choices of earlier takers can eliminate an option."""
         self.number_of: dict[int, int] = {}
@@ -159,41 +159,41 @@ class _TakerMatching:
     def _collect(self) -> None:
         puts: dict[Hashable, list[int]] = {}
         takes: list[int] = []
-        for place, one in enumerate(self.operations):
-            if one.f == self.put:
-                puts.setdefault(canonical(one.value), []).append(place)
-            elif one.type == "info" or one.result is not None:
-                takes.append(place)
-        for place in sorted(takes, key=lambda place: end_of(self.operations[place])):
-            if self.operations[place].type == "ok":
-                self._add_taker(place, puts)
+        for index, operation in enumerate(self.operations):
+            if operation.f == self.put:
+                puts.setdefault(canonical(operation.value), []).append(index)
+            elif operation.type == "info" or operation.result is not None:
+                takes.append(index)
+        for index in sorted(takes, key=lambda index: end_of(self.operations[index])):
+            if self.operations[index].type == "ok":
+                self._add_taker(index, puts)
         self.values = frozenset(puts).union(self.takers_of)
-        unknown = [place for place in takes if self.operations[place].type == "info"] if self.with_unknown else []
-        all_puts = sorted((place for places in puts.values() for place in places), reverse=not self.is_queue)
+        unknown = [index for index in takes if self.operations[index].type == "info"] if self.with_unknown else []
+        all_puts = sorted((index for indexes in puts.values() for index in indexes), reverse=not self.is_queue)
         if len(unknown) * len(all_puts) > _MAX_OPTIONS:
             raise Undecided("indeterminate operations may have removed too many different values")
-        for place in unknown:
+        for index in unknown:
             self.unknown.append(len(self.takers))
-            self.number_of[place] = len(self.takers)
-            self.takers.append(_Taker(self.operations[place], [_NOTHING, *all_puts], []))
+            self.number_of[index] = len(self.takers)
+            self.takers.append(_Taker(self.operations[index], [_NOTHING, *all_puts], []))
 
-    def _add_taker(self, place: int, puts: dict[Hashable, list[int]]) -> None:
-        operation = self.operations[place]
+    def _add_taker(self, index: int, puts: dict[Hashable, list[int]]) -> None:
+        operation = self.operations[index]
         value = canonical(operation.result)
         equals = self.takers_of.setdefault(value, [])
         if len(equals) >= _MAX_EQUAL_VALUES:
             raise Undecided("too many equal values were taken out")
-        self.number_of[place] = len(self.takers)
+        self.number_of[index] = len(self.takers)
         self.takers.append(_Taker(operation, self._options(operation, puts.get(value, [])), list(equals)))
-        equals.append(self.number_of[place])
+        equals.append(self.number_of[index])
 
     def _options(self, taker: HistoryOperation, puts: Sequence[int]) -> list[int]:
-        possible = [place for place in puts if not precedes(taker, self.operations[place])]
+        possible = [index for index in puts if not precedes(taker, self.operations[index])]
         if self.is_queue:
             return possible
-        inside = [place for place in possible if precedes(self.operations[place], taker)]
-        inside.sort(key=lambda place: -end_of(self.operations[place]))
-        return inside + [place for place in possible if not precedes(self.operations[place], taker)]
+        inside = [index for index in possible if precedes(self.operations[index], taker)]
+        inside.sort(key=lambda index: -end_of(self.operations[index]))
+        return inside + [index for index in possible if not precedes(self.operations[index], taker)]
 
     def _check_counts(self) -> None:
         """Raise `Contradiction` if a value was removed more often than it had been inserted by then."""
@@ -261,9 +261,9 @@ class _TakerMatching:
         """Combine the reasons for all eliminated options of this taker into a single reason."""
         blamed: dict[int, frozenset[int] | None] = {}
         for reason in taker.ruled_out.values():
-            for number, places in reason.blamed.items():
-                known = blamed.setdefault(number, places)
-                blamed[number] = None if known is None or places is None else known | places
+            for number, indexes in reason.blamed.items():
+                known = blamed.setdefault(number, indexes)
+                blamed[number] = None if known is None or indexes is None else known | indexes
         return _Reason(blamed, self._values(taker).union(*(reason.values for reason in taker.ruled_out.values())))
 
     def _jump_back(self, reason: _Reason) -> int:
@@ -277,7 +277,7 @@ class _TakerMatching:
         taker = self.takers[last]
         assert taker.chosen is not None
         allowed = reason.blamed[last]
-        others = {number: places for number, places in reason.blamed.items() if number != last}
+        others = {number: indexes for number, indexes in reason.blamed.items() if number != last}
         for option in [taker.chosen] if allowed is None else taker.options:
             if allowed is None or option not in allowed:
                 taker.ruled_out.setdefault(option, _Reason(others, reason.values))
@@ -296,23 +296,23 @@ class _TakerMatching:
         """
         for taker in self.takers[changed + 1 :]:
             for other in [other for other, reason in taker.ruled_out.items() if changed in reason.blamed]:
-                places = taker.ruled_out[other].blamed[changed]
-                if places is None or option in places:
+                indexes = taker.ruled_out[other].blamed[changed]
+                if indexes is None or option in indexes:
                     del taker.ruled_out[other]
 
     def _renamed(self) -> list[HistoryOperation]:
         """Return the operations with each value replaced by the index of its put under the current matching."""
         renamed = []
-        for place, one in enumerate(self.operations):
-            if one.f == self.put:
-                renamed.append(replace(one, value=place))
-            elif place not in self.number_of:
-                renamed.append(one)
-            elif one.type == "ok":
-                renamed.append(replace(one, result=self.takers[self.number_of[place]].chosen))
-            elif (chosen := self.takers[self.number_of[place]].chosen) != _NOTHING:
-                end = self.end + place
-                renamed.append(replace(one, type="ok", result=chosen, return_ns=one.call_ns, ended=end))
+        for index, operation in enumerate(self.operations):
+            if operation.f == self.put:
+                renamed.append(replace(operation, value=index))
+            elif index not in self.number_of:
+                renamed.append(operation)
+            elif operation.type == "ok":
+                renamed.append(replace(operation, result=self.takers[self.number_of[index]].chosen))
+            elif (chosen := self.takers[self.number_of[index]].chosen) != _NOTHING:
+                end = self.end + index
+                renamed.append(replace(operation, type="ok", result=chosen, return_ns=operation.call_ns, ended=end))
         return renamed
 
     def _learn(
@@ -322,9 +322,9 @@ class _TakerMatching:
 
         If the pairs in the proof are a contradiction on their own, only they are blamed. Otherwise all pairs are.
         """
-        names = {name for one in proof if (name := self._name(one)) is not None}
-        few = [one for one in renamed if (name := self._name(one)) is None or name in names]
-        if self.decide(few, self.budget).linearizable is False:
+        names = {name for operation in proof if (name := self._name(operation)) is not None}
+        subset = [operation for operation in renamed if (name := self._name(operation)) is None or name in names]
+        if self.decide(subset, self.budget).linearizable is False:
             reason = self._reason(names)
         else:
             reason = _Reason(dict.fromkeys(range(len(self.takers))), self.values)
@@ -353,10 +353,10 @@ class _TakerMatching:
     def _contradiction(self, values: Collection[Hashable]) -> Contradiction:
         """Return a contradiction that consists of all operations on these values, for which no matching is linearizable."""
         kept = []
-        for one in self.operations:
-            value = one.value if one.f == self.put else one.result if one.type == "ok" else None
+        for operation in self.operations:
+            value = operation.value if operation.f == self.put else operation.result if operation.type == "ok" else None
             if value is None or canonical(value) in values:
-                kept.append(one)
+                kept.append(operation)
         return Contradiction("no matching of the equal values is linearizable", kept)
 
 

@@ -40,11 +40,11 @@ def first_empty_moments(
         else:
             union.append((begin, end))
     begins = [begin for begin, _ in union]
-    moments = []
+    events = []
     for operation in operations:
-        place = bisect_left(begins, operation.began) - 1
-        moments.append(max(operation.began, union[place][1]) if place >= 0 else operation.began)
-    return moments
+        index = bisect_left(begins, operation.began) - 1
+        events.append(max(operation.began, union[index][1]) if index >= 0 else operation.began)
+    return events
 
 
 def prove_never_empty(operation: HistoryOperation, occupied: Sequence[tuple[float, float, _T]]) -> list[_T]:

@@ -47,7 +47,7 @@ def search_last_operations(
         while progress.current_operation is None:
             yield None
         failing = progress.current_operation
-        calls = sorted(one.began for one in operations if end_of(one) <= end_of(failing))
+        calls = sorted(operation.began for operation in operations if end_of(operation) <= end_of(failing))
         if width >= len(calls):
             return
         last = _operations_since(calls[-width], operations, failing, model)
@@ -74,25 +74,25 @@ def _operations_since(
     An operation that is pending at either end becomes indeterminate, or is dropped if it never changes the state.
     """
     last = []
-    for one in operations:
-        if one.began < end_of(failing) and end_of(one) >= cut:
-            if one.began < cut or end_of(one) > end_of(failing):
-                if model.pure(one):
+    for operation in operations:
+        if operation.began < end_of(failing) and end_of(operation) >= cut:
+            if operation.began < cut or end_of(operation) > end_of(failing):
+                if model.pure(operation):
                     continue
-                one = replace(one, type="info", result=None, return_ns=None, ended=None)
-            last.append(one)
+                operation = replace(operation, type="info", result=None, return_ns=None, ended=None)
+            last.append(operation)
     return last
 
 
 def _from_any_state(operations: Sequence[HistoryOperation], model: Model) -> Model | None:
     """Return a model that can start in any state that affects these operations, or None if there are too many such states."""
     states: set[State] = {model.initial(), NEVER_READ}
-    for one in operations:
-        if one.f == "cas":
-            states.add(canonical(one.value[0]))
-        elif one.f in ("read", "get"):
-            states.add(canonical(one.result))
-    if any(one.f == "append" for one in operations):
+    for operation in operations:
+        if operation.f == "cas":
+            states.add(canonical(operation.value[0]))
+        elif operation.f in ("read", "get"):
+            states.add(canonical(operation.result))
+    if any(operation.f == "append" for operation in operations):
         model = with_values_read(model, operations)
         if not isinstance(model, StateAbstraction):
             return None

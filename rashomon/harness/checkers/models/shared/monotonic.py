@@ -108,7 +108,7 @@ class MonotonicSteps:
             if step > last:
                 begin = _last_called(begin, observer)
         rest = [entry[2] for entry in called] + waiting
-        for operation in sorted((one for one in rest if one.ended is not None), key=end_of):
+        for operation in sorted((operation for operation in rest if operation.ended is not None), key=end_of):
             self._assign(operation, begin, last + 1, ends)
 
     def _assign(
@@ -122,8 +122,8 @@ class MonotonicSteps:
         if begin is not None and end_of(chosen) < begin.began:
             raise self._too_many(chosen, begin, step, ends)
         self.assigned.append(chosen)
-        moment = max(chosen.began, -1 if begin is None else begin.began)
-        self.moments.append(max(moment, self.moments[-1]) if self.moments else moment)
+        point = max(chosen.began, -1 if begin is None else begin.began)
+        self.moments.append(max(point, self.moments[-1]) if self.moments else point)
 
     def _too_many(
         self, chosen: HistoryOperation, begin: HistoryOperation, step: int, ends: Sequence[HistoryOperation | None]
@@ -134,14 +134,14 @@ class MonotonicSteps:
         had not been invoked at that time, so they could not have replaced it.
         """
         done = [chosen]
-        place = step - 1
-        while place and (place in self._placed or end_of(self.assigned[place - 1]) < begin.began):
-            done.append(self.assigned[place - 1])
-            place -= 1
-        end = ends[place] if place else None
+        earlier_step = step - 1
+        while earlier_step and (earlier_step in self._placed or end_of(self.assigned[earlier_step - 1]) < begin.began):
+            done.append(self.assigned[earlier_step - 1])
+            earlier_step -= 1
+        end = ends[earlier_step] if earlier_step else None
         observers = [begin] if end is None else [end, begin]
-        few = done if len(done) <= _MAX_STEPS_IN_PROOF else done[:1]
-        return Contradiction("too many steps", [*observers, *few], is_minimal=True)
+        shown = done if len(done) <= _MAX_STEPS_IN_PROOF else done[:1]
+        return Contradiction("too many steps", [*observers, *shown], is_minimal=True)
 
     def order(self, anywhere: Sequence[HistoryOperation] = ()) -> list[HistoryOperation]:
         """Return a linearization. Call `assign` first. The operations in `anywhere` have no constraints, and take
@@ -150,7 +150,10 @@ class MonotonicSteps:
         checking = self.budget.checking
         entries = [(step, 0, step, operation) for step, operation in enumerate(checking(self.assigned), start=1)]
         entries += [(steps, 1, operation.began, operation) for steps, operation in checking(self.observers)]
-        entries += [(bisect_right(self.moments, one.began), 1, one.began, one) for one in checking(anywhere)]
+        entries += [
+            (bisect_right(self.moments, operation.began), 1, operation.began, operation)
+            for operation in checking(anywhere)
+        ]
         entries.sort(key=lambda entry: entry[:3])
         return [operation for _, _, _, operation in entries]
 

@@ -24,7 +24,7 @@ from rashomon.harness.history.values import canonical
 
 def search_sequence(operations: Sequence[HistoryOperation], model: Model, budget: Budget) -> Turns:
     """Search for a linearization of the history. `model` must be a `Log` or a `Mailbox`."""
-    reads = [one for one in operations if one.f in ("read", "list") and one.type == "ok"]
+    reads = [operation for operation in operations if operation.f in ("read", "list") and operation.type == "ok"]
     longest = max(reads, key=lambda read: len(read.result), default=None)
     seen: tuple[Hashable, ...] = ()
     if longest is not None:
@@ -61,8 +61,8 @@ class _BeginningWith(Model):
             return (
                 states if after[-1] == self._seen[len(after) - 1] else "a read has a different value at this position"
             )
-        place = bisect(after, repr(after[-1]), length, len(after) - 1, key=repr)
-        return [(*after[:place], after[-1], *after[place:-1])]
+        index = bisect(after, repr(after[-1]), length, len(after) - 1, key=repr)
+        return [(*after[:index], after[-1], *after[index:-1])]
 
     def pure(self, operation: HistoryOperation) -> bool:
         return self._model.pure(operation)

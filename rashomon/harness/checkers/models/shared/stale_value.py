@@ -41,37 +41,37 @@ def find_stale_value(operations: Sequence[HistoryOperation], initial: State, bud
     writes = _Writes(operations, initial, budget)
     if len(writes.lengths) > _MAX_LENGTHS:
         return []
-    returned = sorted((one for one in operations if one.ended is not None), key=end_of)
-    place = 0
-    last = _Shown(None, None)
+    returned = sorted((operation for operation in operations if operation.ended is not None), key=end_of)
+    index = 0
+    last = _Observation(None, None)
     """The most recently invoked operation among those that have returned, with a value that it saw or wrote."""
-    other = _Shown(None, None)
+    other = _Observation(None, None)
     """Like `last`, but considering only values other than `last.value`."""
-    found: list[HistoryOperation] = []
-    for one in budget.checking(operations):
-        value = next(_values_seen(one), _NOTHING)
-        if value is _NOTHING or (found and end_of(one) > end_of(found[-1])):
+    proof: list[HistoryOperation] = []
+    for operation in budget.checking(operations):
+        value = next(_values_seen(operation), _NOTHING)
+        if value is _NOTHING or (proof and end_of(operation) > end_of(proof[-1])):
             continue
-        while end_of(returned[place]) < one.began:
-            known = returned[place]
-            place += 1
-            for shown in (*_values_seen(known), *_values_written(known, initial)):
+        while end_of(returned[index]) < operation.began:
+            earlier = returned[index]
+            index += 1
+            for shown in (*_values_seen(earlier), *_values_written(earlier, initial)):
                 if shown == last.value:
-                    last = max(last, _Shown(known, shown), key=_Shown.call)
-                elif known.began > last.call():
-                    last, other = _Shown(known, shown), last
+                    last = max(last, _Observation(earlier, shown), key=_Observation.call)
+                elif earlier.began > last.call():
+                    last, other = _Observation(earlier, shown), last
                 else:
-                    other = max(other, _Shown(known, shown), key=_Shown.call)
+                    other = max(other, _Observation(earlier, shown), key=_Observation.call)
         between = other if value == last.value else last
-        last_return = writes.last_return(value, end_of(one))
+        last_return = writes.last_return(value, end_of(operation))
         if last_return is None:
-            found = [one]
+            proof = [operation]
         elif between.operation is not None and last_return < between.call():
-            found = [between.operation, one]
-    return found
+            proof = [between.operation, operation]
+    return proof
 
 
-class _Shown(NamedTuple):
+class _Observation(NamedTuple):
     """An operation, with a value that it saw or wrote."""
 
     operation: HistoryOperation | None
@@ -81,20 +81,20 @@ class _Shown(NamedTuple):
         return -1 if self.operation is None else self.operation.began
 
 
-def _values_seen(one: HistoryOperation) -> Iterator[Hashable]:
-    if one.type == "ok" and one.f in ("read", "get"):
-        yield canonical(one.result)
-    elif one.type == "ok" and one.f == "cas" and one.result:
-        yield canonical(one.value[0])
+def _values_seen(operation: HistoryOperation) -> Iterator[Hashable]:
+    if operation.type == "ok" and operation.f in ("read", "get"):
+        yield canonical(operation.result)
+    elif operation.type == "ok" and operation.f == "cas" and operation.result:
+        yield canonical(operation.value[0])
 
 
-def _values_written(one: HistoryOperation, initial: State) -> Iterator[Hashable]:
+def _values_written(operation: HistoryOperation, initial: State) -> Iterator[Hashable]:
     """Yield the value that the operation wrote, or may have written if it is indeterminate. Yields nothing for an append."""
-    if one.f in ("write", "put"):
-        yield canonical(one.value)
-    elif one.f == "cas" and one.result is not False:
-        yield canonical(one.value[1])
-    elif one.f == "delete":
+    if operation.f in ("write", "put"):
+        yield canonical(operation.value)
+    elif operation.f == "cas" and operation.result is not False:
+        yield canonical(operation.value[1])
+    elif operation.f == "delete":
         yield initial
 
 
@@ -112,18 +112,18 @@ class _Writes:
         """
         self.lengths: set[int] = set()
         """The distinct lengths of the appended values."""
-        for one in budget.checking(operations):
-            if one.f == "append":
-                value = canonical(one.value)
+        for operation in budget.checking(operations):
+            if operation.f == "append":
+                value = canonical(operation.value)
                 self.lengths.add(len(value))  # type: ignore[arg-type]
-                self._add((True, value), one)
-            for value in _values_written(one, initial):
-                self._add((False, value), one)
+                self._add((True, value), operation)
+            for value in _values_written(operation, initial):
+                self._add((False, value), operation)
 
-    def _add(self, written: tuple[bool, Hashable], one: HistoryOperation) -> None:
+    def _add(self, written: tuple[bool, Hashable], operation: HistoryOperation) -> None:
         returns = self._returns.setdefault(written, [])
-        returns.append(max(end_of(one), returns[-1]) if returns else end_of(one))
-        self._calls.setdefault(written, []).append(one.began)
+        returns.append(max(end_of(operation), returns[-1]) if returns else end_of(operation))
+        self._calls.setdefault(written, []).append(operation.began)
 
     def last_return(self, value: Hashable, before: float) -> float | None:
         """Return the latest return among the possible writes of the value that were invoked before `before`, or None if
@@ -138,8 +138,8 @@ class _Writes:
         last: float | None = None
         for written in candidates:
             calls = self._calls.get(written)
-            place = bisect_left(calls, before) if calls else 0
-            if place:
-                returned = self._returns[written][place - 1]
+            index = bisect_left(calls, before) if calls else 0
+            if index:
+                returned = self._returns[written][index - 1]
                 last = returned if last is None else max(last, returned)
         return last

@@ -20,13 +20,15 @@ def decide_with_unique_values(
     if result is not None:
         return result
     # The operations on any subset of the values must be linearizable on their own. This finds most violations.
-    result = as_result(fast.decide(_with_single_values(operations), budget))
+    result = as_result(fast.decide(_without_duplicates(operations), budget))
     return None if result is None or result.linearizable else result
 
 
-def _with_single_values(operations: Sequence[HistoryOperation]) -> list[HistoryOperation]:
+def _without_duplicates(operations: Sequence[HistoryOperation]) -> list[HistoryOperation]:
     """Return the operations, except those on values that were enqueued or pushed more than once."""
-    added = Counter(canonical(one.value) for one in operations if one.f in ("enqueue", "push"))
+    added = Counter(canonical(operation.value) for operation in operations if operation.f in ("enqueue", "push"))
     return [
-        one for one in operations if added[canonical(one.value if one.f in ("enqueue", "push") else one.result)] < 2
+        operation
+        for operation in operations
+        if added[canonical(operation.value if operation.f in ("enqueue", "push") else operation.result)] < 2
     ]

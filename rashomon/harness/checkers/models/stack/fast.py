@@ -82,7 +82,7 @@ class _Stack:
         self.budget = budget
         self.empty_pops: list[HistoryOperation] = []
         self.crashed_pops: list[HistoryOperation] = []
-        self.end = 1 + max((max(one.began, one.ended or 0) for one in operations), default=0)
+        self.end = 1 + max((max(operation.began, operation.ended or 0) for operation in operations), default=0)
         values: dict[Hashable, _StackedValue] = {}
         for operation in budget.checking(operations):
             if operation.f == "push":
@@ -105,16 +105,16 @@ class _Stack:
         is none.
         """
         lifetimes = [self._lifetime(value) for value in self.budget.checking(values)]
-        moments = self._moments_of_empty_pops(values, lifetimes)
+        points = self._moments_of_empty_pops(values, lifetimes)
         stuck = nest(lifetimes, self.budget)
         if stuck:
             raise self._not_nested(values, lifetimes, stuck)
         for value, lifetime in zip(self.budget.checking(values), lifetimes, strict=True):
-            moments.append((lifetime.push, value.push))
+            points.append((lifetime.push, value.push))
             if value.pop is not None:
-                moments.append((lifetime.pop, value.pop))
-        moments.sort(key=lambda entry: entry[0])
-        return [operation for _, operation in moments]
+                points.append((lifetime.pop, value.pop))
+        points.sort(key=lambda entry: entry[0])
+        return [operation for _, operation in points]
 
     def _lifetime(self, value: _StackedValue) -> Lifetime:
         pop_call = self.end if value.pop is None else value.pop.began
@@ -131,13 +131,13 @@ class _Stack:
             for lifetime, value in zip(lifetimes, values, strict=True)
             if lifetime.push_return < lifetime.pop_call
         ]
-        moments: list[tuple[Moment, HistoryOperation]] = []
+        points: list[tuple[Moment, HistoryOperation]] = []
         events = first_empty_moments(self.empty_pops, occupied)
-        for number, (empty, event) in enumerate(zip(self.empty_pops, events, strict=True)):
+        for ordinal, (empty, event) in enumerate(zip(self.empty_pops, events, strict=True)):
             if event > end_of(empty):
                 raise self._never_empty(empty, prove_never_empty(empty, occupied))
-            moments.append(((int(event) + 1, EMPTY, number), empty))
-        return moments
+            points.append(((int(event) + 1, EMPTY, ordinal), empty))
+        return points
 
     def assign_crashed_pops(self) -> list[_StackedValue]:
         """Return all values, with an indeterminate pop assigned to each value that has a deadline. May raise
@@ -152,39 +152,39 @@ class _Stack:
             reasons: list[tuple[float, _StackedValue | HistoryOperation]] = []
             if value in below:
                 reasons.append((end_of(below[value].pop), below[value]))
-            place = bisect_right(empty_calls, value.push.ended or 0)
-            if place < len(first_empty):
-                reasons.append(first_empty[place])
+            index = bisect_right(empty_calls, value.push.ended or 0)
+            if index < len(first_empty):
+                reasons.append(first_empty[index])
             if reasons:
                 deadline, reason = min(reasons, key=lambda entry: entry[0])
                 due.append((deadline, value, reason))
         due.sort(key=lambda entry: (entry[0], entry[1].push.began))
         assigned: dict[_StackedValue, _StackedValue] = {}
-        for number, (deadline, value, _) in enumerate(due):
-            if number >= len(self.crashed_pops) or self.crashed_pops[number].began > deadline:
-                raise self._never_popped(due[: number + 1])
-            assigned[value] = _StackedValue(value.push, self.crashed_pops[number])
+        for ordinal, (deadline, value, _) in enumerate(due):
+            if ordinal >= len(self.crashed_pops) or self.crashed_pops[ordinal].began > deadline:
+                raise self._never_popped(due[: ordinal + 1])
+            assigned[value] = _StackedValue(value.push, self.crashed_pops[ordinal])
         return [assigned.get(value, value) for value in self.values]
 
     def _never_popped(
         self, due: Sequence[tuple[float, _StackedValue, _StackedValue | HistoryOperation]]
     ) -> Contradiction:
         last_deadline = due[-1][0]
-        proof = {crashed for crashed in self.crashed_pops if crashed.began < last_deadline}
+        proof = {indeterminate for indeterminate in self.crashed_pops if indeterminate.began < last_deadline}
         for _, value, reason in due:
             proof |= {value.push}
             proof |= {reason} if isinstance(reason, HistoryOperation) else _operations(reason)
         return Contradiction("a value that must have been popped was not", proof, is_minimal=True)
 
     def _never_empty(self, empty: HistoryOperation, cover: Sequence[_StackedValue]) -> Contradiction:
-        crashed = set() if len(cover) == 1 and cover[0].pop is None else self._crashed_pops_of(cover)
-        proof = {empty}.union(*map(_operations, cover)) | crashed
+        indeterminate = set() if len(cover) == 1 and cover[0].pop is None else self._crashed_pops_of(cover)
+        proof = {empty}.union(*map(_operations, cover)) | indeterminate
         return Contradiction("the stack was found empty while it held a value", proof, is_minimal=True)
 
     def _crashed_pops_of(self, values: Sequence[_StackedValue]) -> set[HistoryOperation]:
         """Return all indeterminate pops if any of these values may have been removed by one, and otherwise an empty set."""
-        crashed = set(self.crashed_pops)
-        return crashed if any(value.pop is None or value.pop in crashed for value in values) else set()
+        indeterminate = set(self.crashed_pops)
+        return indeterminate if any(value.pop is None or value.pop in indeterminate for value in values) else set()
 
     def _not_nested(
         self, values: Sequence[_StackedValue], lifetimes: Sequence[Lifetime], stuck: Sequence[Lifetime]
@@ -192,17 +192,17 @@ class _Stack:
         """Build the proof that the `stuck` lifetimes cannot be nested. Uses two values if possible, and otherwise a
         minimal subset.
         """
-        value_of = dict(zip(lifetimes, values, strict=True))
-        crossing = [value_of[lifetime] for lifetime in stuck]
+        value_by_lifetime = dict(zip(lifetimes, values, strict=True))
+        crossing = [value_by_lifetime[lifetime] for lifetime in stuck]
         popped = [value for value in crossing if value.pop is not None and value.pop.ended is not None]
         below = _first_popped_below(popped, [value for value in crossing if value.pop not in self.crashed_pops])
         for value, lower in below.items():
             if value.pop is None or end_of(lower.pop) < value.pop.began:
-                crashed = self._crashed_pops_of([value]) if value.pop is None else set()
-                proof = _operations(value) | _operations(lower) | crashed
+                indeterminate = self._crashed_pops_of([value]) if value.pop is None else set()
+                proof = _operations(value) | _operations(lower) | indeterminate
                 return Contradiction("a value was popped from below another one", proof, is_minimal=True)
         if len(stuck) <= _MAX_VALUES_TO_MINIMIZE:
-            crossing = [value_of[lifetime] for lifetime in self._minimized(stuck)]
+            crossing = [value_by_lifetime[lifetime] for lifetime in self._minimized(stuck)]
         proof = set().union(*map(_operations, crossing)) | self._crashed_pops_of(crossing)
         return Contradiction("values that don't nest", proof, is_minimal=True)
 
@@ -221,7 +221,7 @@ def _pop(value: _StackedValue | None, pop: HistoryOperation) -> None:
         value.pop = pop
         return
     others = [] if value is None else [value.push, value.pop]
-    proof = [*(one for one in others if one is not None), pop]
+    proof = [*(operation for operation in others if operation is not None), pop]
     raise Contradiction("a value was popped that was not on the stack", proof, is_minimal=True)
 
 
@@ -241,19 +241,19 @@ def _first_popped_below(
         while done < len(by_push) and end_of(by_push[done].push) < value.push.began:
             lower = by_push[done]
             assert lower.pop is not None
-            place = len(calls) - bisect_left(calls, lower.pop.began)
-            while place <= len(calls):
-                other = first_popped[place]
+            index = len(calls) - bisect_left(calls, lower.pop.began)
+            while index <= len(calls):
+                other = first_popped[index]
                 if other is None or end_of(lower.pop) < end_of(other.pop):
-                    first_popped[place] = lower
-                place += place & -place
+                    first_popped[index] = lower
+                index += index & -index
             done += 1
-        place = len(calls) - bisect_right(calls, end_of(value.push))
-        while place > 0:
-            first = first_popped[place]
+        index = len(calls) - bisect_right(calls, end_of(value.push))
+        while index > 0:
+            first = first_popped[index]
             if first is not None and (value not in below or end_of(first.pop) < end_of(below[value].pop)):
                 below[value] = first
-            place -= place & -place
+            index -= index & -index
     return below
 
 

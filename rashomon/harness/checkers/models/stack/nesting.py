@@ -153,23 +153,23 @@ class _Nesting:
         self.previous = list(range(-1, size - 1))
         self.is_present = [True] * size
         budget.check()
-        push_calls, pop_returns, surely_inside = [math.inf] * size, [math.inf] * size, [0] * size
+        push_calls, pop_returns, certain_counts = [math.inf] * size, [math.inf] * size, [0] * size
         seen: set[Lifetime] = set()
-        for place, lifetime in enumerate(budget.checking(self.lifetime_at)):
+        for index, lifetime in enumerate(budget.checking(self.lifetime_at)):
             if lifetime in seen:
-                lifetime.last_end = place
-                pop_returns[place] = -lifetime.pop_return
+                lifetime.last_end = index
+                pop_returns[index] = -lifetime.pop_return
             else:
                 seen.add(lifetime)
-                lifetime.first_end = place
-                push_calls[place] = lifetime.push_call
-            change = 1 if lifetime.first_end == place else -1
-            surely_inside[place] = (surely_inside[place - 1] if place else 0) + change
+                lifetime.first_end = index
+                push_calls[index] = lifetime.push_call
+            change = 1 if lifetime.first_end == index else -1
+            certain_counts[index] = (certain_counts[index - 1] if index else 0) + change
         budget.check()
         self.push_calls = _MinTree(push_calls)
         self.negative_pop_returns = _MinTree(pop_returns)
         budget.check()
-        self.surely_inside = _CountTree(surely_inside)
+        self.surely_inside = _CountTree(certain_counts)
         """For each endpoint, the number of values that are certainly on the stack between it and the next endpoint."""
         self.depth = 0
 
@@ -214,22 +214,22 @@ class _Nesting:
     def _find_lowest(self, begin: int, end: int) -> list[Lifetime]:
         """Return the lifetimes that can be at the bottom of the stack throughout this busy period."""
         lowest = []
-        for place in self.push_calls.take_below(begin, end, self.position[begin]):
-            lifetime = self.lifetime_at[place]
+        for index in self.push_calls.take_below(begin, end, self.position[begin]):
+            lifetime = self.lifetime_at[index]
             lifetime.can_be_pushed_first = True
             if lifetime.can_be_popped_last:
                 lowest.append(lifetime)
-        for place in self.negative_pop_returns.take_below(begin, end, -self.position[end - 1]):
-            lifetime = self.lifetime_at[place]
+        for index in self.negative_pop_returns.take_below(begin, end, -self.position[end - 1]):
+            lifetime = self.lifetime_at[index]
             lifetime.can_be_popped_last = True
             if lifetime.can_be_pushed_first:
                 lowest.append(lifetime)
         return lowest
 
     def _remove(self, lifetime: Lifetime) -> None:
-        for place in (lifetime.first_end, lifetime.last_end):
-            self.is_present[place] = False
-            following, previous = self.following[place], self.previous[place]
+        for index in (lifetime.first_end, lifetime.last_end):
+            self.is_present[index] = False
+            following, previous = self.following[index], self.previous[index]
             if previous >= 0:
                 self.following[previous] = following
             if following < len(self.previous):
@@ -238,8 +238,8 @@ class _Nesting:
 
     def _still_there(self, begin: int, end: int) -> list[Lifetime]:
         """Return the lifetimes of a busy period that were not removed."""
-        places = [place for place in range(begin, end) if self.is_present[place]]
-        return [self.lifetime_at[place] for place in places if self.lifetime_at[place].first_end == place]
+        indexes = [index for index in range(begin, end) if self.is_present[index]]
+        return [self.lifetime_at[index] for index in indexes if self.lifetime_at[index].first_end == index]
 
 
 class _MinTree:
@@ -269,7 +269,7 @@ class _MinTree:
                     nodes.append(right)
             left >>= 1
             right >>= 1
-        found = []
+        indexes = []
         while nodes:
             node = nodes.pop()
             if node < size:
@@ -279,20 +279,20 @@ class _MinTree:
                 if tree[node + 1] < bound:
                     nodes.append(node + 1)
                 continue
-            found.append(node - size)
-        for place in found:
-            self._remove(place)
-        return found
+            indexes.append(node - size)
+        for index in indexes:
+            self._remove(index)
+        return indexes
 
-    def _remove(self, place: int) -> None:
-        tree, node = self.tree, place + self.size
+    def _remove(self, index: int) -> None:
+        tree, node = self.tree, index + self.size
         tree[node] = math.inf
         while node > 1:
-            least = min(tree[node], tree[node ^ 1])
+            minimum = min(tree[node], tree[node ^ 1])
             node >>= 1
-            if tree[node] == least:
+            if tree[node] == minimum:
                 break
-            tree[node] = least
+            tree[node] = minimum
 
 
 class _CountTree:

@@ -44,7 +44,7 @@ _CONFIGURATIONS_PER_TURN = 10_000
 searches.
 """
 
-_Place = tuple[Frontier, tuple[int, ...]]
+_SearchPosition = tuple[Frontier, tuple[int, ...]]
 """A search position: the completed operations that remain, and the number of indeterminate operations used so far.
 
 The first count is for pops, and the others are for the pushes of each value.
@@ -58,19 +58,19 @@ class _StackEntry:
 
     def __init__(self, value: Hashable) -> None:
         self.value = value
-        self.below: dict[_StackEntry, tuple[_Place, HistoryOperation]] = {}
+        self.below: dict[_StackEntry, tuple[_SearchPosition, HistoryOperation]] = {}
         """Maps each entry directly below this entry to the search position before the push, and to the push operation."""
-        self.reached: dict[_Place, _Step | None] = {}
+        self.reached: dict[_SearchPosition, _Step | None] = {}
         """Maps each search position at which this entry is on top to the step that led there, or to None directly after
         the push.
         """
-        self.popped: dict[_Place, tuple[_Place, HistoryOperation]] = {}
+        self.popped: dict[_SearchPosition, tuple[_SearchPosition, HistoryOperation]] = {}
         """Maps each search position directly after a pop of this entry to the position before the pop, and to the pop
         operation.
         """
 
 
-_Step = _StackEntry | tuple[_Place, tuple[HistoryOperation, ...]]
+_Step = _StackEntry | tuple[_SearchPosition, tuple[HistoryOperation, ...]]
 """How the search reached a position without changing the top of the stack. This is either an entry that was pushed and
 popped again, or the previous position together with operations that left the stack unchanged.
 """
@@ -88,10 +88,12 @@ class _StackSearch:
         self.history = operations
         self.budget = budget
         self.progress = progress
-        completed = [one for one in operations if one.ended is not None]
-        self.values = [canonical(one.value if one.f == "push" else one.result) for one in completed]
+        completed = [operation for operation in operations if operation.ended is not None]
+        self.values = [
+            canonical(operation.value if operation.f == "push" else operation.result) for operation in completed
+        ]
         self.row = CompletedOperations(
-            completed, [(one.f, value) for one, value in zip(completed, self.values, strict=True)]
+            completed, [(operation.f, value) for operation, value in zip(completed, self.values, strict=True)]
         )
         self.crashed: list[list[HistoryOperation]] = [[]]
         """The indeterminate operations in groups. Group 0 has the pops, and each further group has the pushes of one
@@ -99,17 +101,17 @@ class _StackSearch:
         """
         self.crashed_pushes: dict[Hashable, int] = {}
         """For each value, the index of the group in `indeterminate` that has the indeterminate pushes of that value."""
-        for one in budget.checking(operations):
-            if one.ended is None:
-                value = canonical(one.value)
-                group = 0 if one.f == "pop" else self.crashed_pushes.setdefault(value, len(self.crashed))
+        for operation in budget.checking(operations):
+            if operation.ended is None:
+                value = canonical(operation.value)
+                group = 0 if operation.f == "pop" else self.crashed_pushes.setdefault(value, len(self.crashed))
                 if group == len(self.crashed):
                     self.crashed.append([])
-                self.crashed[group].append(one)
+                self.crashed[group].append(operation)
         self.bottom = _StackEntry(None)
-        self.entries: dict[tuple[_Place, Hashable], _StackEntry] = {}
+        self.entries: dict[tuple[_SearchPosition, Hashable], _StackEntry] = {}
         """All stack entries, by (the search position directly after the push, the value)."""
-        self.waiting: list[tuple[_Place, _StackEntry]] = []
+        self.waiting: list[tuple[_SearchPosition, _StackEntry]] = []
         self.furthest: float = -1
         """The furthest event position for which the search has linearized all operations that returned earlier."""
 
@@ -122,98 +124,107 @@ class _StackSearch:
             self.progress.explored += 1
             if configurations % CONFIGURATIONS_PER_BUDGET_CHECK == 0 and turn.is_over(self.furthest):
                 yield None
-            place, top = self.waiting.pop()
-            if self.row.next(place[0])[1] == NEVER:
-                yield SearchResult(True, order=self._order(place, top))
+            position, top = self.waiting.pop()
+            if self.row.next(position[0])[1] == NEVER:
+                yield SearchResult(True, order=self._order(position, top))
                 return
-            self._go_on(place, top)
+            self._go_on(position, top)
         yield SearchResult(False, operation_returning_at(self.furthest, self.history))
 
-    def _reach(self, place: _Place, top: _StackEntry, step: _Step | None) -> None:
-        if place not in top.reached:
-            top.reached[place] = step
-            self.waiting.append((place, top))
+    def _reach(self, position: _SearchPosition, top: _StackEntry, step: _Step | None) -> None:
+        if position not in top.reached:
+            top.reached[position] = step
+            self.waiting.append((position, top))
 
-    def _go_on(self, place: _Place, top: _StackEntry) -> None:
+    def _go_on(self, position: _SearchPosition, top: _StackEntry) -> None:
         """Queue all successors of this configuration. The most promising is queued last, so that it is visited first."""
-        frontier, used = place
+        frontier, used = position
         choices, deadline = self.row.next(frontier)
         self.furthest = max(self.furthest, deadline)
         by_return = sorted(
-            (number for numbers in choices.values() for number in numbers), key=self.row.returns.__getitem__
+            (index for indexes in choices.values() for index in indexes), key=self.row.returns.__getitem__
         )
         by_return.reverse()
-        self._use_crashed(place, top, [index for index in by_return if self.row.operations[index].f == "pop"], deadline)
-        for number in by_return:
-            one, value = self.row.operations[number], self.values[number]
-            after = self.row.without(frontier, number), used
-            if one.f == "push":
-                self._push(place, top, value, one, after)
+        self._use_crashed(
+            position, top, [index for index in by_return if self.row.operations[index].f == "pop"], deadline
+        )
+        for index in by_return:
+            operation, value = self.row.operations[index], self.values[index]
+            after = self.row.without(frontier, index), used
+            if operation.f == "push":
+                self._push(position, top, value, operation, after)
             elif value is None and top is self.bottom:
-                self._reach(after, top, (place, (one,)))
+                self._reach(after, top, (position, (operation,)))
             elif value is not None and value == top.value:
-                self._pop(place, top, one, after)
+                self._pop(position, top, operation, after)
 
-    def _use_crashed(self, place: _Place, top: _StackEntry, pops: Sequence[int], deadline: float) -> None:
+    def _use_crashed(self, position: _SearchPosition, top: _StackEntry, pops: Sequence[int], deadline: float) -> None:
         """Queue the successors that use an indeterminate operation to enable one of these pops."""
-        frontier, used = place
-        for number in pops:
-            kind = self.crashed_pushes.get(self.values[number], 0)
-            push = self._next_crashed(kind, used, deadline) if kind else None
+        frontier, used = position
+        for index in pops:
+            group = self.crashed_pushes.get(self.values[index], 0)
+            push = self._next_crashed(group, used, deadline) if group else None
             if push is not None:
-                after = self.row.without(frontier, number), _with_one_more(used, kind)
-                self._reach(after, top, (place, (push, self.row.operations[number])))
+                after = self.row.without(frontier, index), _with_one_more(used, group)
+                self._reach(after, top, (position, (push, self.row.operations[index])))
         pop = self._next_crashed(0, used, deadline)
-        if pop is not None and top is not self.bottom and any(self.values[number] != top.value for number in pops):
-            self._pop(place, top, pop, (frontier, _with_one_more(used, 0)))
+        if pop is not None and top is not self.bottom and any(self.values[index] != top.value for index in pops):
+            self._pop(position, top, pop, (frontier, _with_one_more(used, 0)))
 
-    def _next_crashed(self, kind: int, used: tuple[int, ...], deadline: float) -> HistoryOperation | None:
-        operations = self.crashed[kind]
-        if used[kind] < len(operations) and operations[used[kind]].began < deadline:
-            return operations[used[kind]]
+    def _next_crashed(self, group: int, used: tuple[int, ...], deadline: float) -> HistoryOperation | None:
+        operations = self.crashed[group]
+        if used[group] < len(operations) and operations[used[group]].began < deadline:
+            return operations[used[group]]
         return None
 
-    def _push(self, place: _Place, top: _StackEntry, value: Hashable, push: HistoryOperation, after: _Place) -> None:
+    def _push(
+        self,
+        position: _SearchPosition,
+        top: _StackEntry,
+        value: Hashable,
+        push: HistoryOperation,
+        after: _SearchPosition,
+    ) -> None:
         entry = self.entries.get((after, value))
         if entry is None:
             entry = self.entries[after, value] = _StackEntry(value)
         if top not in entry.below:
-            entry.below[top] = place, push
+            entry.below[top] = position, push
             for popped in entry.popped:
                 self._reach(popped, top, entry)
         self._reach(after, entry, None)
 
-    def _pop(self, place: _Place, top: _StackEntry, pop: HistoryOperation, after: _Place) -> None:
+    def _pop(self, position: _SearchPosition, top: _StackEntry, pop: HistoryOperation, after: _SearchPosition) -> None:
         if after not in top.popped:
-            top.popped[after] = place, pop
+            top.popped[after] = position, pop
             for below in top.below:
                 self._reach(after, below, top)
 
-    def _order(self, place: _Place, top: _StackEntry) -> list[HistoryOperation]:
+    def _order(self, position: _SearchPosition, top: _StackEntry) -> list[HistoryOperation]:
         """Return the sequence of operations that leads to this configuration, by tracing the search backward."""
         order: list[HistoryOperation] = []
-        left: list[HistoryOperation | tuple[_Place, _StackEntry, bool]] = [(place, top, True)]
+        pending: list[HistoryOperation | tuple[_SearchPosition, _StackEntry, bool]] = [(position, top, True)]
         """A work list of operations to output and of configurations to trace back. A configuration's flag says whether
         to trace it to the start of the search, or only to the push of its top entry.
         """
-        while left:
-            last = left.pop()
+        while pending:
+            last = pending.pop()
             if isinstance(last, HistoryOperation):
                 order.append(last)
                 continue
-            place, top, to_the_first = last
-            step = top.reached[place]
+            position, top, to_start = last
+            step = top.reached[position]
             if isinstance(step, _StackEntry):
-                before, pop = step.popped[place]
+                before, pop = step.popped[position]
                 pushed_at, push = step.below[top]
-                left += [(pushed_at, top, to_the_first), push, (before, step, False), pop]
+                pending += [(pushed_at, top, to_start), push, (before, step, False), pop]
             elif step is not None:
-                left += [(step[0], top, to_the_first), *step[1]]
-            elif to_the_first and top is not self.bottom:
+                pending += [(step[0], top, to_start), *step[1]]
+            elif to_start and top is not self.bottom:
                 below, (pushed_at, push) = next(iter(top.below.items()))
-                left += [(pushed_at, below, True), push]
+                pending += [(pushed_at, below, True), push]
         return order[::-1]
 
 
-def _with_one_more(used: tuple[int, ...], kind: int) -> tuple[int, ...]:
-    return (*used[:kind], used[kind] + 1, *used[kind + 1 :])
+def _with_one_more(used: tuple[int, ...], group: int) -> tuple[int, ...]:
+    return (*used[:group], used[group] + 1, *used[group + 1 :])

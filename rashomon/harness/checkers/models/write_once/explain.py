@@ -31,7 +31,11 @@ class WriteOnceExplainer(OneValueExplainer[Model]):
 
 def _written_twice(violation: Violation) -> Explanation | None:
     """Explain two writes that both succeeded."""
-    writes = [one for one in violation.core if one.f == "write" and one.type == "ok" and one.result is not False]
+    writes = [
+        operation
+        for operation in violation.core
+        if operation.f == "write" and operation.type == "ok" and operation.result is not False
+    ]
     if len(writes) < 2:
         return None
     sentence = finding_lines("Two writes to a write-once register both succeeded.", *map(acknowledged, writes[:2]))
@@ -40,21 +44,21 @@ def _written_twice(violation: Violation) -> Explanation | None:
 
 def _never_written(violation: Violation) -> Explanation | None:
     """Explain a read that returned a value, or a write that was rejected, before any write had been invoked."""
-    for one in violation.core:
-        if one.f == "read" and one.type == "ok" and one.result is not None:
-            explanation = explain_unwritten_value(violation, one, one.result, "write", did_by(one))
+    for operation in violation.core:
+        if operation.f == "read" and operation.type == "ok" and operation.result is not None:
+            explanation = explain_unwritten_value(violation, operation, operation.result, "write", did_by(operation))
             if explanation is not None:
                 return explanation
-        if one.f == "write" and one.result is False:
+        if operation.f == "write" and operation.result is False:
             writes = [other for other in violation.history if other.f == "write" and other.result is not False]
             first = min(writes, key=lambda other: other.began, default=None)
             if first is None:
-                sentence = finding_lines(_WRONGLY_REJECTED, _rejected(one), "No other write can have succeeded.")
+                sentence = finding_lines(_WRONGLY_REJECTED, _rejected(operation), "No other write can have succeeded.")
                 return Explanation("write refused wrongly", sentence)
-            if precedes(one, first):
+            if precedes(operation, first):
                 began = f"The first other write, {what(first)}, did not begin until {called(first)}."
                 return Explanation(
-                    "write refused wrongly", finding_lines(_WRONGLY_REJECTED, _rejected(one), began), (first,)
+                    "write refused wrongly", finding_lines(_WRONGLY_REJECTED, _rejected(operation), began), (first,)
                 )
     return None
 
@@ -65,13 +69,15 @@ def _found_too_early(violation: Violation) -> Explanation | None:
         if write.f != "write" or write.result is False:
             continue
         began = f"The successful write, {what(write)}, did not begin until {called(write)}."
-        for one in violation.core:
-            if not precedes(one, write):
+        for operation in violation.core:
+            if not precedes(operation, write):
                 continue
-            if one.result is False:
-                return Explanation("write refused wrongly", finding_lines(_WRONGLY_REJECTED, _rejected(one), began))
-            if canonical(one.result) == canonical(write.value):
-                sentence = finding_lines("A read returned a value before it was written.", fact(one), began)
+            if operation.result is False:
+                return Explanation(
+                    "write refused wrongly", finding_lines(_WRONGLY_REJECTED, _rejected(operation), began)
+                )
+            if canonical(operation.result) == canonical(write.value):
+                sentence = finding_lines("A read returned a value before it was written.", fact(operation), began)
                 return Explanation("value from the future", sentence)
     return None
 
@@ -79,11 +85,11 @@ def _found_too_early(violation: Violation) -> Explanation | None:
 def _changed(violation: Violation) -> Explanation | None:
     """Explain two different values that were both read, or of which one was written and the other read."""
     seen: dict[object, str] = {}
-    for one in sorted(violation.core, key=end_of):
-        if one.f == "read" and one.result is not None:
-            seen.setdefault(canonical(one.result), fact(one))
-        elif one.f == "write" and one.result is not False:
-            seen.setdefault(canonical(one.value), acknowledged(one))
+    for operation in sorted(violation.core, key=end_of):
+        if operation.f == "read" and operation.result is not None:
+            seen.setdefault(canonical(operation.result), fact(operation))
+        elif operation.f == "write" and operation.result is not False:
+            seen.setdefault(canonical(operation.value), acknowledged(operation))
     if len(seen) < 2:
         return None
     return Explanation(
@@ -96,7 +102,7 @@ def _forgotten(violation: Violation) -> Explanation | None:
     for late in violation.core:
         if late.f != "read" or late.result is not None or late.type != "ok":
             continue
-        earlier = [one for one in violation.core if precedes(one, late)]
+        earlier = [operation for operation in violation.core if precedes(operation, late)]
         if earlier:
             first = min(earlier, key=end_of)
             anomaly = lost_or_stale(violation.history, first, late, _finds, "lost write", False, violation.final_reads)
@@ -109,11 +115,17 @@ def _forgotten(violation: Violation) -> Explanation | None:
     return None
 
 
-def _finds(one: HistoryOperation) -> bool | None:
+def _finds(operation: HistoryOperation) -> bool | None:
     """Return whether the operation found the register already written, or None if its result does not say."""
-    if one.type != "ok":
+    if operation.type != "ok":
         return None
-    return one.result is not None if one.f == "read" else None if one.result is None else not one.result
+    return (
+        operation.result is not None
+        if operation.f == "read"
+        else None
+        if operation.result is None
+        else not operation.result
+    )
 
 
 def _shown_by(first: HistoryOperation) -> str:

@@ -29,15 +29,19 @@ def decide(operations: Sequence[HistoryOperation], budget: Budget) -> Decision:
 def linearize(operations: Sequence[HistoryOperation], budget: Budget) -> list[HistoryOperation]:
     """Return a linearization of the operations. May raise `Contradiction` or `Stopped`."""
     budget.check()
-    found_nothing = [one for one in operations if one.type == "ok" and one.f == "read" and one.result is None]
-    found_value = [one for one in operations if one.type == "ok" and _found_value(one)]
-    writes = [one for one in operations if one.f == "write" and one.result is not False]
-    reads = [one for one in found_value if one.f == "read"]
+    found_nothing = [
+        operation
+        for operation in operations
+        if operation.type == "ok" and operation.f == "read" and operation.result is None
+    ]
+    found_value = [operation for operation in operations if operation.type == "ok" and _found_value(operation)]
+    writes = [operation for operation in operations if operation.f == "write" and operation.result is not False]
+    reads = [operation for operation in found_value if operation.f == "read"]
     write = _effective_write(writes, found_value)
-    written = {canonical(one.value) for one in writes}
-    for one in reads:
-        if canonical(one.result) not in written:
-            raise Contradiction("a value was read that was never written", [one], is_minimal=True)
+    written = {canonical(write.value) for write in writes}
+    for operation in reads:
+        if canonical(operation.result) not in written:
+            raise Contradiction("a value was read that was never written", [operation], is_minimal=True)
     if write is None:
         if found_value:
             raise Contradiction(
@@ -45,12 +49,12 @@ def linearize(operations: Sequence[HistoryOperation], budget: Budget) -> list[Hi
             )
         return found_nothing
     value = canonical(write.value)
-    for one in reads:
-        if canonical(one.result) != value:
-            proof = [one, *_with_evidence(write, reads)]
+    for operation in reads:
+        if canonical(operation.result) != value:
+            proof = [operation, *_with_evidence(write, reads)]
             raise Contradiction("another value was written", proof, is_minimal=True)
-    first_return = min((one for one in (write, *found_value)), key=end_of)
-    last_call = max((one for one in (write, *found_nothing)), key=lambda one: one.began)
+    first_return = min((operation for operation in (write, *found_value)), key=end_of)
+    last_call = max((operation for operation in (write, *found_nothing)), key=lambda operation: operation.began)
     if end_of(first_return) < last_call.began:
         proof = [first_return, last_call, *_with_evidence(write, reads)]
         raise Contradiction("the register was empty after it had been written", proof, is_minimal=True)
@@ -65,12 +69,12 @@ def _effective_write(
     writes: Sequence[HistoryOperation], found_value: Sequence[HistoryOperation]
 ) -> HistoryOperation | None:
     """Return the write that took effect. Raises `Contradiction` if two writes were acknowledged."""
-    acknowledged = [one for one in writes if one.type == "ok"]
+    acknowledged = [write for write in writes if write.type == "ok"]
     if len(acknowledged) > 1:
         raise Contradiction("two writes were acknowledged", acknowledged[:2], is_minimal=True)
     if acknowledged:
         return acknowledged[0]
-    read: set[Hashable] = {canonical(one.result) for one in found_value if one.f == "read"}
+    read: set[Hashable] = {canonical(operation.result) for operation in found_value if operation.f == "read"}
     for write in writes:
         if found_value and (not read or canonical(write.value) in read):
             return write
@@ -81,4 +85,4 @@ def _with_evidence(write: HistoryOperation, reads: Sequence[HistoryOperation]) -
     """Return a list with the write that took effect and, if it was not acknowledged, a read that returned its value."""
     if write.type == "ok":
         return [write]
-    return [write, *[one for one in reads if canonical(one.result) == canonical(write.value)][:1]]
+    return [write, *[read for read in reads if canonical(read.result) == canonical(write.value)][:1]]
