@@ -117,7 +117,7 @@ def explain_lost_append(
     """
     for late in reversed([operation for operation in shown if operation.f == "get" and operation.type == "ok"]):
         for early in shown:
-            if early.f not in ("append", "put") or early.ended is None or _holds(late.result, early.value):
+            if early.f not in ("append", "put") or early.ended is None or _contains(late.result, early.value):
                 continue
             if any(_may_have_replaced(operation, early, late) for operation in history):
                 continue
@@ -150,7 +150,7 @@ def _skipped(
     later_appends = [
         operation
         for operation in shown
-        if operation.f == "append" and precedes(early, operation) and _holds(late.result, operation.value)
+        if operation.f == "append" and precedes(early, operation) and _contains(late.result, operation.value)
     ]
     if not later_appends:
         return None
@@ -169,7 +169,7 @@ def _may_have_replaced(operation: HistoryOperation, early: HistoryOperation, lat
     """Return whether the operation may have replaced the value written by `early` before `late` read the key."""
     if operation.f in ("append", "get") or precedes(operation, early) or precedes(late, operation):
         return False
-    return operation.f != "put" or _holds(late.result, operation.value)
+    return operation.f != "put" or _contains(late.result, operation.value)
 
 
 def _lost_or_stale(
@@ -187,13 +187,13 @@ def _lost_or_stale(
 
     def finds(operation: HistoryOperation) -> bool | None:
         if operation.f == "get":
-            return _holds(operation.result, early.value) if operation.type == "ok" else None
+            return _contains(operation.result, early.value) if operation.type == "ok" else None
         return None if operation.f == "append" or operation.result is False else True
 
     return lost_or_stale(history, early, late, finds, "lost write", found_newer, final_reads)
 
 
-def _holds(result: object, part: object) -> bool:
+def _contains(result: object, part: object) -> bool:
     """Return whether the result of a read contains the written value `part`."""
     if isinstance(result, str) and isinstance(part, str):
         return part in result
@@ -285,11 +285,11 @@ def _from_nowhere(violation: Violation, late: HistoryOperation) -> Explanation |
         for operation in violation.history
         if operation.f in ("put", "append", "cas") and operation.result is not False
     ]
-    if any(_holds(late.result, write.value[1] if write.f == "cas" else write.value) for write in writers):
+    if any(_contains(late.result, write.value[1] if write.f == "cas" else write.value) for write in writers):
         return from_nowhere(_NO_ORDER)
     never_written = "A read returned a value that was never written."
     for cas in violation.history:
-        if cas.f == "cas" and cas.result is False and _holds(late.result, cas.value[1]) and not precedes(late, cas):
+        if cas.f == "cas" and cas.result is False and _contains(late.result, cas.value[1]) and not precedes(late, cas):
             return from_nowhere(never_written, f"{what(cas)} was rejected {during(cas)}.", cas)
     return from_nowhere(never_written)
 

@@ -167,7 +167,7 @@ def _missing_entry(violation: Violation, reads: Sequence[HistoryOperation]) -> E
         for operation in violation.core:
             if not precedes(operation, read):
                 continue
-            if operation.f == "append" and not _holds(read, operation.value):
+            if operation.f == "append" and not _contains(read, operation.value):
                 value = operation.value
                 headline, earlier = "A read missed an acknowledged append.", acknowledged(operation)
             elif operation.f == "read" and len(operation.result) > len(read.result):
@@ -202,7 +202,7 @@ def _lost_or_stale(
     return lost_or_stale(violation.history, early, late, finds, "lost entry", found_newer, violation.final_reads)
 
 
-def _holds(read: HistoryOperation, value: object) -> bool:
+def _contains(read: HistoryOperation, value: object) -> bool:
     return canonical(value) in map(canonical, read.result)
 
 

@@ -35,7 +35,7 @@ from dataclasses import dataclass
 
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.linearizable.decision import Contradiction, Decision, Undecided, to_decision
-from rashomon.harness.checkers.models.shared.emptiness import first_empty_moments, prove_never_empty, suffix_minima
+from rashomon.harness.checkers.models.shared.emptiness import first_empty_events, prove_never_empty, suffix_minima
 from rashomon.harness.history.operations import NEVER, HistoryOperation, end_of, precedes
 from rashomon.harness.history.values import canonical, show
 
@@ -202,7 +202,7 @@ class _Queue:
         `is_certain` says whether the intervals in `occupied` are independent of which values the indeterminate dequeues
         removed. A failure raises `Contradiction` if they are, and `Undecided` otherwise.
         """
-        points = first_empty_moments(self.empty_dequeues, occupied)
+        points = first_empty_events(self.empty_dequeues, occupied)
         for empty, point in zip(self.empty_dequeues, points, strict=True):
             if end_of(empty) < point:
                 if not is_certain:
@@ -227,7 +227,7 @@ def _linearize(
     points divide the values into groups. Every value that can be dequeued before such a point is dequeued before it,
     and all other values are enqueued after it.
     """
-    points = first_empty_moments(empty_dequeues, ((value.inside_from, value.inside_until, value) for value in values))
+    points = first_empty_events(empty_dequeues, ((value.inside_from, value.inside_until, value) for value in values))
     boundaries = sorted(set(points))
     groups: list[list[_QueuedValue]] = [[] for _ in range(len(boundaries) + 1)]
     for value in budget.checking(values):

@@ -18,7 +18,7 @@ from rashomon.harness.checkers.models.register.model import Register
 from rashomon.harness.checkers.models.shared.one_value import OneValueExplainer
 from rashomon.harness.history.operations import HistoryOperation, end_of
 
-_FIRST_WIDTH = 200
+_INITIAL_WIDTH = 200
 """The search for a small proof first considers this many of the latest operations, then ten times as many, and so on."""
 
 
@@ -40,7 +40,7 @@ class RegisterExplainer(OneValueExplainer[Register]):
     def find_core(
         self, operations: Sequence[HistoryOperation], certain: Sequence[HistoryOperation], end: int, budget: Budget
     ) -> tuple[Core | None, bool]:
-        if len(certain) > _FIRST_WIDTH:
+        if len(certain) > _INITIAL_WIDTH:
             return _find_core_of_register(operations, certain, self.model, budget), False
         return super().find_core(operations, certain, end, budget)
 
@@ -100,7 +100,7 @@ def _find_core_of_register(
 
     At the start of the range, the register may hold any value that had been written by then.
     """
-    width = _FIRST_WIDTH
+    width = _INITIAL_WIDTH
     calls = sorted(operation.began for operation in certain)
     while True:
         since = calls[-width] if width < len(calls) else 0

@@ -162,7 +162,7 @@ def _disagreement(violation: Violation) -> Explanation | None:
         others = [operation for operation in violation.core if operation not in pair]
         if _agree(first, second, key, len(others)):
             continue
-        anomaly = _name(violation, key, first, second)
+        anomaly = _anomaly(violation, key, first, second)
         headline = _DISAGREEMENTS[anomaly]
         facts = [
             (operation, f"{_describe(operation, key if operation in pair else None)} {during(operation)}.")
@@ -185,7 +185,7 @@ def _agree(first: HistoryOperation, second: HistoryOperation, key: str, others: 
     return 0 < others < revision_of(second) - is_change(second) - revision_of(first)
 
 
-def _name(violation: Violation, key: str, first: HistoryOperation, second: HistoryOperation) -> Anomaly:
+def _anomaly(violation: Violation, key: str, first: HistoryOperation, second: HistoryOperation) -> Anomaly:
     history, final_reads = violation.history, violation.final_reads
     if second.f == "txn" and second.result[0]:
         return "cas on a stale value"

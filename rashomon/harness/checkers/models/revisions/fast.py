@@ -189,16 +189,16 @@ class _ObservedRevisions:
             self.contradiction = Contradiction(reason, operations, is_minimal=True)
             self._end_of_contradiction = end
 
-    def claims(self, one: HistoryOperation) -> Iterator[tuple[str, Hashable, int]]:
+    def claims(self, operation: HistoryOperation) -> Iterator[tuple[str, Hashable, int]]:
         """Yield (key, value, last-modified revision) for each key that an acknowledged operation observed."""
-        if one.f == "range":
-            found = one.result[0]
-            end = len(self._keys) if one.value is None else bisect_left(self._keys, one.value)
-            for key in self._keys[bisect_left(self._keys, one.key) : end]:
+        if operation.f == "range":
+            found = operation.result[0]
+            end = len(self._keys) if operation.value is None else bisect_left(self._keys, operation.value)
+            for key in self._keys[bisect_left(self._keys, operation.key) : end]:
                 value, modified = found.get(key, (None, _MISSING))
                 yield key, canonical(value), modified
-        elif one.f != "put":
-            yield one.key, *claim(one)
+        elif operation.f != "put":
+            yield operation.key, *claim(operation)
 
     def first_return(self, revision: int) -> HistoryOperation:
         """Return the first operation to return among all that showed this revision or a higher one."""
@@ -349,21 +349,21 @@ class _Comparison:
         self.known[key].append(_KeyState(revision, value is not None, shown_by, revision, shown_by))
         self._taken.append((revision, shown_by))
 
-    def compare(self, one: HistoryOperation, key: str, modified: int) -> None:
+    def compare(self, operation: HistoryOperation, key: str, modified: int) -> None:
         """Compare the last-modified revision that an operation saw for a key with the key's known state."""
         known = self.known[key][-1]
-        revision = revision_of(one) - is_change(one)
+        revision = revision_of(operation) - is_change(operation)
         if modified > 0:
             if _is_outdated(modified, known):
-                self._contradict("a later change of the key was not seen", known.shown_by, one)
+                self._contradict("a later change of the key was not seen", known.shown_by, operation)
             elif modified == known.changed:
-                self.known[key][-1] = known._replace(seen_at=revision, seen_by=one)
+                self.known[key][-1] = known._replace(seen_at=revision, seen_by=operation)
             return
         exists = modified == _PRESENT
         if known.is_there is not exists:
-            self._look_for_change(one, known, self._history.calls.get((key, exists), math.inf), revision)
+            self._look_for_change(operation, known, self._history.calls.get((key, exists), math.inf), revision)
         if not exists:
-            self.known[key].append(_KeyState(revision, False, one, revision, one))
+            self.known[key].append(_KeyState(revision, False, operation, revision, operation))
 
     def _look_for_change(self, operation: HistoryOperation, known: _KeyState, call: float, revision: int) -> None:
         """Verify that an indeterminate change can have created or deleted the key since it was last seen.

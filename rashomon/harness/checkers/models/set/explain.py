@@ -83,7 +83,7 @@ def _from_nowhere(violation: Violation, latest_first: Sequence[HistoryOperation]
         if operation.f == "read":
             explanation = explain_unwritten_element(violation, [operation], "add")
         elif _found(operation, canonical(operation.value)):
-            found = f"{_finding(operation, operation.value)} by {returned(operation)}"
+            found = f"{_describe_present(operation, operation.value)} by {returned(operation)}"
             explanation = explain_unwritten_value(violation, operation, operation.value, "add", found)
         else:
             continue
@@ -155,16 +155,16 @@ def _explain_two(violation: Violation, early: HistoryOperation, late: HistoryOpe
         was_added = early.f == "add" and early.result is not False
         sentence = finding_lines(
             _ELEMENT_MISSING,
-            fact(early) if was_added else f"{_finding(early, value)} {during(early)}.",
-            f"{_missing(late, value)} {during(late)}.",
+            fact(early) if was_added else f"{_describe_present(early, value)} {during(early)}.",
+            f"{_describe_absent(late, value)} {during(late)}.",
             "No operation can have removed it in between.",
         )
         return Explanation(_stale_or_lost(violation, late, element), sentence)
-    after = f"{_finding(late, value)} {during(late)}.", "No operation can have added it in between."
+    after = f"{_describe_present(late, value)} {during(late)}.", "No operation can have added it in between."
     if early.f == "remove" and early.result is not False:
         sentence = finding_lines("An element reappeared in the set after it was removed.", fact(early), *after)
         return Explanation("resurrected element", sentence)
-    absent = f"{_missing(early, value)} {during(early)}."
+    absent = f"{_describe_absent(early, value)} {during(early)}."
     return Explanation("phantom element", finding_lines(_PHANTOM_ELEMENT, absent, *after))
 
 
@@ -183,9 +183,9 @@ def _one_element(violation: Violation, latest_first: Sequence[HistoryOperation])
             return None
         value, others = _value(violation.core, element), timeline(concerned)
         if _found(late, element):
-            sentence = finding_lines(_PHANTOM_ELEMENT, *others, f"{_finding(late, value)} {during(late)}.")
+            sentence = finding_lines(_PHANTOM_ELEMENT, *others, f"{_describe_present(late, value)} {during(late)}.")
             return Explanation("phantom element", sentence)
-        sentence = finding_lines(_ELEMENT_MISSING, *others, f"{_missing(late, value)} {during(late)}.")
+        sentence = finding_lines(_ELEMENT_MISSING, *others, f"{_describe_absent(late, value)} {during(late)}.")
         return Explanation(_stale_or_lost(violation, late, element), sentence)
     return None
 
@@ -270,7 +270,7 @@ def _stale_or_lost(violation: Violation, late: HistoryOperation, element: object
     return lost_or_stale(until, early, late, finds, "lost element", found_newer, violation.final_reads)
 
 
-def _finding(operation: HistoryOperation, value: object) -> str:
+def _describe_present(operation: HistoryOperation, value: object) -> str:
     if operation.f == "add":
         return f"{who(operation)}'s add found {show(value)} already in the set{via(operation)}"
     if operation.f == "remove":
@@ -278,7 +278,7 @@ def _finding(operation: HistoryOperation, value: object) -> str:
     return f"{who(operation)} found {show(value)} in the set{via(operation)}"
 
 
-def _missing(operation: HistoryOperation, value: object) -> str:
+def _describe_absent(operation: HistoryOperation, value: object) -> str:
     if operation.f in ("add", "remove"):
         return f"{who(operation)}'s {operation.f} did not find {show(value)} in the set{via(operation)}"
     return f"{who(operation)} did not find {show(value)} in the set{via(operation)}"

@@ -23,7 +23,7 @@ from rashomon.harness.history.operations import HistoryOperation, end_of
 _T = TypeVar("_T")
 
 
-def first_empty_moments(
+def first_empty_events(
     operations: Sequence[HistoryOperation], occupied: Iterable[tuple[float, float, object]]
 ) -> list[float]:
     """For each operation, return the first event at or after its invocation directly after which the container can be

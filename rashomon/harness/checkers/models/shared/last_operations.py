@@ -28,7 +28,7 @@ from rashomon.harness.checkers.models.model import Model, State
 from rashomon.harness.history.operations import HistoryOperation, end_of
 from rashomon.harness.history.values import canonical
 
-_FIRST_WIDTH = 32
+_INITIAL_WIDTH = 32
 _GROWTH = 4
 _MAX_STATES = 1000
 _BEGIN = "begin"
@@ -42,7 +42,7 @@ def search_last_operations(
 
     `progress` belongs to the main search, and says which operation that search is currently unable to linearize.
     """
-    width = _FIRST_WIDTH
+    width = _INITIAL_WIDTH
     while True:
         while progress.current_operation is None:
             yield None

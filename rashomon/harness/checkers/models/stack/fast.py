@@ -34,7 +34,7 @@ from dataclasses import dataclass
 
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.linearizable.decision import Contradiction, Decision, Undecided, to_decision
-from rashomon.harness.checkers.models.shared.emptiness import first_empty_moments, prove_never_empty, suffix_minima
+from rashomon.harness.checkers.models.shared.emptiness import first_empty_events, prove_never_empty, suffix_minima
 from rashomon.harness.checkers.models.stack.nesting import EMPTY, Lifetime, Moment, nest
 from rashomon.harness.history.operations import HistoryOperation, end_of
 from rashomon.harness.history.values import canonical, show
@@ -132,7 +132,7 @@ class _Stack:
             if lifetime.push_return < lifetime.pop_call
         ]
         points: list[tuple[Moment, HistoryOperation]] = []
-        events = first_empty_moments(self.empty_pops, occupied)
+        events = first_empty_events(self.empty_pops, occupied)
         for ordinal, (empty, event) in enumerate(zip(self.empty_pops, events, strict=True)):
             if event > end_of(empty):
                 raise self._never_empty(empty, prove_never_empty(empty, occupied))

@@ -108,7 +108,7 @@ def _forgotten(violation: Violation) -> Explanation | None:
             anomaly = lost_or_stale(violation.history, first, late, _finds, "lost write", False, violation.final_reads)
             sentence = finding_lines(
                 "A read found the register empty after it had been written.",
-                _shown_by(first),
+                _evidence_of_write(first),
                 action(late, "found the register empty"),
             )
             return Explanation(anomaly, sentence)
@@ -128,7 +128,7 @@ def _finds(operation: HistoryOperation) -> bool | None:
     )
 
 
-def _shown_by(first: HistoryOperation) -> str:
+def _evidence_of_write(first: HistoryOperation) -> str:
     if first.f == "read":
         return fact(first)
     if first.result is False:

@@ -9,7 +9,7 @@ from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.history.operations import HistoryOperation
 
 
-def count_gone(
+def count_lost(
     operations: Sequence[HistoryOperation],
     changes: Sequence[HistoryOperation],
     last_reads: Sequence[HistoryOperation],

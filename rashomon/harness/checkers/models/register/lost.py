@@ -11,7 +11,7 @@ from rashomon.harness.history.operations import NEVER, HistoryOperation, end_of
 from rashomon.harness.history.values import canonical
 
 
-def count_gone(
+def count_lost(
     operations: Sequence[HistoryOperation],
     changes: Sequence[HistoryOperation],
     last_reads: Sequence[HistoryOperation],
