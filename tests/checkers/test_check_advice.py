@@ -86,7 +86,7 @@ def test_no_other_output_has_made_up_seconds(tmp_path: Path) -> None:
     assert "|--" in drawn
     assert not SECONDS.search(ordered + drawn)
     history += [{"process": 0, "type": kind, "f": "read", "result": "7.000 s"} for kind in ("invoke", "ok")]
-    assert snapshot('read "7.000 s" by event 3') in wording(check(history).findings[0].sentence)
+    assert snapshot('read "7.000 s" between event 2 and event 3') in wording(check(history).findings[0].sentence)
 
 
 @pytest.mark.parametrize("name", ["rw-register", "list-append", "txn-list-append"])

@@ -64,8 +64,11 @@ ANOMALIES: dict[str, tuple[Model, list[HistoryOperation], str, int, str]] = {
         "stale read",
         3,
         snapshot(
-            "p3 began to read at 5.000 s and got 2 (n3), but p2's write of 1 (n2) had been acknowledged at 4.000 s, and 2 was "
-            "last written before that, by p1 (n1), acknowledged at 2.000 s"
+            "A read returned a value that had already been overwritten.\n"
+            "p1's write of 2 (n1) was acknowledged at 2.000 s.\n"
+            "p2's write of 1 (n2) was acknowledged at 4.000 s.\n"
+            "p3 read 2 (n3) between 5.000 s and 6.000 s.\n"
+            "No other write of 2 can have taken effect in between."
         ),
     ),
     "a first value that isn't null": (
@@ -73,7 +76,12 @@ ANOMALIES: dict[str, tuple[Model, list[HistoryOperation], str, int, str]] = {
         [W1, at(3, "read", None, 0, 5, 6), at(4, "read", None, 0, 7, 8)],
         "lost write",
         2,
-        snapshot("1 was never seen by anybody"),
+        snapshot(
+            "An acknowledged write was lost.\n"
+            "p2's write of 1 (n2) was acknowledged at 4.000 s.\n"
+            "p3 read 0 (n3) between 5.000 s and 6.000 s.\n"
+            "No client ever saw 1."
+        ),
     ),
     "lost append": (
         KeyValue(),
@@ -86,8 +94,9 @@ ANOMALIES: dict[str, tuple[Model, list[HistoryOperation], str, int, str]] = {
         "lost write",
         3,
         snapshot(
-            'p3 began to read at 5.000 s and got "a." (n3), which lacks "b.", but p2\'s append of "b." (n2) had been '
-            "acknowledged at 4.000 s"
+            "A read missed an acknowledged append.\n"
+            'p2\'s append of "b." (n2) was acknowledged at 4.000 s.\n'
+            'p3 read "a." (n3) between 5.000 s and 6.000 s, which lacks "b.".'
         ),
     ),
     "append skipped": (
@@ -100,8 +109,10 @@ ANOMALIES: dict[str, tuple[Model, list[HistoryOperation], str, int, str]] = {
         "lost write",
         3,
         snapshot(
-            'p3 read "b." (n3) by 6.000 s, which lacks "a.", but p1\'s append of "a." (n1) had been acknowledged at 2.000 s, '
-            'before p2\'s append of "b." (n2), which is in it, began at 3.000 s'
+            "A read missed an acknowledged write, but contained a later append.\n"
+            'p1\'s append of "a." (n1) was acknowledged at 2.000 s.\n'
+            'p2\'s append of "b." (n2) began at 3.000 s.\n'
+            'p3 read "b." (n3) between 0.000 s and 6.000 s, which lacks "a.".'
         ),
     ),
     "append with equal values": (
@@ -114,14 +125,24 @@ ANOMALIES: dict[str, tuple[Model, list[HistoryOperation], str, int, str]] = {
         ],
         "stale read",
         3,
-        snapshot('but p4 had read "aa" (n4) by 6.000 s'),
+        snapshot(
+            "A read returned a stale value.\n"
+            'p4 read "aa" (n4) between 5.000 s and 6.000 s.\n'
+            'p3 read "a" (n3) between 7.000 s and 8.000 s.\n'
+            "No other operation can explain the difference."
+        ),
     ),
     "key deleted": (
         KeyValue(),
         [at(1, "put", "a", None, 1, 2), at(2, "delete", None, None, 3, 4), at(3, "get", None, "a", 5, 6)],
         "stale read",
         3,
-        snapshot("but p2's delete (n2) had been acknowledged at 4.000 s"),
+        snapshot(
+            "A read returned a stale value.\n"
+            "p2's delete (n2) was acknowledged at 4.000 s.\n"
+            'p3 read "a" (n3) between 5.000 s and 6.000 s.\n'
+            "No other operation can explain the difference."
+        ),
     ),
     "written twice": (
         WriteOnce(),
@@ -136,8 +157,10 @@ ANOMALIES: dict[str, tuple[Model, list[HistoryOperation], str, int, str]] = {
         "lost element",
         2,
         snapshot(
-            "p3 did not find 5 in the set (n3) (5.000 s to 6.000 s), but p1 added 5 (n1) by 2.000 s, and nobody can have "
-            "removed it since"
+            "An element that had been added was missing from the set.\n"
+            "p1 added 5 (n1) between 1.000 s and 2.000 s.\n"
+            "p3 did not find 5 in the set (n3) between 5.000 s and 6.000 s.\n"
+            "No operation can have removed it in between."
         ),
     ),
     "set: removed": (
@@ -145,7 +168,12 @@ ANOMALIES: dict[str, tuple[Model, list[HistoryOperation], str, int, str]] = {
         [ADD, at(2, "remove", 5, True, 3, 4), at(3, "contains", 5, True, 5, 6)],
         "resurrected element",
         3,
-        snapshot("nobody can have added it again since"),
+        snapshot(
+            "An element reappeared in the set after it was removed.\n"
+            "p2 removed 5, which returned true (n2) between 3.000 s and 4.000 s.\n"
+            "p3 found 5 in the set (n3) between 5.000 s and 6.000 s.\n"
+            "No operation can have added it in between."
+        ),
     ),
     "set: from nowhere": (
         Set(),
@@ -163,7 +191,13 @@ ANOMALIES: dict[str, tuple[Model, list[HistoryOperation], str, int, str]] = {
         ],
         "dequeued twice",
         4,
-        snapshot("but it was put in only 2 times"),
+        snapshot(
+            "A value was dequeued more often than it was enqueued.\n"
+            "p2 dequeued 5 (n2) between 7.000 s and 7.500 s.\n"
+            "p3 dequeued 5 (n3) between 8.000 s and 8.500 s.\n"
+            "p4 dequeued 5 (n4) between 9.000 s and 9.500 s.\n"
+            "The value was enqueued only 2 times."
+        ),
     ),
     "queue: out of order": (
         Queue(),
@@ -177,7 +211,13 @@ ANOMALIES: dict[str, tuple[Model, list[HistoryOperation], str, int, str]] = {
         ],
         snapshot("out of order"),
         3,
-        snapshot("p2 dequeued 6 (n2) by 6.000 s, but it was the turn of 5: p1 enqueued 5 (n1) by 2.000 s"),
+        snapshot(
+            "A dequeue skipped a value that was enqueued earlier.\n"
+            "p1 enqueued 5 (n1) between 1.000 s and 2.000 s.\n"
+            "p2 dequeued 6 (n2) between 5.000 s and 6.000 s.\n"
+            "The value 5 was ahead of 6 in the queue.\n"
+            "No client can have removed 5 by then."
+        ),
     ),
     "stack: out of order": (
         Stack(),
@@ -190,7 +230,13 @@ ANOMALIES: dict[str, tuple[Model, list[HistoryOperation], str, int, str]] = {
         ],
         snapshot("out of order"),
         3,
-        snapshot("p2 popped 5 (n2) by 6.000 s, but it was the turn of 6: p1 pushed 6 (n1) by 4.000 s"),
+        snapshot(
+            "A pop skipped a value that was pushed later.\n"
+            "p1 pushed 6 (n1) between 3.000 s and 4.000 s.\n"
+            "p2 popped 5 (n2) between 5.000 s and 6.000 s.\n"
+            "The value 6 was above 5 on the stack.\n"
+            "No client can have removed 6 by then."
+        ),
     ),
     "stack: equal values, empty": (
         Stack(),
@@ -202,7 +248,7 @@ ANOMALIES: dict[str, tuple[Model, list[HistoryOperation], str, int, str]] = {
         ],
         "lost element",
         2,
-        snapshot("p2 found the stack empty (n2) (5.000 s to 6.000 s)"),
+        snapshot("p2 found the stack empty (n2) between 5.000 s and 6.000 s."),
     ),
     "stack: equal values, empty and then not": (
         Stack(),
@@ -214,14 +260,19 @@ ANOMALIES: dict[str, tuple[Model, list[HistoryOperation], str, int, str]] = {
         ],
         snapshot("empty although it was not"),
         2,
-        snapshot("p2 found the stack empty (n2) (5.000 s to 6.000 s)"),
+        snapshot("p2 found the stack empty (n2) between 5.000 s and 6.000 s."),
     ),
     "set: stale": (
         Set(),
         [ADD, at(3, "contains", 5, False, 5, 6), at(3, "contains", 5, True, 7, 8)],
         "stale read",
         2,
-        snapshot("p3 did not find 5 in the set (n3) (5.000 s to 6.000 s)"),
+        snapshot(
+            "An element that had been added was missing from the set.\n"
+            "p1 added 5 (n1) between 1.000 s and 2.000 s.\n"
+            "p3 did not find 5 in the set (n3) between 5.000 s and 6.000 s.\n"
+            "No operation can have removed it in between."
+        ),
     ),
     "set: from the future": (
         Set(),
@@ -272,7 +323,11 @@ ANOMALIES: dict[str, tuple[Model, list[HistoryOperation], str, int, str]] = {
         [at(1, "append", 5, None, 1, 2), at(1, "append", 5, 7, 3, 4)],
         snapshot("no such place"),
         1,
-        snapshot("but only 1 other append had begun by then"),
+        snapshot(
+            "An append returned an impossible position in the log.\n"
+            "p1 appended 5 at position 7 (n1) between 3.000 s and 4.000 s.\n"
+            "Only 1 other append had begun by then."
+        ),
     ),
     "log: a value that is called like a state of the search": (
         Log(),
@@ -284,7 +339,12 @@ ANOMALIES: dict[str, tuple[Model, list[HistoryOperation], str, int, str]] = {
         ],
         "lost entry",
         3,
-        snapshot("leaves no room for"),
+        snapshot(
+            "The log was too short to contain all previously acknowledged appends.\n"
+            'p1\'s append of "other" (n1) was acknowledged at 2.000 s.\n'
+            'p1\'s append of "other" (n1) was acknowledged at 4.000 s.\n'
+            'p2 read ["other"] (n2) between 5.000 s and 6.000 s.'
+        ),
     ),
     "mail: lost": (
         Mailbox(),
@@ -292,7 +352,9 @@ ANOMALIES: dict[str, tuple[Model, list[HistoryOperation], str, int, str]] = {
         "lost mail",
         2,
         snapshot(
-            'p2 did not find "m" (n2) (5.000 s to 6.000 s), but p1\'s send of it had been acknowledged at 2.000 s'
+            "A message was missing from the mailbox.\n"
+            'p1\'s send of "m" (n1) was acknowledged at 2.000 s.\n'
+            'p2 did not find "m" (n2) between 5.000 s and 6.000 s.'
         ),
     ),
     "mail: late": (
@@ -312,7 +374,11 @@ ANOMALIES: dict[str, tuple[Model, list[HistoryOperation], str, int, str]] = {
         ],
         "lost mail",
         3,
-        snapshot('p2 did not find "m" (n2) (5.000 s to 6.000 s), but p2 marked "m" (n2) by 3.000 s'),
+        snapshot(
+            "A message was missing from the mailbox.\n"
+            'p2 marked "m" (n2) by 3.000 s.\n'
+            'p2 did not find "m" (n2) between 5.000 s and 6.000 s.'
+        ),
     ),
     "mail: gone, as a send tells that isn't needed": (
         Mailbox(),
@@ -324,7 +390,7 @@ ANOMALIES: dict[str, tuple[Model, list[HistoryOperation], str, int, str]] = {
         ],
         "stale read",
         2,
-        snapshot("had been acknowledged at"),
+        snapshot("was acknowledged at"),
     ),
     "mail: skipped": (
         Mailbox(),
@@ -332,8 +398,10 @@ ANOMALIES: dict[str, tuple[Model, list[HistoryOperation], str, int, str]] = {
         "lost mail",
         2,
         snapshot(
-            'p3 was shown "b", but not "a" (n3) (2.000 s to 6.000 s), though p1\'s send of "a" (n1) had been acknowledged at '
-            '3.000 s, before p2 began to send "b" (n2) at 4.000 s'
+            "A listing lacked a message, but contained one that was sent later.\n"
+            'p1\'s send of "a" (n1) was acknowledged at 3.000 s.\n'
+            'p2\'s send of "b" (n2) began at 4.000 s.\n'
+            'p3 listed "b" but not "a" (n3) between 2.000 s and 6.000 s.'
         ),
     ),
     "mail: from nowhere": (
@@ -360,7 +428,11 @@ ANOMALIES: dict[str, tuple[Model, list[HistoryOperation], str, int, str]] = {
         ],
         "order reversed",
         2,
-        snapshot('p3 was shown "a" behind 0 messages (n3) (2.000 s to 3.000 s), and p4 "b" (n4)'),
+        snapshot(
+            "Two listings of the mailbox had different messages at the same position.\n"
+            'p3 listed "a" as message 1 (n3) between 2.000 s and 3.000 s.\n'
+            'p4 listed "b" as message 1 (n4) between 2.000 s and 4.000 s.'
+        ),
     ),
     "counter: too few adds by far": (
         Counter(),
@@ -368,8 +440,10 @@ ANOMALIES: dict[str, tuple[Model, list[HistoryOperation], str, int, str]] = {
         snapshot("counter too high"),
         1,
         snapshot(
-            "p2 read 8 (n2), asked at 3.000 s and answered at 4.000 s, but the sum was at most 2 by then: only 1 "
-            "add can have been done"
+            "The counter returned a sum that was too high.\n"
+            "p2 read 8 (n2) between 3.000 s and 4.000 s.\n"
+            "Only 1 add can have increased the sum by then.\n"
+            "The sum can have been at most 2 by then."
         ),
     ),
     "counter: adds that returned greater sums": (
@@ -378,7 +452,10 @@ ANOMALIES: dict[str, tuple[Model, list[HistoryOperation], str, int, str]] = {
         snapshot("counter too high"),
         1,
         snapshot(
-            "but the sum was at most 4 by then: only 1 add can have been done, as the sums that other adds returned show"
+            "The counter returned a sum that was too high.\n"
+            "p1 added 2 and got the sum 6 (n1) between 1.000 s and 3.000 s.\n"
+            "Only 1 other add can have increased the sum by then, as the sums returned by the other adds show.\n"
+            "The sum can have been at most 4 by then."
         ),
     ),
     "counter: adds that returned other sums": (
@@ -392,7 +469,10 @@ ANOMALIES: dict[str, tuple[Model, list[HistoryOperation], str, int, str]] = {
         snapshot("counter too high"),
         1,
         snapshot(
-            "but the sum was at most 2 by then: only 1 add can have been done, as the sums that other adds returned show"
+            "The counter returned a sum that was too high.\n"
+            "p4 read 6 (n4) between 2.000 s and 3.000 s.\n"
+            "Only 1 add can have increased the sum by then, as the sums returned by the other adds show.\n"
+            "The sum can have been at most 2 by then."
         ),
     ),
     "counter too low": (
@@ -400,14 +480,24 @@ ANOMALIES: dict[str, tuple[Model, list[HistoryOperation], str, int, str]] = {
         [at(1, "add", 1, None, 1, 2), at(2, "add", 3, None, 3, 4), at(3, "read", None, 1, 5, 6)],
         snapshot("counter too low"),
         2,
-        snapshot("p3 read 1 (n3), asked at 5.000 s and answered at 6.000 s, but the sum was at least 3 by then"),
+        snapshot(
+            "The counter returned a sum that was too low.\n"
+            "p2 added 3 (n2) between 3.000 s and 4.000 s.\n"
+            "p3 read 1 (n3) between 5.000 s and 6.000 s.\n"
+            "The sum must have been at least 3 by then."
+        ),
     ),
     "counter too high": (
         Counter(),
         [at(1, "add", 1, None, 1, 2), at(2, "add", 3, None, 1, None), at(3, "read", None, 5, 5, 6)],
         snapshot("counter too high"),
         1,
-        snapshot("but the sum was at most 4 by then"),
+        snapshot(
+            "The counter returned a sum that was too high.\n"
+            "p3 read 5 (n3) between 5.000 s and 6.000 s.\n"
+            "Only 2 adds can have increased the sum by then.\n"
+            "The sum can have been at most 4 by then."
+        ),
     ),
 }
 """By name: the model, the history, and what is said of it: the anomaly, how many operations are shown, and some words."""
@@ -457,7 +547,9 @@ def test_a_long_history_of_a_lock_without_owners_is_told_as_if_each_released_its
     twice = at(9, "acquire", None, None, 102, 107)
     finding = finding_of(Lock(), *holds_in_turn(12), twice)
     assert finding.anomaly == "two holders"
-    assert wording(finding.sentence).endswith(snapshot("if each process releases only its own"))
+    assert wording(finding.sentence).endswith(
+        snapshot("This assumes that each process releases only a lock that it acquired.")
+    )
     assert len(finding.operations) == 2
 
 
@@ -465,8 +557,8 @@ def test_a_lock_that_others_release_is_told_without_that_assumption() -> None:
     holds = [replace(one, process=number) for number, one in enumerate(holds_in_turn(12))]
     for history in (holds, holds_in_turn(3)):
         finding = finding_of(Lock(), *history, at(99, "release", None, None, 500, 501))
-        assert "its own" not in finding.sentence
-        assert snapshot("nobody can have held it then") in wording(finding.sentence)
+        assert "This assumes" not in finding.sentence
+        assert snapshot("A release succeeded although the lock was free.") in wording(finding.sentence)
 
 
 class Ticket(Model):
@@ -649,7 +741,9 @@ def test_what_was_seen_of_a_refused_cas_is_told(model: Model) -> None:
         at(4, "cas", [1, 5], False, 7, 8),
     ]
     told = snapshot(
-        "p3 read 5 (n3) by 6.000 s, but nobody wrote 5: p2's cas 1 -> 5 (n2) was refused (3.000 s to 4.000 s)"
+        "A read returned a value that was never written.\n"
+        "p3 read 5 (n3) between 5.000 s and 6.000 s.\n"
+        "p2's cas 1 -> 5 (n2) would have written 5, but was rejected between 3.000 s and 4.000 s."
     )
     finding = finding_of(model, *history)
     assert finding.anomaly == snapshot("value from nowhere")
@@ -660,7 +754,6 @@ def test_what_was_seen_of_a_refused_cas_is_told(model: Model) -> None:
 def test_nothing_is_said_of_what_came_out_as_if_it_had_not(name: str) -> None:
     """After the first finding its last operation is forgotten; what is told next still knows of it."""
     put, take = ("enqueue", "dequeue") if name == "queue" else ("push", "pop")
-    took = "dequeued" if name == "queue" else "popped"
     values, then, lost = ((7, 12, 18), 18, 7) if name == "queue" else ((18, 12, 7), 7, 18)
     puts = [at(1, put, value, None, place, place + 0.5) for place, value in enumerate(values)]
     takes = [at(2, take, None, value, 5 + 2 * place, 6 + 2 * place) for place, value in enumerate((12, then, None))]
@@ -668,10 +761,11 @@ def test_nothing_is_said_of_what_came_out_as_if_it_had_not(name: str) -> None:
     assert len(result.findings) > 1
     for finding in result.findings:
         for value in (12, then):
-            assert f"nobody {took} {value}" not in finding.sentence
-            assert f"nobody took {value}" not in finding.sentence
-    told = f"p1 {put}{'d' if name == 'queue' else 'ed'} {lost} (n1) by 0.500 s, and nobody took {lost} out"
-    assert any(told in finding.sentence for finding in result.findings)
+            assert f"No client is known to have removed {value}" not in finding.sentence
+            assert f"No client ever removed {value}" not in finding.sentence
+    told = f"p1 {put}{'d' if name == 'queue' else 'ed'} {lost} (n1) between 0.000 s and 0.500 s."
+    never_removed = f"No client ever removed {lost}."
+    assert any(told in finding.sentence and never_removed in finding.sentence for finding in result.findings)
 
 
 def test_a_set_read_that_overlaps_with_what_it_lacks_says_what_it_found() -> None:
@@ -683,8 +777,10 @@ def test_a_set_read_that_overlaps_with_what_it_lacks_says_what_it_found() -> Non
     finding = finding_of(Set(), *history)
     assert finding.sentence == (
         snapshot(
-            "p3 did not find 5 in the set (n3) (2.000 s to 7.000 s), but p1 added 5 (n1) by 3.000 s, before p2 "
-            "began to add 6 at 4.000 s (n2), which it did find"
+            "A read of the set lacked an element, but contained one that was added later.\n"
+            "p1's add of 5 (n1) was acknowledged at 3.000 s.\n"
+            "p2's add of 6 (n2) began at 4.000 s.\n"
+            "p3 found 6 but not 5 (n3) between 2.000 s and 7.000 s."
         )
     )
 
@@ -695,8 +791,10 @@ def test_two_set_reads_in_the_wrong_order_name_what_the_second_one_lacks() -> No
     assert finding.anomaly == "stale read"
     assert finding.sentence == (
         snapshot(
-            "p4 did not find 5 in the set (n4) (4.000 s to 5.000 s), but p3 found 5 in the set (n3) by 3.000 s, and nobody can "
-            "have removed it since"
+            "An element that had been added was missing from the set.\n"
+            "p3 found 5 in the set (n3) between 2.000 s and 3.000 s.\n"
+            "p4 did not find 5 in the set (n4) between 4.000 s and 5.000 s.\n"
+            "No operation can have removed it in between."
         )
     )
 
@@ -719,7 +817,10 @@ def test_of_two_that_found_nothing_the_right_one_is_told() -> None:
         at(5, "pop", None, None, 25, 27),
     ]
     told = snapshot(
-        "p5 found the stack empty (n5) (25.000 s to 27.000 s), but p3 pushed 1 (n3) by 10.000 s, and nobody took 1 out"
+        "A client found the stack empty although it held a value.\n"
+        "p3 pushed 1 (n3) between 1.000 s and 10.000 s.\n"
+        "p5 found the stack empty (n5) between 25.000 s and 27.000 s.\n"
+        "No client ever removed 1."
     )
     findings = judge(Stack(), set_positions_by_time(history)).findings
     assert told in wording([finding.sentence for finding in findings])

@@ -56,7 +56,12 @@ TOLD: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]]
             ("value from nowhere", snapshot("p2 read 3 by 3.000 s.\nNo client added 3."), {2}),
             (
                 "stale read",
-                snapshot("p2 did not find 2 in the set (2.000 s to 3.000 s), but p1 added 2 by 1.000 s"),
+                snapshot(
+                    "An element that had been added was missing from the set.\n"
+                    "p1 added 2 between 0.000 s and 1.000 s.\n"
+                    "p2 did not find 2 in the set between 2.000 s and 3.000 s.\n"
+                    "No operation can have removed it in between."
+                ),
                 {1, 2},
             ),
         ],
@@ -67,7 +72,12 @@ TOLD: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]]
         [
             (
                 "lost element",
-                snapshot("p2 did not find 2 in the set (2.000 s to 3.000 s), but p1 added 2 by 1.000 s"),
+                snapshot(
+                    "An element that had been added was missing from the set.\n"
+                    "p1 added 2 between 0.000 s and 1.000 s.\n"
+                    "p2 did not find 2 in the set between 2.000 s and 3.000 s.\n"
+                    "No operation can have removed it in between."
+                ),
                 {1, 2},
             ),
             ("value from nowhere", snapshot("No client added 3."), {2}),
@@ -85,7 +95,12 @@ TOLD: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]]
             ("value from nowhere", snapshot("p3 read 3 by 5.000 s.\nNo client added 3."), {3}),
             (
                 "stale read",
-                snapshot("p3 did not find 2 in the set (4.000 s to 5.000 s), but p1 added 2 by 1.000 s"),
+                snapshot(
+                    "An element that had been added was missing from the set.\n"
+                    "p1 added 2 between 0.000 s and 1.000 s.\n"
+                    "p3 did not find 2 in the set between 4.000 s and 5.000 s.\n"
+                    "No operation can have removed it in between."
+                ),
                 {1, 3},
             ),
         ],
@@ -96,7 +111,11 @@ TOLD: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]]
         [
             (
                 "no such place",
-                snapshot('p1\'s append of "a" was given place 2 by 1.000 s, but only 1 other append had begun by then'),
+                snapshot(
+                    "An append returned an impossible position in the log.\n"
+                    'p1 appended "a" at position 2 between 0.000 s and 1.000 s.\n'
+                    "Only 1 other append had begun by then."
+                ),
                 {1},
             )
         ],
@@ -104,7 +123,17 @@ TOLD: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]]
     "log: no other append": (
         "log",
         [row("append", "a", 2, 0, 1)],
-        [("no such place", snapshot("but no other append had begun by then"), {1})],
+        [
+            (
+                "no such place",
+                snapshot(
+                    "An append returned an impossible position in the log.\n"
+                    'p1 appended "a" at position 2 between 0.000 s and 1.000 s.\n'
+                    "No other append had begun by then."
+                ),
+                {1},
+            )
+        ],
     ),
     "log: a place that was read": (
         "log",
@@ -112,7 +141,11 @@ TOLD: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]]
         [
             (
                 "log position taken twice",
-                snapshot('p2\'s append of "b" was given place 0 by 1.000 s, but p3 read "a" there by 3.000 s'),
+                snapshot(
+                    "A read found a different value at the position that an append had returned.\n"
+                    'p2 appended "b" at position 0 between 0.000 s and 1.000 s.\n'
+                    'p3 read "a" at position 0 between 2.000 s and 3.000 s.'
+                ),
                 {1, 2, 3},
             )
         ],
@@ -135,8 +168,9 @@ TOLD: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]]
             (
                 "lost entry",
                 snapshot(
-                    "p2's append of \"b\" was given place 0 by 3.000 s, which leaves no room for p1's append of "
-                    '"a", acknowledged before p2 began at 2.000 s'
+                    "The log was too short to contain all previously acknowledged appends.\n"
+                    'p1\'s append of "a" was acknowledged at 1.000 s.\n'
+                    'p2 appended "b" at position 0 between 2.000 s and 3.000 s.'
                 ),
                 {1, 2},
             )
@@ -148,7 +182,11 @@ TOLD: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]]
         [
             (
                 "lost entry",
-                snapshot('which leaves no room for p1\'s append of "a", acknowledged before p2 began at 2.000 s'),
+                snapshot(
+                    "The log was too short to contain all previously acknowledged appends.\n"
+                    'p1\'s append of "a" was acknowledged at 1.000 s.\n'
+                    'p2 appended "a" at position 0 between 2.000 s and 3.000 s.'
+                ),
                 {1, 2},
             )
         ],
@@ -171,7 +209,12 @@ TOLD: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]]
         [
             (
                 "resurrected element",
-                snapshot("but p2 removed 2 by 3.000 s, and nobody can have added it again since"),
+                snapshot(
+                    "An element reappeared in the set after it was removed.\n"
+                    "p2 removed 2 between 2.000 s and 3.000 s.\n"
+                    "p3 found 2 in the set between 4.000 s and 5.000 s.\n"
+                    "No operation can have added it in between."
+                ),
                 {1, 2, 3},
             )
         ],
@@ -187,7 +230,11 @@ TOLD: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]]
         [
             (
                 "log position taken twice",
-                snapshot("p3's append of 2 was given place 0 by 1.000 s, but p4 read 1 there by 3.000 s"),
+                snapshot(
+                    "A read found a different value at the position that an append had returned.\n"
+                    "p3 appended 2 at position 0 between 0.000 s and 1.000 s.\n"
+                    "p4 read 1 at position 0 between 2.000 s and 3.000 s."
+                ),
                 {3, 4},
             )
         ],
@@ -203,7 +250,13 @@ TOLD: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]]
         [
             (
                 "no order",
-                snapshot("p4 read [1, 1, 2] (2.000 s to 3.000 s), but no order of these gives that: p1 appended"),
+                snapshot(
+                    "A read returned a log that no order of the appends produces.\n"
+                    "p1 appended 1 between 0.000 s and 1.000 s.\n"
+                    "p2 appended 1 between 0.000 s and 1.000 s.\n"
+                    "p3 appended 2, which returned 0 between 0.000 s and 1.000 s.\n"
+                    "p4 read [1, 1, 2] between 2.000 s and 3.000 s."
+                ),
                 {1, 2, 3, 4},
             )
         ],
@@ -219,7 +272,12 @@ TOLD: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]]
         [
             (
                 "empty although it was not",
-                snapshot("p3 found the queue empty (2.000 s to 3.000 s), but all that time"),
+                snapshot(
+                    "A client found the queue empty although it held a value.\n"
+                    "p2 enqueued 1 between 0.000 s and 1.000 s.\n"
+                    "p3 found the queue empty between 2.000 s and 3.000 s.\n"
+                    "The queue held at least one value throughout that interval."
+                ),
                 {2, 3},
             )
         ],
@@ -240,7 +298,12 @@ TOLD: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]]
             ),
             (
                 "stale read",
-                snapshot("p3 did not find 3 in the set (6.000 s to 10.000 s), but p2 added 3 by 3.000 s"),
+                snapshot(
+                    "An element that had been added was missing from the set.\n"
+                    "p2 added 3 between 2.000 s and 3.000 s.\n"
+                    "p3 did not find 3 in the set between 6.000 s and 10.000 s.\n"
+                    "No operation can have removed it in between."
+                ),
                 {2, 3},
             ),
         ],
@@ -249,8 +312,26 @@ TOLD: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]]
         "counter",
         [row("read", None, -1, 0, 1), row("read", None, 1, 2, 3), row("add", -1, None, 4, 5)],
         [
-            ("counter too low", snapshot("the sum was at least 0 by then: nothing below 0 can have been added"), {1}),
-            ("counter too high", snapshot("the sum was at most 0 by then: nobody had begun to add anything"), {2}),
+            (
+                "counter too low",
+                snapshot(
+                    "The counter returned a sum that was too low.\n"
+                    "No negative amount can have been added.\n"
+                    "p1 read -1 between 0.000 s and 1.000 s.\n"
+                    "The sum must have been at least 0 by then."
+                ),
+                {1},
+            ),
+            (
+                "counter too high",
+                snapshot(
+                    "The counter returned a sum that was too high.\n"
+                    "p2 read 1 between 2.000 s and 3.000 s.\n"
+                    "No add can have increased the sum by then.\n"
+                    "The sum can have been at most 0 by then."
+                ),
+                {2},
+            ),
         ],
     ),
     "counter: an add counts itself": (
@@ -259,7 +340,12 @@ TOLD: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]]
         [
             (
                 "counter too low",
-                snapshot("p1 added 2 and was told the sum 0, asked at 0.000 s and answered at 1.000 s, but the sum"),
+                snapshot(
+                    "The counter returned a sum that was too low.\n"
+                    "No negative amount can have been added.\n"
+                    "p1 added 2 and got the sum 0 between 0.000 s and 1.000 s.\n"
+                    "The sum must have been at least 2 by then."
+                ),
                 {1},
             )
         ],
@@ -271,8 +357,10 @@ TOLD: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]]
             (
                 "counter too low",
                 snapshot(
-                    "p2 added 2 and was told the sum 2, asked at 4.000 s and answered at 7.000 s, but the sum was "
-                    "at least 4 by then: p1 added 2 by 2.000 s"
+                    "The counter returned a sum that was too low.\n"
+                    "p1 added 2 between 1.000 s and 2.000 s.\n"
+                    "p2 added 2 and got the sum 2 between 4.000 s and 7.000 s.\n"
+                    "The sum must have been at least 4 by then."
                 ),
                 {1, 2},
             )
@@ -284,7 +372,12 @@ TOLD: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]]
         [
             (
                 "empty although it was not",
-                snapshot("but p1 enqueued 1 by 1.000 s, and nobody is known to have taken 1 out"),
+                snapshot(
+                    "A client found the queue empty although it held a value.\n"
+                    "p1 enqueued 1 between 0.000 s and 1.000 s.\n"
+                    "p2 found the queue empty between 2.000 s and 3.000 s.\n"
+                    "No client is known to have removed 1."
+                ),
                 {1, 2},
             )
         ],
@@ -295,7 +388,12 @@ TOLD: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]]
         [
             (
                 "empty although it was not",
-                snapshot("but p1 pushed 1 by 1.000 s, and nobody is known to have taken 1 out"),
+                snapshot(
+                    "A client found the stack empty although it held a value.\n"
+                    "p1 pushed 1 between 0.000 s and 1.000 s.\n"
+                    "p2 found the stack empty between 2.000 s and 3.000 s.\n"
+                    "No client is known to have removed 1."
+                ),
                 {1, 2},
             )
         ],
@@ -374,7 +472,7 @@ TOLD: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]]
             (
                 "failed write seen",
                 snapshot(
-                    "no other append had begun by then\n"
+                    "No other append had begun by then.\n"
                     "p1's append of 1 was reported as failed, so it must not take effect."
                 ),
                 {1, 2},
@@ -388,7 +486,8 @@ TOLD: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]]
             (
                 "failed write seen",
                 snapshot(
-                    "nobody had begun to add anything\n"
+                    "No add can have increased the sum by then.\n"
+                    "The sum can have been at most 0 by then.\n"
                     "p1's add of 1 was reported as failed, so it must not take effect."
                 ),
                 {1, 2},
@@ -402,7 +501,8 @@ TOLD: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]]
             (
                 "counter too high",
                 snapshot(
-                    "nobody had begun to add anything\n"
+                    "No add can have increased the sum by then.\n"
+                    "The sum can have been at most 0 by then.\n"
                     "p1's add of 1 was reported as failed, so it must not take effect."
                 ),
                 {1, 2},
@@ -548,7 +648,7 @@ def test_a_sum_that_is_too_high_names_the_add_that_may_have_been_counted_twice(t
         "counter", row("add", 1, None, 0, 1), row("add", 1, None, 0, None), row("read", None, total, 5, 6)
     )
     assert finding.anomaly == snapshot("counter too high")
-    told = "; p2's add of 1 (from 0.000 s, outcome unknown) may have been counted twice"
+    told = "\np2's add of 1 began at 0.000 s and may have been applied twice."
     assert finding.sentence.endswith(told) is named
 
 

@@ -61,8 +61,11 @@ def test_stale_read() -> None:
     assert finding.anomaly == "stale read"
     assert finding.sentence == (
         snapshot(
-            "p7 began to read at 12.410 s and got 17 (n7), but p2's write of 18 (n2) had been acknowledged at 11.900 s and was "
-            "read by p4 (n4) by 12.020 s, and 17 was older (p1's write of 17 (n1) was acknowledged at 1.500 s)"
+            "A read returned a value that had already been overwritten.\n"
+            "p1's write of 17 (n1) was acknowledged at 1.500 s.\n"
+            "p2's write of 18 (n2) was acknowledged at 11.900 s.\n"
+            "p4 read 18 (n4) between 12.000 s and 12.020 s.\n"
+            "p7 read 17 (n7) between 12.410 s and 12.500 s."
         )
     )
     assert processes(finding) == [1, 2, 7]
@@ -91,8 +94,11 @@ def test_lost_write() -> None:
     assert finding.anomaly == "lost write"
     assert finding.sentence == (
         snapshot(
-            "p3 began to read at 5.000 s and got 17 (n3), but p2's write of 18 (n2) had been acknowledged at 4.000 s, "
-            "and 17 was older (p1's write of 17 (n1) was acknowledged at 2.000 s); 18 was never seen by anybody"
+            "An acknowledged write was lost.\n"
+            "p1's write of 17 (n1) was acknowledged at 2.000 s.\n"
+            "p2's write of 18 (n2) was acknowledged at 4.000 s.\n"
+            "p3 read 17 (n3) between 5.000 s and 6.000 s.\n"
+            "No client ever saw 18."
         )
     )
 
@@ -106,20 +112,25 @@ def test_lost_write_that_was_seen_before() -> None:
         at(5, "read", None, 17, 9, 10),
     )
     assert finding.anomaly == "lost write"
-    assert wording(finding.sentence).endswith(snapshot("; 18 was never seen again"))
+    assert wording(finding.sentence).endswith(snapshot("\nNo client saw 18 again."))
 
 
 def test_value_from_nowhere() -> None:
     finding = only_finding(at(1, "write", 17, None, 1, 2), at(2, "read", None, 99, 3, 4))
     assert finding.anomaly == snapshot("value from nowhere")
-    assert finding.sentence == snapshot("p2 read 99 (n2) by 4.000 s, but nobody ever wrote 99")
+    assert finding.sentence == snapshot(
+        "A read returned a value that was never written.\np2 read 99 (n2) between 3.000 s and 4.000 s."
+    )
     assert processes(finding) == [2]
 
 
 def test_a_value_of_new_keys_is_explained_for_files_and_for_runs() -> None:
     finding = only_finding(at(1, "read", None, 0, 1, 2), at(2, "write", 17, None, 3, 4))
-    hint = "(if new keys hold it: `rashomon check --initial 0`, but in a run let the client return null for them)"
-    assert finding.sentence.endswith(f"nobody ever wrote 0 {hint}")
+    hint = (
+        "If new keys start with this value, use `rashomon check --initial 0`.\n"
+        "In a run, make the client return null for new keys instead."
+    )
+    assert finding.sentence.endswith(f"never written.\np1 read 0 (n1) between 1.000 s and 2.000 s.\n{hint}")
 
 
 def test_a_write_that_failed_must_not_be_seen() -> None:
@@ -127,13 +138,19 @@ def test_a_write_that_failed_must_not_be_seen() -> None:
     refused.type = "fail"
     finding = only_finding(at(2, "read", None, 99, 3, 4), failed=[refused])
     assert finding.anomaly == snapshot("failed write seen")
-    assert snapshot("p1's write of 99 (n1) had been answered with a failure") in wording(finding.sentence)
+    assert snapshot("p1's write of 99 (n1) began at 1.000 s and failed, so it must not take effect.") in wording(
+        finding.sentence
+    )
 
 
 def test_value_from_the_future() -> None:
     finding = only_finding(at(1, "read", None, 5, 1, 2), at(2, "write", 5, None, 3, 4))
     assert finding.anomaly == snapshot("value from the future")
-    assert finding.sentence == snapshot("p1 read 5 (n1) by 2.000 s, but p2's write of 5 (n2) began only at 3.000 s")
+    assert finding.sentence == snapshot(
+        "A read returned a value before it was written.\n"
+        "p1 read 5 (n1) between 1.000 s and 2.000 s.\n"
+        "p2's write of 5 (n2) did not begin until 3.000 s."
+    )
 
 
 def test_two_cas_from_one_value() -> None:
@@ -143,8 +160,10 @@ def test_two_cas_from_one_value() -> None:
     assert finding.anomaly == snapshot("two CAS from one value")
     assert finding.sentence == (
         snapshot(
-            "p2's cas 5 -> 6 (n2) succeeded at 5.000 s, and p3's cas 5 -> 7 (n3) succeeded at 6.000 s: both came right after "
-            "5, which was there only once"
+            "Two compare-and-sets both replaced the same value.\n"
+            "p2 replaced 5 -> 6 by cas (n2) between 3.000 s and 5.000 s.\n"
+            "p3 replaced 5 -> 7 by cas (n3) between 4.000 s and 6.000 s.\n"
+            "Both directly followed the value 5, which was present only once."
         )
     )
 
@@ -154,7 +173,13 @@ def test_two_cas_from_one_value_of_unknown_outcome() -> None:
         at(1, "cas", [None, 6], None, 1, None), at(2, "cas", [None, 7], True, 1, 2), at(3, "read", None, 6, 3, 4)
     )
     assert finding.anomaly == snapshot("two CAS from one value")
-    assert snapshot("p1's cas null -> 6 (n1) succeeded, for p3 read 6 (n3) by 4.000 s") in wording(finding.sentence)
+    assert snapshot(
+        "Two compare-and-sets both replaced the same value.\n"
+        "p1's cas null -> 6 (n1) began at 1.000 s, with unknown outcome.\n"
+        "That operation took effect, because p3 read 6 (n3) between 3.000 s and 4.000 s.\n"
+        "p2 replaced null -> 7 by cas (n2) between 1.000 s and 2.000 s.\n"
+        "Both directly followed the value null, which was present only once."
+    ) in wording(finding.sentence)
 
 
 def test_cas_on_a_stale_value() -> None:
@@ -163,7 +188,12 @@ def test_cas_on_a_stale_value() -> None:
     )
     assert finding.anomaly == snapshot("cas on a stale value")
     assert wording(finding.sentence).startswith(
-        snapshot("p3 began its cas 5 -> 7 at 5.000 s (n3), and it was carried out, but p2's write of 6 (n2)")
+        snapshot(
+            "A compare-and-set succeeded on a value that had already been overwritten.\n"
+            "p1's write of 5 (n1) was acknowledged at 2.000 s.\n"
+            "p2's write of 6 (n2) was acknowledged at 4.000 s.\n"
+            "p3 replaced 5 -> 7 by cas (n3) between 5.000 s and 6.000 s."
+        )
     )
 
 
@@ -185,8 +215,10 @@ def test_cas_refused_wrongly() -> None:
     assert finding.anomaly == snapshot("cas refused wrongly")
     assert finding.sentence == (
         snapshot(
-            "p2's cas 5 -> 6 (n2) was refused, but 5 had been put there by p1's write of 5 (n1), and no other value can have "
-            "been there between 3.000 s and 4.000 s"
+            "A compare-and-set was rejected although the expected value was present.\n"
+            "p1 wrote 5 (n1) between 1.000 s and 2.000 s.\n"
+            "p2's cas 5 -> 6 (n2) was rejected between 3.000 s and 4.000 s.\n"
+            "The value cannot have been anything other than 5 during that interval."
         )
     )
     assert processes(finding) == [1, 2]
@@ -203,8 +235,11 @@ def test_order_reversed() -> None:
     assert finding.anomaly == "order reversed"
     assert finding.sentence == (
         snapshot(
-            "p3 read 6 (n3) by 5.000 s and p4 read 5 (n4) after 6.000 s, but p3 read 5 (n3) by 3.000 s and p3 read 6 (n3) "
-            "after 4.000 s: 5 and 6 can't each have come first"
+            "Clients observed two values in contradictory orders.\n"
+            "p3 read 5 (n3) between 2.000 s and 3.000 s.\n"
+            "p3 read 6 (n3) between 4.000 s and 5.000 s.\n"
+            "p4 read 5 (n4) between 6.000 s and 7.000 s.\n"
+            "This requires 5 to come both before and after 6."
         )
     )
 
@@ -219,7 +254,12 @@ def test_a_value_that_came_from_an_overwritten_one() -> None:
         at(1, "cas", [None, 2], True, 1, 4), at(2, "write", 3, None, 2, 5), at(3, "read", None, 2, 6, 7)
     )
     assert finding.anomaly == "stale read"
-    assert snapshot("2 came in the place of null, which was older") in wording(finding.sentence)
+    assert snapshot(
+        "A read returned a value that had already been overwritten.\n"
+        "p2's write of 3 (n2) was acknowledged at 5.000 s.\n"
+        "p3 read 2 (n3) between 6.000 s and 7.000 s.\n"
+        "The value 2 was derived from null, which is older than 3."
+    ) in wording(finding.sentence)
 
 
 def test_every_key_that_fails_has_a_finding_and_there_are_not_too_many() -> None:
@@ -279,7 +319,11 @@ def test_a_failed_assertion_shows_the_operations_as_bars() -> None:
     history = [at(1, "write", 17, None, 1, 2), at(2, "write", 18, None, 3, 4), at(3, "read", None, 17, 5, 6)]
     with pytest.raises(AssertionError) as raised:
         judge(set_positions_by_time(history)).assert_valid()
-    sentence, *bars = str(raised.value).splitlines()
-    assert wording(sentence).startswith(snapshot("stale read: p3 began to read at 5.000 s"))
+    sentence, *lines = str(raised.value).splitlines()
+    facts, bars = lines[:3], lines[3:]
+    assert facts[-1].strip() == "p3 read 17 (n3) between 5.000 s and 6.000 s."
+    assert wording(sentence).startswith(
+        snapshot("stale read: A read returned a value that had already been overwritten.")
+    )
     assert [bar.split("|")[0].strip() for bar in bars] == ["p1 write x 17", "p2 write x 18", "p3 read x -> 17"]
     assert all("|-----|" in bar for bar in bars)

@@ -6,7 +6,6 @@ import random
 from typing import Any
 
 import pytest
-from inline_snapshot import snapshot
 
 from rashomon import check
 from rashomon.harness.checkers.checker import CheckOptions
@@ -16,7 +15,6 @@ from rashomon.harness.checkers.result import Finding, sort_findings
 from rashomon.harness.history.events import FINAL_READS, HARNESS, Event
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations, precedes, set_positions_by_time
 from rashomon.harness.history.values import canonical
-from tests.support.snapshots import wording
 from tests.support.soundness import history_count
 
 Row = tuple[str, object, object]
@@ -111,7 +109,7 @@ def test_in_a_run_with_final_reads_only_what_these_miss_is_lost(case: tuple[str,
         assert found
         for finding in found:
             assert not finding.anomaly.startswith("lost"), finding.sentence
-            assert "never seen" not in finding.sentence
+            assert not any(line in finding.sentence for line in ("No client ever saw", "No client saw"))
 
 
 SEEN_LATER: dict[str, tuple[str, list[Row]]] = {
@@ -172,7 +170,7 @@ def test_what_was_seen_or_replaced_later_is_not_lost(name: str) -> None:
     model, rows = SEEN_LATER[name]
     for finding in findings(model, *rows):
         assert not finding.anomaly.startswith("lost"), finding.sentence
-        assert "never seen" not in finding.sentence
+        assert not any(line in finding.sentence for line in ("No client ever saw", "No client saw"))
 
 
 def test_an_element_is_lost_also_if_its_add_had_no_answer() -> None:
@@ -192,7 +190,7 @@ def test_a_newer_value_that_was_seen_and_is_gone_is_lost_and_named() -> None:
     rows: list[Row] = [("write", 1, None), ("write", 2, None), ("read", None, 2), *2 * [("read", None, None)]]
     (finding, *_) = findings("register", *rows)
     assert finding.anomaly == "lost write"
-    assert finding.sentence.endswith(("; 2 was never seen again", "; 2, which was newer still, was never seen again"))
+    assert finding.sentence.endswith(("\nNo client saw 2 again.", "\nNo client saw the even newer value 2 again."))
 
 
 def any_history(chance: random.Random) -> list[HistoryOperation]:
@@ -227,7 +225,7 @@ def test_no_lost_write_was_seen_later_nor_anything_that_came_after_it() -> None:
             written = [one for one in history if one.index in shown and one.f == "write" and precedes(one, read)]
             write = max(written, key=lambda one: one.began)
             where = f"seed {seed}, history {number}: {finding.sentence}"
-            assert snapshot("was never seen") in wording(finding.sentence), where
+            assert finding.sentence.splitlines()[-1].startswith(("No client ever saw", "No client saw")), where
             for other in history:
                 seen = writer_of.get(canonical(other.result)) if other.f == "read" and other.type == "ok" else None
                 if seen is write or (seen is not None and precedes(write, seen)):

@@ -38,8 +38,11 @@ HISTORIES: dict[str, tuple[str, list[Row], str, str]] = {
         [("append", "b", None, 1, 5), ("put", "a", None, 8, 10), ("get", None, "ab", 11, 12)],
         "order reversed",
         snapshot(
-            'row 2 read "ab" by 12.000 s, "b" behind "a", but row 0\'s append of "b" had been acknowledged at 5.000 s, and '
-            'row 1\'s put of "a" began only at 8.000 s'
+            "A read returned two writes in the opposite of their real-time order.\n"
+            'row 0\'s append of "b" was acknowledged at 5.000 s.\n'
+            'row 1\'s put of "a" did not begin until 8.000 s.\n'
+            'row 2 read "ab" between 11.000 s and 12.000 s.\n'
+            'In that value, "b" comes after "a".'
         ),
     ),
     "an append behind what was put later, known by what was appended to it": (
@@ -52,35 +55,52 @@ HISTORIES: dict[str, tuple[str, list[Row], str, str]] = {
         ],
         "order reversed",
         snapshot(
-            'row 3 read "abc" by 12.000 s, "b" behind "a", but row 1 appended "c" behind "b" by 5.000 s, and row '
-            '2\'s put of "a" began only at 8.000 s'
+            "A read returned two writes in the opposite of their real-time order.\n"
+            'row 1 appended "c" after "b" between 2.000 s and 5.000 s.\n'
+            'row 2\'s put of "a" did not begin until 8.000 s.\n'
+            'row 3 read "abc" between 11.000 s and 12.000 s.\n'
+            'In that value, "b" comes after "a".'
         ),
     ),
     "an append read too early behind another one": (
         "kv",
         [("append", "a", None, 0, 5), ("get", None, "ba", 6, 7), ("append", "b", None, 8, 9)],
         snapshot("value from the future"),
-        snapshot('row 1 read "ba" by 7.000 s, but row 2\'s append of "b" began only at 8.000 s'),
+        snapshot(
+            "A read returned a value before it was written.\n"
+            'row 1 read "ba" between 6.000 s and 7.000 s.\n'
+            'row 2\'s append of "b" did not begin until 8.000 s.'
+        ),
     ),
     "a read of what was written later": (
         "register",
         [("read", None, 1, 0, 1), ("write", 1, None, 2, 3)],
         snapshot("value from the future"),
-        snapshot("row 0 read 1 by 1.000 s, but row 1's write of 1 began only at 2.000 s"),
+        snapshot(
+            "A read returned a value before it was written.\n"
+            "row 0 read 1 between 0.000 s and 1.000 s.\n"
+            "row 1's write of 1 did not begin until 2.000 s."
+        ),
     ),
     "a read of what was refused": (
         "register",
         [("cas", [3, 1], False, 0, 4), ("read", None, 1, 2, 5)],
         snapshot("value from nowhere"),
-        snapshot("row 1 read 1 by 5.000 s, but nobody wrote 1: row 0's cas 3 -> 1 was refused (0.000 s to 4.000 s)"),
+        snapshot(
+            "A read returned a value that was never written.\n"
+            "row 1 read 1 between 2.000 s and 5.000 s.\n"
+            "row 0's cas 3 -> 1 would have written 1, but was rejected between 0.000 s and 4.000 s."
+        ),
     ),
     "two in a circle": (
         "register",
         [("cas", [1, 2], True, 0, 10), ("cas", [2, 1], True, 0, 10)],
         snapshot("cas in a circle"),
         snapshot(
-            "row 0 replaced 1 -> 2 by cas by 10.000 s, and row 1 replaced 2 -> 1 by cas by 10.000 s: each needs "
-            "the other to have come first"
+            "Compare-and-sets replaced each other's values in a cycle.\n"
+            "row 0 replaced 1 -> 2 by cas between 0.000 s and 10.000 s.\n"
+            "row 1 replaced 2 -> 1 by cas between 0.000 s and 10.000 s.\n"
+            "Each of them requires the other to have come first."
         ),
     ),
     "three in a circle, two without an answer": (
@@ -88,8 +108,11 @@ HISTORIES: dict[str, tuple[str, list[Row], str, str]] = {
         [("cas", [1, 2], None, 0, None), ("cas", [2, 3], None, 0, None), ("cas", [3, 1], True, 0, 10)],
         snapshot("cas in a circle"),
         snapshot(
-            "row 0 replaced 1 -> 2 by cas, and row 1 replaced 2 -> 3 by cas, and row 2 replaced 3 -> 1 by cas by "
-            "10.000 s: each needs another of them to have come first"
+            "Compare-and-sets replaced each other's values in a cycle.\n"
+            "row 0's cas 1 -> 2 began at 0.000 s, with unknown outcome.\n"
+            "row 1's cas 2 -> 3 began at 0.000 s, with unknown outcome.\n"
+            "row 2 replaced 3 -> 1 by cas between 0.000 s and 10.000 s.\n"
+            "Each of them requires another of them to have come first."
         ),
     ),
     "a circle that only a read shows": (
@@ -97,7 +120,11 @@ HISTORIES: dict[str, tuple[str, list[Row], str, str]] = {
         [("cas", [1, 2], None, 0, None), ("cas", [2, 1], None, 0, None), ("read", None, 2, 5, 6)],
         snapshot("cas in a circle"),
         snapshot(
-            "row 0 replaced 1 -> 2 by cas, and row 1 replaced 2 -> 1 by cas (for row 2 read 2 by 6.000 s): each needs the other"
+            "Compare-and-sets replaced each other's values in a cycle.\n"
+            "row 0's cas 1 -> 2 began at 0.000 s, with unknown outcome.\n"
+            "row 1's cas 2 -> 1 began at 0.000 s, with unknown outcome.\n"
+            "These operations took effect, because row 2 read 2 between 5.000 s and 6.000 s.\n"
+            "Each of them requires the other to have come first."
         ),
     ),
     "a token that came back late": (
@@ -105,8 +132,10 @@ HISTORIES: dict[str, tuple[str, list[Row], str, str]] = {
         [("acquire", "a", 5, 0, 10), ("release", "a", True, 2, 3), ("acquire", "b", 4, 4, 5)],
         snapshot("fencing token went back"),
         snapshot(
-            "row 2 was given the lock with the token 4 by 5.000 s, but row 0 had been given the greater one 5 before: row 1 "
-            "released it by 3.000 s, before row 2 asked at 4.000 s"
+            "A later acquire received a smaller fencing token.\n"
+            'row 0 acquired the lock for "a" with token 5 between 0.000 s and 10.000 s.\n'
+            'row 1 released the lock for "a" between 2.000 s and 3.000 s.\n'
+            'row 2 acquired the lock for "b" with token 4 between 4.000 s and 5.000 s.'
         ),
     ),
     "tokens of two that may have held it": (
@@ -126,9 +155,11 @@ HISTORIES: dict[str, tuple[str, list[Row], str, str]] = {
         [("acquire", "a", None, 0, None), ("acquire", "b", False, 2, 3), ("acquire", "b", True, 4, 5)],
         snapshot("acquire refused wrongly"),
         snapshot(
-            "row 1 was refused the lock, asked at 2.000 s and answered at 3.000 s, but nobody can have held it "
-            'then, whatever became of row 0\'s acquire of "a" (from 0.000 s, outcome unknown): row 2 acquired the '
-            "lock by 5.000 s"
+            "An acquire was rejected although the lock was free.\n"
+            'row 1\'s acquire for "b" was rejected between 2.000 s and 3.000 s.\n'
+            'row 2 acquired the lock for "b" between 4.000 s and 5.000 s.\n'
+            "No client can have held the lock during the rejected acquire.\n"
+            'That is true whatever the outcome of row 0\'s acquire of "a" at 0.000 s.'
         ),
     ),
     "refused beside an acquire without an answer, and a release": (
@@ -141,27 +172,42 @@ HISTORIES: dict[str, tuple[str, list[Row], str, str]] = {
         ],
         snapshot("acquire refused wrongly"),
         snapshot(
-            'but nobody can have held it then, whatever became of row 0\'s acquire of "a" (from 0.000 s, outcome '
-            "unknown): row 2 acquired the lock by 5.000 s"
+            "An acquire was rejected although the lock was free.\n"
+            'row 1\'s acquire for "b" was rejected between 2.000 s and 3.000 s.\n'
+            'row 2 acquired the lock for "b" between 4.000 s and 5.000 s.\n'
+            "No client can have held the lock during the rejected acquire.\n"
+            'That is true whatever the outcome of row 0\'s acquire of "a" at 0.000 s.'
         ),
     ),
     "write-once: found before the write that succeeded": (
         "write-once",
         [("write", 1, None, 0, None), ("read", None, 1, 1, 2), ("write", 1, True, 4, 6)],
         snapshot("value from the future"),
-        snapshot("row 1 read 1 by 2.000 s, but row 2's write of 1, which succeeded, began only at 4.000 s"),
+        snapshot(
+            "A read returned a value before it was written.\n"
+            "row 1 read 1 between 1.000 s and 2.000 s.\n"
+            "The successful write, row 2's write of 1, did not begin until 4.000 s."
+        ),
     ),
     "write-once: two values": (
         "write-once",
         [("write", 1, None, 0, None), ("write", 2, None, 0, None), ("read", None, 2, 2, 3), ("read", None, 1, 4, 5)],
         "value changed",
-        snapshot("row 2 read 2 by 3.000 s, and row 3 read 1 by 5.000 s, but only one write can have been carried out"),
+        snapshot(
+            "A write-once register held two different values.\n"
+            "row 2 read 2 between 2.000 s and 3.000 s.\n"
+            "row 3 read 1 between 4.000 s and 5.000 s."
+        ),
     ),
     "write-once: forgotten": (
         "write-once",
         [("write", 1, True, 0, 1), ("read", None, None, 2, 3), ("read", None, None, 4, 5)],
         "lost write",
-        snapshot("row 0's write of 1 was acknowledged at 1.000 s, but row 1 found nothing (2.000 s to 3.000 s)"),
+        snapshot(
+            "A read found the register empty after it had been written.\n"
+            "row 0's write of 1 was acknowledged at 1.000 s.\n"
+            "row 1 found the register empty between 2.000 s and 3.000 s."
+        ),
     ),
     "an append read behind two values": (
         "kv",
@@ -173,26 +219,41 @@ HISTORIES: dict[str, tuple[str, list[Row], str, str]] = {
             ("get", None, "bc", 4, 5),
         ],
         "appended twice",
-        snapshot('row 3 read "ac" by 3.000 s, and row 4 read "bc" by 5.000 s, but "c" was written only once'),
+        snapshot(
+            "A value that was written once was read at two different positions.\n"
+            'row 3 read "ac" between 2.000 s and 3.000 s.\n'
+            'row 4 read "bc" between 4.000 s and 5.000 s.\n'
+            'The value "c" was written only once.'
+        ),
     ),
     "a put with something before it": (
         "kv",
         [("append", "a", None, 0, 1), ("put", "b", None, 2, 3), ("get", None, "ab", 4, 5)],
         snapshot("value from nowhere"),
-        snapshot('row 2 read "ab" by 5.000 s, but "b" in it was put, which leaves nothing before it'),
+        snapshot(
+            "A read returned a value that no order of the writes produces.\n"
+            'row 2 read "ab" between 4.000 s and 5.000 s.\n'
+            'The part "b" was written by a put, which replaces everything before it.'
+        ),
     ),
     "a read with an append that came later": (
         "kv",
         [("append", "a", None, 0, 1), ("get", None, "ab", 2, 3), ("append", "b", None, 4, 5)],
         snapshot("value from the future"),
-        snapshot('row 1 read "ab" by 3.000 s, but row 2\'s append of "b" began only at 4.000 s'),
+        snapshot(
+            "A read returned a value before it was written.\n"
+            'row 1 read "ab" between 2.000 s and 3.000 s.\n'
+            'row 2\'s append of "b" did not begin until 4.000 s.'
+        ),
     ),
     "refused although there was nobody": (
         "lock",
         [("acquire", "a", False, 2, 3), ("acquire", "b", None, 5, None)],
         snapshot("acquire refused wrongly"),
         snapshot(
-            "row 0 was refused the lock, asked at 2.000 s and answered at 3.000 s, but nobody can have held it then"
+            "An acquire was rejected although the lock was free.\n"
+            'row 0\'s acquire for "a" was rejected between 2.000 s and 3.000 s.\n'
+            "No client can have held the lock during the rejected acquire."
         ),
     ),
 }
@@ -249,7 +310,9 @@ def test_a_failed_write_of_a_key_is_named_and_shown_where_it_is_seen(f: str) -> 
     (finding,) = result.findings
     assert finding.anomaly == snapshot("failed write seen")
     assert finding.sentence.startswith(
-        f'row 1 read "b" by 10.000 s, but row 0\'s {f} of "b" had been answered with a failure'
+        "A read returned a value whose write had failed.\n"
+        f'row 0\'s {f} of "b" began at 2.000 s and failed, so it must not take effect.\n'
+        'row 1 read "b" between 5.000 s and 10.000 s.'
     )
     assert [one["process"] for one in finding.operations] == ["row 0", "row 1"]
 
@@ -268,7 +331,7 @@ def test_a_lock_that_its_holder_took_twice_had_one_holder(owner: str | None) -> 
         remedy = finding.sentence.rpartition(" ")[2]
         if owner is None:
             with pytest.raises(
-                BadInput, check=message_contains(snapshot("a re-entrant lock needs the owner as the value"))
+                BadInput, check=message_contains(snapshot("a reentrant lock needs the owner as the value"))
             ):
                 check(events, remedy)
         else:

@@ -119,7 +119,7 @@ def test_the_model_is_asked_for_every_step() -> None:
     wrong = set_positions_by_time([operation(1, "write", 1, None, 0, 5), operation(2, "read", None, 2, 0, 5)])
     assert verify_linearization(wrong, wrong, Register()) == (
         snapshot(
-            "the model rejects the read of event 1 at position 1: the register held another value than the one that was read"
+            "the model rejects the read of event 1 at position 1: the register held a different value than the read returned"
         )
     )
     assert verify_linearization([], [operation(1, "write", 1)], Register()) is None

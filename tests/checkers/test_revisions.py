@@ -222,8 +222,8 @@ def test_a_single_missing_revision_is_found_if_no_unknown_change_fits() -> None:
     history = with_gap(long_store_history(1000, 25, 0.01), missing=1)
     assert any(one.type == "info" and one.f in ("put", "delete", "txn") for one in history)
     (finding,) = Linearizable().check_record(PairedOperations(history), Revisions(), Limits()).findings
-    assert wording(finding.sentence).startswith(
-        snapshot("nobody can have made the 2 missing revisions up to 417, as these")
+    assert wording(finding.sentence).endswith(
+        snapshot("Given these responses, no operation can have created the 2 missing revisions up to 417.")
     ), finding.sentence
 
 
@@ -268,36 +268,76 @@ PUT, PUT_AGAIN = ("put", "a", 5, 2), ("put", "a", 6, 3)
     [
         (
             [("put", "a", 5, 3)],
-            snapshot("revision missing: p0 put a = 5 at revision 3 by 1.000 s, but nobody can have made revision 2"),
+            snapshot(
+                "revision missing: The store skipped a revision.\n"
+                "p0 put a = 5 at revision 3 between 0.000 s and 1.000 s.\n"
+                "No operation can have created revision 2.\n"
+                "This assumes that the store started at revision 1."
+            ),
         ),
         (
             [PUT, ("get", "a", None, [None, 0, 1])],
-            snapshot("revision went back: p0 put a = 5 at revision 2 by 1.000 s, but later, called at"),
+            snapshot(
+                "revision went back: The store returned a revision that was too low, given an earlier response.\n"
+                "p0 put a = 5 at revision 2 between 0.000 s and 1.000 s.\n"
+                "p1 read a = nothing at revision 1 between 2.000 s and 3.000 s."
+            ),
         ),
         (
             [PUT, ("put", "b", 6, 2)],
-            snapshot("revision given twice: p0 put a = 5 at revision 2 (0.000 s to 1.000 s), and p1 put b = 6 at"),
+            snapshot(
+                "revision given twice: Two changes received the same revision.\n"
+                "p0 put a = 5 at revision 2 between 0.000 s and 1.000 s.\n"
+                "p1 put b = 6 at revision 2 between 2.000 s and 3.000 s."
+            ),
         ),
         (
             [PUT, ("get", "a", None, [7, 2, 2])],
-            snapshot("value from nowhere: p0 put a = 5 at revision 2 (0.000 s to 1.000 s), but p1 read a = 7"),
+            snapshot(
+                "value from nowhere: A read returned a value that was never written.\n"
+                "p0 put a = 5 at revision 2 between 0.000 s and 1.000 s.\n"
+                "p1 read a = 7 of revision 2 at revision 2 between 2.000 s and 3.000 s."
+            ),
         ),
         (
             [PUT, PUT_AGAIN, ("get", "a", None, [5, 3, 3])],
-            snapshot("value changed: p1 put a = 6 at revision 3 (2.000 s to 3.000 s), but p2 read"),
+            snapshot(
+                "value changed: Two operations saw different values for the same revision of a key.\n"
+                "p1 put a = 6 at revision 3 between 2.000 s and 3.000 s.\n"
+                "p2 read a = 5 of revision 3 at revision 3 between 4.000 s and 5.000 s."
+            ),
         ),
         (
             [PUT, PUT_AGAIN, ("get", "a", None, [5, 2, 3])],
-            snapshot("lost write: p1 put a = 6 at revision 3 (2.000 s to 3.000 s), but p2 read a"),
+            snapshot(
+                "lost write: A change to a key was lost.\n"
+                "p1 put a = 6 at revision 3 between 2.000 s and 3.000 s.\n"
+                "p2 read a = 5 of revision 2 at revision 3 between 4.000 s and 5.000 s."
+            ),
         ),
         (
             [PUT, ("range", "a", None, [{}, 2])],
-            snapshot("lost write: p0 put a = 5 at revision 2 (0.000 s to 1.000 s), but p1 read a = nothing"),
+            snapshot(
+                "lost write: A change to a key was lost.\n"
+                "p0 put a = 5 at revision 2 between 0.000 s and 1.000 s.\n"
+                "p1 read a = nothing at revision 2 between 2.000 s and 3.000 s."
+            ),
         ),
-        ([PUT, ("delete", "a", None, [False, 2])], snapshot("p1 found nothing to delete as a at revision 2")),
+        (
+            [PUT, ("delete", "a", None, [False, 2])],
+            snapshot(
+                "lost write: A change to a key was lost.\n"
+                "p0 put a = 5 at revision 2 between 0.000 s and 1.000 s.\n"
+                "p1 tried to delete the missing key a at revision 2 between 2.000 s and 3.000 s."
+            ),
+        ),
         (
             [PUT, PUT_AGAIN, ("txn", "a", [2, "delete"], [True, 4])],
-            snapshot("cas on a stale value: p1 put a = 6 at revision 3"),
+            snapshot(
+                "cas on a stale value: A transaction succeeded although the key did not have the expected revision.\n"
+                "p1 put a = 6 at revision 3 between 2.000 s and 3.000 s.\n"
+                "p2 deleted a in place of revision 2 at revision 4 between 4.000 s and 5.000 s."
+            ),
         ),
         (
             [PUT, ("txn", "a", [2, "put", 6], [False, 5, 2, 2])],
@@ -322,11 +362,11 @@ def test_tuples_are_arrays() -> None:
 @pytest.mark.parametrize(
     ("wrong", "said"),
     [
-        (("put", None, 2), snapshot("null can't be put")),
+        (("put", None, 2), snapshot("null cannot be put")),
         (("put", 5, None), snapshot("a put returns the revision of the store")),
         (("get", None, 5), snapshot(r"a get returns \[value, revision of its last change")),
         (("get", "a", [None, 0, 1]), snapshot("a get takes no value")),
-        (("range", 5, [{}, 1]), snapshot("the value of a range is the first key that doesn't belong to it")),
+        (("range", 5, [{}, 1]), snapshot("a range takes its exclusive end key or null as the value")),
         (("range", None, [["a"], 1]), "a range returns"),
         (("delete", None, 2), "a delete returns"),
         (("txn", [2, 5], [True, 2]), "a txn takes"),

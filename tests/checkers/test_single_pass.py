@@ -116,7 +116,9 @@ def test_each_anomaly_is_found_and_named(name: str, done: list[Any], anomaly: st
     assert result.verdict == "violation"
     assert [finding.anomaly for finding in result.findings] == [anomaly]
     finding = result.findings[0]
-    assert finding.sentence.startswith(("p", "1 was enqueued")) and finding.key == "x"
+    headline, first_fact, *_ = finding.sentence.splitlines()
+    assert headline.endswith(".") and not any(map(str.isdigit, headline))
+    assert first_fact.startswith("p") and finding.key == "x"
     assert finding.operations, "nothing proves it"
 
 

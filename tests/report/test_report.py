@@ -94,7 +94,7 @@ def test_errors_of_the_client_are_counted_and_its_mistakes_come_first(violation:
 def test_the_verdict_the_findings_and_the_command_are_shown(violation: Path) -> None:
     page = read_page(violation)
     finding = json.loads((violation / "results.json").read_text("utf-8"))["checks"][0]["findings"][0]
-    assert finding["sentence"] in page.text
+    assert all(line in page.text for line in finding["sentence"].splitlines())
     assert "violation" in page.text and snapshot("expected: valid") in wording(page.text)
     assert "rashomon replay results/sample/20260131T093000-multi-paxos" in page.text
     assert "4 of 6" in page.text

@@ -127,7 +127,7 @@ def _out_of_bounds(
                     "The counter returned a sum that was too high.",
                     *before,
                     fact(late, _did),
-                    _count_of_adds(bounds.possible_increases, early is not None, by_sums),
+                    _count_of_adds(bounds.possible_increases, late, early is not None, by_sums),
                     f"The sum can have been at most {bounds.most} by then.",
                 )
                 return Explanation("counter too high", sentence)
@@ -178,10 +178,11 @@ class _Bounds:
             self.possible_increases += add.value > 0
 
 
-def _count_of_adds(count: int, is_after: bool, by_sums: bool) -> str:
+def _count_of_adds(count: int, observer: HistoryOperation, is_after: bool, by_sums: bool) -> str:
     """Say how many adds can have increased the sum: `Only 2 adds can have increased the sum in between.`"""
     when = "in between" if is_after else "by then"
-    adds = "No add" if not count else "Only 1 add" if count == 1 else f"Only {count} adds"
+    add = "other add" if observer.f == "add" else "add"
+    adds = f"No {add}" if not count else f"Only 1 {add}" if count == 1 else f"Only {count} {add}s"
     reason = ", as the sums returned by the other adds show" if by_sums else ""
     return f"{adds} can have increased the sum {when}{reason}."
 

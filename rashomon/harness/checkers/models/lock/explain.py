@@ -313,6 +313,6 @@ def _two_holders(violation: Violation) -> Explanation | None:
             reason = ["The lock cannot have been released in between.", _assumption(violation)]
         else:
             continue
-        hint = f"Hint: {REENTRANT_LOCK}." if is_same else ""
+        hint = f"Hint: {REENTRANT_LOCK}" if is_same else ""
         return Explanation(anomaly, finding_lines(headline, *timeline([early, late], _did), *reason, hint))
     return None

@@ -108,7 +108,7 @@ class LockChecker(SinglePassChecker):
             f"{holder} never released the lock."
             if first.release is None
             else f"{who(first.release)} did not begin to release the lock until {called(first.release)}.",
-            f"Hint: {REENTRANT_LOCK}." if is_same else "",
+            f"Hint: {REENTRANT_LOCK}" if is_same else "",
         )
         proof = [first.acquire, second.acquire, *([] if first.release is None else [first.release])]
         self.add_finding("acquired twice" if is_same else "two holders", sentence, history, proof)

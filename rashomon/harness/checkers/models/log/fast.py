@@ -70,7 +70,7 @@ class _Log:
         for position, value in enumerate(self.budget.checking(read.result), start=1):
             append = self.appends.get(canonical(value))
             if append is None:
-                raise Contradiction("a value was read that nobody appended", [read], is_minimal=True)
+                raise Contradiction("a value was read that was never appended", [read], is_minimal=True)
             if isinstance(value, list | tuple | dict) or value in (0, 1):
                 self.lookalikes.append(position - 1)
             if append in self.place_read:

@@ -50,7 +50,7 @@ class MailboxChecker(SinglePassChecker):
         statistics, lags = self.statistics, self._lag_seconds
         if lags:
             statistics["lag_seconds"] = {"median": round(median(lags), 3), "largest": round(max(lags), 3)}
-        words = {"lost_mail": "lost", "late_mail": "shown too late", "from_nowhere": "marked by nobody"}
+        words = {"lost_mail": "lost", "late_mail": "shown too late", "from_nowhere": "shown as read without a mark"}
         problems = " and ".join(f"{statistics[name]} {text}" for name, text in words.items() if statistics[name])
         lost = statistics["marks_lost"]
         marks = f"of {statistics['marked']} marks {lost or 'none'} {'was' if lost < 2 else 'were'} lost"

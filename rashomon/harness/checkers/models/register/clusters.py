@@ -192,7 +192,7 @@ class RegisterHistory:
                     continue
             cluster = cluster_by_value.get(seen)
             if cluster is None:
-                raise Contradiction("a value was seen that nobody wrote", [operation])
+                raise Contradiction("a value was seen that was never written", [operation])
             cluster.happened = True
             if operation.ended < cluster.first_return:
                 cluster.first_return = operation.ended
@@ -209,7 +209,7 @@ class RegisterHistory:
             cluster = pending.pop()
             replaced = self.cluster_of.get(cluster.replaced_value)
             if replaced is None:
-                raise Contradiction("a cas replaced a value that nobody wrote", self._evidence_for(cluster))
+                raise Contradiction("a cas replaced a value that was never written", self._evidence_for(cluster))
             if replaced.successor is not None:
                 proof = [*self._evidence_for(cluster), *self._evidence_for(replaced.successor)]
                 raise Contradiction("two compare-and-sets replaced the same value", proof)

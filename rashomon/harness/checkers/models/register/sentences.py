@@ -125,7 +125,7 @@ class _Explainer:
         original = self.original(operation)
         if original.f == "append" and operation.f == "cas" and operation.value[0]:
             return f"{who(original)} appended {show(original.value)} after {show(operation.value[0])}{via(original)}"
-        return did(original)
+        return did(original) if operation.type == "ok" else f"{what(original)} began"
 
     def _fact(self, operation: HistoryOperation) -> str:
         return fact(operation, self._did)
@@ -325,7 +325,7 @@ class _Explainer:
                     else "Two compare-and-sets both replaced the same value.",
                     *self._facts(other),
                     *self._facts(operation),
-                    f"The value {show(operation.value[0])} occurred only once, so only one of them can have come next.",
+                    f"Both directly followed the value {show(operation.value[0])}, which was present only once.",
                 )
                 anomaly = self._for_appends("two CAS from one value", "two appends behind one value", operation)
                 return Explanation(anomaly, sentence)

@@ -217,7 +217,7 @@ class _ObservedRevisions:
                 missing += revision - last - (revision in self.changes)
                 last = revision
             if not self.model.gaps and missing > bisect_left(calls, end_of(first)):
-                self.contradict("nobody can have made a revision before this one", first)
+                self.contradict("no operation can have created a revision before this one", first)
                 return
 
     def compare_contents(self) -> Mapping[str, Sequence[_KeyState]]:
@@ -268,7 +268,7 @@ class _ObservedRevisions:
             readers[key_and_value].append(reader)
             first = self.first_return(revision)
             if not writers or writers[0].began > end_of(reader):
-                self.contradict("nobody can have put what was read", reader)
+                self.contradict("no operation can have put what was read", reader)
             elif writers[0].began > end_of(first):
                 self.contradict("what was read was put too late for its revision", first, reader)
             elif len(readers[key_and_value]) == len(writers) + 1:
@@ -372,7 +372,7 @@ class _Comparison:
         the latest deadline.
         """
         if call > end_of(operation):
-            self._contradict("nobody can have put or deleted the key", known.seen_by, operation)
+            self._contradict("no operation can have put or deleted the key", known.seen_by, operation)
             return
         index, missing = len(self._taken), revision
         while index and self._taken[index - 1][0] >= missing > known.seen_at:
@@ -420,7 +420,7 @@ class _Matching:
             else:
                 self._left_out.remove(operation)
         if proof:
-            raise Contradiction("nobody can have made a revision", proof, is_minimal=True)
+            raise Contradiction("no operation can have created a revision", proof, is_minimal=True)
 
     def _find_proof(self) -> list[HistoryOperation]:
         history = self._history

@@ -94,7 +94,7 @@ class _GrowingSet:
             for element in elements - seen:
                 add = self.adds.get(element)
                 if add is None:
-                    raise Contradiction("an element was read that nobody added", [read], is_minimal=True)
+                    raise Contradiction("an element was read that was never added", [read], is_minimal=True)
                 unseen.discard(element)
                 if add.began > earliest:
                     earliest, last_called = add.began, add

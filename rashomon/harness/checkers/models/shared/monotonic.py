@@ -92,7 +92,7 @@ class MonotonicSteps:
             begin = _last_called(_last_called(begin, self._seen_undone.get(step)), placed.get(step))
             end = ends[step]
             if end is not None and begin is not None and end_of(end) < begin.began:
-                raise Contradiction("a step was done, and later it wasn't", [end, begin], is_minimal=True)
+                raise Contradiction("a step was seen as done, and later as not done", [end, begin], is_minimal=True)
             while waiting and waiting[-1].began < end_of(end):
                 operation = waiting.pop()
                 heappush(called, (end_of(operation), operation.began, operation))

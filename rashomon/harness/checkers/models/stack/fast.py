@@ -207,7 +207,7 @@ class _Stack:
         return Contradiction("values that don't nest", proof, is_minimal=True)
 
     def _minimized(self, stuck: Sequence[Lifetime]) -> list[Lifetime]:
-        """Remove lifetimes one by one, as long as the others still can't be nested."""
+        """Remove lifetimes one by one, as long as the others still cannot be nested."""
         kept = list(stuck)
         for lifetime in stuck:
             others = [other for other in kept if other is not lifetime]
