@@ -1,4 +1,4 @@
-"""The checkers, by name. Each asks one question of a whole history; `rashomon.harness.checkers.checker` is their contract."""
+"""The registry of checkers. Each checks one property of a history, through the interface in `checkers.checker`."""
 
 from __future__ import annotations
 

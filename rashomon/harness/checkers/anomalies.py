@@ -1,7 +1,7 @@
-"""The names of violations, as findings have them.
+"""The names of the anomalies that findings report.
 
-Every checker of client histories uses these names, so that one kind of violation has one name. docs/verdicts.md says what each
-means. The checker `invariants` uses the names that a protocol gives to its invariants instead.
+All checkers of client histories use these names, so that each kind of violation has a single name. docs/verdicts.md
+defines them. The `invariants` checker uses the names of the protocol's invariants instead.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ Anomaly = Literal[
     "released without holding",
     "fencing token went back",
     "fencing token given twice",
-    # Stores that number their changes
+    # Stores with revision numbers
     "revision missing",
     "revision given twice",
     "revision went back",
@@ -70,7 +70,8 @@ Anomaly = Literal[
 ANOMALIES: tuple[Anomaly, ...] = get_args(Anomaly)
 
 OTHER_ANOMALIES: tuple[str, ...] = (
-    # Cycles of transactions; `rashomon.harness.checkers.isolation.models.Contradiction` has the other anomalies of transactions
+    # Dependency cycles among transactions. The other transaction anomalies are in
+    # `rashomon.harness.checkers.isolation.models.Contradiction`.
     "dirty write",
     "circular information flow",
     "read skew",
@@ -85,10 +86,11 @@ OTHER_ANOMALIES: tuple[str, ...] = (
     "no progress",
     "replica crashed",
 )
-"""The names that the checkers of transactions and of liveness use in addition. A campaign can expect any of them."""
+"""Further anomaly names, used by the checkers for transactions and liveness. A campaign can expect any of them."""
 
 IGNORED_ON_MISSING_KEY = "the system ignored the expected value of a cas on a key that had no acknowledged write yet"
-"""Part of the sentence of a `value from nowhere` that points at the system, not at the client.
+"""A phrase in a `value from nowhere` finding that marks it as a bug in the system and not in the client.
 
-A stored finding records this fact only by this phrase (`client_advice.points_at_system` reads it), so do not reword it.
+A stored finding records this fact only through this phrase, which `client_advice.points_at_system` looks for. Do not
+reword it.
 """

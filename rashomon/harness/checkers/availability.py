@@ -1,6 +1,7 @@
-"""The checker `availability`: how many operations succeeded, and how long did clients wait for a success?
+"""The `availability` checker, which measures how many operations succeeded and how long clients waited for a success.
 
-It only measures: the verdict is `valid` if there was something to measure, else `unknown`. Its statistics::
+This checker never reports a violation. The verdict is `valid` if there was something to measure, and `unknown`
+otherwise. Its statistics look like this::
 
     {"operations": 1200, "succeeded": 1130, "success_fraction": 0.942,
      "longest_unavailable_seconds": 2.31, "longest_unavailable_window": [12.02, 14.33],
@@ -8,11 +9,12 @@ It only measures: the verdict is `valid` if there was something to measure, else
      "progress": [{"number": 3, "fault": "kill", "from": 11.1, "to": 14.1, "busy_seconds": 3.0, "succeeded": 12,
                    "per_second": 4.0}]}
 
-Times are seconds since the run began. `recoveries` has the time from each healing to the next success, null if there was
-none; `progress` the operations that succeeded while a fault was in effect, and for how long clients asked for some then.
+Times are seconds since the start of the run. `recoveries` gives the time from the healing of each fault to the next
+success, or null if there was none. `progress` gives the number of successes while each fault was active, and how long
+clients had pending operations during that time.
 
-The service is unavailable from one success to the next while operations are open. A pause of a second or more without an
-open operation doesn't count, and neither do the final reads, which may wait for a single replica::
+The service counts as unavailable between two successes while operations are pending. A pause of a second or more with
+no pending operation is not counted. Neither are the final reads, which may wait for one particular replica::
 
     operations    |===ok  |====info  |====ok
     unavailable   |----|-------------------|
@@ -30,10 +32,17 @@ from rashomon.harness.history.events import FINAL_READS, HARNESS, NEMESIS, Event
 from rashomon.harness.history.faults import RecordedInjection, find_injections
 
 _PAUSE_NS = 1_000_000_000
-"""After so long without an open operation the clients count as idle."""
+"""The clients count as idle if no operation is pending for this many nanoseconds."""
 
 
 class Availability(Checker):
+    """Measures availability: the fraction of operations that succeeded, the longest outage, and the recovery time after
+    faults.
+
+    An outage is a period in which operations are pending and none succeeds, for example during a failover. This checker
+    never reports a violation. Its verdict is `unknown` if no client sent an operation, and `valid` otherwise.
+    """
+
     name = "availability"
     question = "How many operations succeeded, how long did none, and how soon after each healing did one?"
 
@@ -45,7 +54,7 @@ class Availability(Checker):
 
 
 def measure(history: Sequence[Event]) -> dict[str, Any] | None:
-    """Return the statistics that the module describes; None if no client asked for anything."""
+    """Return the availability statistics of a history (see the module docstring), or None if no client sent an operation."""
     operations, successes, busy = _read(history)
     return _measure(operations, successes, busy, find_injections(history)) if busy else None
 
@@ -62,9 +71,10 @@ class _Window(NamedTuple):
 
 
 def _read(history: Iterable[Event]) -> tuple[int, list[int], list[_Window]]:
-    """Return how many operations were sent, the times of the successes, and the windows in which an operation was open.
+    """Return the number of operations sent, the times of the successes, and the windows in which an operation was
+    pending.
 
-    Windows with a short pause between them are joined.
+    Windows that are separated by only a short pause are merged.
     """
     operations, successes, windows = 0, list[int](), list[_Window]()
     waiting, begin, time = set[Any](), 0, 0
@@ -122,7 +132,7 @@ def _measure(
 
 
 def _unavailable(busy: Iterable[_Window], successes: Sequence[int]) -> Iterator[_Window]:
-    """Yield the windows between successes in which clients were busy."""
+    """Yield the intervals in which clients had pending operations and no operation succeeded."""
     for window in busy:
         first, last = bisect_left(successes, window.begin), bisect_right(successes, window.end)
         begin = window.begin

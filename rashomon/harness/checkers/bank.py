@@ -1,11 +1,14 @@
-"""The checker `bank`: does everybody who looks at all accounts see the same total?
+"""The `bank` checker, which verifies that every transaction that reads all accounts sees the same total.
 
-An account is a list of movements, or a number. Transactions that only read, and read several accounts, are judged: their
-total is 0. If a transfer is seen in one account and not in the other one, the finding names it:
+An account is either a number or a list of credits and debits. The checker looks at read-only transactions that read
+several accounts, and expects a total of 0. If such a transaction sees only one half of a transfer, the finding names
+the transfer:
 
-    p3 saw a total of 5 in a0, a1 and a2, not 0: it saw the 5 of p1's transfer in a1, but not the -5 in a0
+    A transaction saw only one half of a transfer.
+    p3 saw a total of 5 in a0, a1, a2, but the total must be 0.
+    It saw the 5 of p1's transfer in a1, but not the -5 in a0.
 
-Below `parallel-snapshot-isolation` a transaction may see a part of another one: then a wrong total is an allowed anomaly.
+Levels below `parallel-snapshot-isolation` can let a transaction see a wrong total, so there it is an allowed anomaly.
 """
 
 from __future__ import annotations
@@ -28,6 +31,12 @@ _WEAKEST = [level.name for level in LEVELS].index("parallel-snapshot-isolation")
 
 
 class Bank(Isolation):
+    """Checks that every transaction that reads all bank accounts sees a total of 0, as in Jepsen's bank test.
+
+    Transfers move money between accounts, so the total never changes. If the option `level` is weaker than
+    `parallel-snapshot-isolation`, a wrong total is reported as an allowed anomaly and not as a violation.
+    """
+
     name = "bank"
     question = "Does everybody who looks at all accounts see the same total?"
     Options = LevelOptions
@@ -74,7 +83,7 @@ def _balance(account: Any) -> Any:
 
 
 def _explain(look: HistoryOperation, operations: Iterable[HistoryOperation]) -> Finding:
-    """Return the finding of a wrong total, with a transfer of which only a part was seen."""
+    """Return the finding for a wrong total. If possible, it names a transfer of which only one half was seen."""
     accounts = _accounts(look)
     total = sum(map(_balance, accounts.values()))
     sentence = f"{who(look)} saw a total of {show(total)} in {', '.join(accounts)}, not 0"

@@ -1,35 +1,38 @@
-"""The checkers `causal` and `convergent`: is no effect seen without its cause, and do all clients agree on the last write?
+"""The `causal` and `convergent` checkers: is an effect ever seen without its cause, and do all clients agree on write
+order?
 
-**Causes.** An operation is a cause of what its process does later; a write is a cause of the reads that return its value; and a
-cause of a cause is a cause. The causes of an operation are thus all operations that its process can know of::
+**Causal order.** An operation causally precedes the later operations of its process. A write causally precedes the
+reads that return its value. The relation is transitive. The *causes* (causal past) of an operation are all operations
+that precede it::
 
     p1   |write x=1|  |write y=2|
-    p2                              |read y=2|  |read x: nothing|     a violation: p2 knew of x=1
+    p2                              |read y=2|  |read x: nothing|     a violation: x=1 is in the causal past of this read
 
-**Causal consistency** requires that every read can be explained by its causes. Processes need not agree on the order of
-concurrent writes, of which neither is a cause of the other. It is violated exactly if the history has one of these (Bouajjani,
-Enea, Guerraoui and Hamza, "On verifying causal consistency", 2017):
+**Causal consistency** requires that every read is consistent with its causal past. Processes need not agree on the
+order of causally concurrent writes. A history violates causal consistency if and only if it contains one of these
+patterns (Bouajjani, Enea, Guerraoui and Hamza, "On verifying causal consistency", 2017):
 
-- **overwritten in its past**: a read returned an old value, although a later write of the key is among its causes. (The write
-  of the old value is a cause of the later write.) Or the read found nothing, although a write of the key is among its causes.
-- **causal cycle**: an operation is a cause of itself.
-- a value that nobody wrote, whose write failed, or whose write was called after the read had returned.
+- **overwritten in its past**: a read returned a value although its causal past contains a causally later write of the
+  key. Or the read found nothing although its causal past contains a write of the key.
+- **causal cycle**: an operation causally precedes itself.
+- A read returned a value that was never written, whose write failed, or whose write was called after the read returned.
 
-**Convergence** requires besides that all clients agree on the order of concurrent writes. If a process reads one value while it
-knows of another write, that other write came first. If these orders, together with the causes, form a cycle, then **replicas
-disagree**, and will do so even if nothing is written any more. In a run it also requires that no acknowledged write is lost
-(`causal_durability`).
+**Convergence** also requires that all clients agree on the order of concurrent writes. If a read returns one value
+while another write of the key is in its causal past, that other write must be ordered first. If these constraints and
+the causal order form a cycle, the **replicas disagree**, even after all writes stop. In a run, convergence also
+requires that no acknowledged write is lost (see `causal_durability`).
 
-Sessions: a process is one session, even if it moves to another replica. Each of the final reads is a session of its own, since
-they ask all replicas on purpose.
+Each process is one session, even if it moves to another replica. Each final read is a separate session, because the
+final reads deliberately query all replicas.
 
-Keys to which a value was written twice are left out, and so are writes of unknown outcome that nobody read. What is reported is
-therefore always a violation.
+To avoid false alarms, the checkers skip keys to which a value was written twice, and indeterminate writes that were
+never read.
 
-The causes of an operation are a vector clock: the number of operations of each session that it knows of. A check takes time
-in proportion to operations times writing sessions.
+The causal past of an operation is stored as a vector clock. A check takes time proportional to the number of operations
+times the number of sessions that write.
 
-Statistics: `operations`, `sessions`, `reads`, `seen` (reads whose write is known), `broken` (violations), `skipped` (keys).
+Statistics: `operations`, `sessions`, `reads`, `seen` (reads whose write is known), `broken` (violations), `skipped`
+(keys).
 """
 
 from __future__ import annotations
@@ -67,57 +70,62 @@ _MINIMIZED = ("overwritten in its past", "replicas disagree", "causal cycle")
 
 @dataclass(eq=False)
 class Node:
-    """An operation in the graph of causes."""
+    """An operation in the causality graph."""
 
     operation: HistoryOperation
     session: int
     number: int
-    """In its session, from 1."""
+    """The position of the operation in its session, starting at 1."""
     read: Any = NO_VALUE
     written: Any = NO_VALUE
     previous: Node | None = None
-    """The operation before it in its session."""
+    """The previous operation of the same session."""
     source: Node | None = None
-    """The write whose value it read."""
+    """The write whose value this operation read."""
     clock: list[int] = field(default_factory=list)
-    """The vector clock: for each session that writes, how many of its operations are causes of this one. The own session is
-    left out. Neighbours with equal clocks share the list: it is never changed in place."""
+    """The vector clock: for each other session that writes, the number of its operations that causally precede this
+    one.
+
+    Consecutive nodes with equal clocks share one list, so it must not be modified in place.
+    """
 
     @property
     def key(self) -> str:
         return self.operation.key
 
     def causes(self) -> list[tuple[Node, int]]:
-        """Return the direct causes, each with its distance: 0 in the same session, else 1."""
+        """Return the immediate causal predecessors, each with its distance: 0 within the same session, and 1 otherwise."""
         previous = [] if self.previous is None else [(self.previous, 0)]
         return previous if self.source is None else [*previous, (self.source, 1)]
 
 
 class _SessionWrites(NamedTuple):
-    """The writes of one session to one key, in their order."""
+    """The writes of one session to one key, in session order."""
 
     numbers: list[int]
     nodes: list[Node]
 
 
 class CausalGraph:
-    """The operations of a history, with their causes."""
+    """The operations of a history and their causal order."""
 
     def __init__(self, record: PairedOperations, final_from: float = float("inf")) -> None:
         """`final_from` is the position in the history at which the final reads begin."""
         self.skipped = ambiguous_keys(record.operations)
         self.nodes: list[Node] = []
         self.unexplained: list[tuple[Anomaly, str, Node, list[HistoryOperation]]] = []
-        """Reads without a source: what is wrong, also as the end of a sentence, the read, and the operations that prove it."""
+        """The reads that no valid write explains, as tuples of (anomaly, text of the finding, read, operations of the
+        proof).
+        """
         self.sessions = 0
         self._writes_by_value: dict[tuple[str, Hashable], Node] = {}
         self._effects: dict[Node, list[tuple[Node, int]]] = {}
         self._add_nodes(record, final_from)
         self._find_sources(record)
         self._columns: dict[int, int] = {}
-        """For each session that writes, its place in vector clocks."""
+        """Maps each session that writes to its index in the vector clocks."""
         self._writes: dict[str, dict[int, _SessionWrites]] = {}
-        """By key and session."""
+        """The writes, grouped by key and then by session."""
         for node in self.nodes:
             if node.written is not NO_VALUE:
                 self._columns.setdefault(node.session, len(self._columns))
@@ -132,7 +140,6 @@ class CausalGraph:
             if read.type == "ok" and _read_value(read) is not NO_VALUE and _read_value(read) is not None
         }
         latest: dict[int | str, Node] = {}
-        """By process."""
         for operation in record.operations:
             written = written_value(operation)
             if operation.key in self.skipped:
@@ -150,7 +157,7 @@ class CausalGraph:
             if operation.type == "ok":
                 latest[operation.process] = node
             else:
-                # It may take effect later than what its process does next: a new session begins.
+                # An indeterminate write may take effect after its process's next operation, so start a new session.
                 latest.pop(operation.process, None)
             self.nodes.append(node)
             if written is not NO_VALUE:
@@ -177,7 +184,9 @@ class CausalGraph:
                 node.source = source
 
     def effects(self, node: Node) -> list[tuple[Node, int]]:
-        """Return the operations of which the node is a direct cause, each with its distance: 0 in the same session, else 1."""
+        """Return the immediate causal successors of a node, each with its distance: 0 within the same session, and 1
+        otherwise.
+        """
         if not self._effects:
             for effect in self.nodes:
                 for cause, distance in effect.causes():
@@ -185,9 +194,9 @@ class CausalGraph:
         return self._effects.get(node, [])
 
     def sorted(self, earlier: Mapping[Node, Sequence[Node]] | None = None) -> list[Node]:
-        """Return the nodes, causes before their effects. `earlier` has more nodes that must come before a node.
+        """Return the nodes in topological order. `earlier` maps a node to additional nodes that must precede it.
 
-        Raises `graphlib.CycleError` if there is no such order.
+        Raises `graphlib.CycleError` if the graph has a cycle.
         """
         sorter: TopologicalSorter[Node] = TopologicalSorter()
         for node in self.nodes:
@@ -195,25 +204,27 @@ class CausalGraph:
         return list(sorter.static_order())
 
     def set_clocks(self, nodes: Iterable[Node], budget: Budget) -> None:
-        """Set the vector clocks. `nodes` must be sorted."""
+        """Compute the vector clocks. `nodes` must be in topological order."""
         empty = [0] * len(self._columns)
         for node in nodes:
             budget.check()
             node.clock = empty if node.previous is None else node.previous.clock
             source = node.source
             if source is None or source.session == node.session or self.is_cause(source, node):
-                continue  # the causes of the source are known already: the clock stays the same
+                continue  # the clock already covers the source's causal past
             node.clock = list(map(max, node.clock, source.clock))
             node.clock[self._columns[source.session]] = source.number
 
     def is_cause(self, write: Node, node: Node) -> bool:
-        """Whether the write is a cause of the node."""
+        """Return whether `write` causally precedes `node`."""
         if write.session == node.session:
             return write.number < node.number
         return node.clock[self._columns[write.session]] >= write.number
 
     def other_writes(self, node: Node) -> list[Node]:
-        """Return the last write of each session to the node's key among its causes, without the write that it read."""
+        """Return each session's last write to the node's key in the node's causal past, except the write that the node
+        read.
+        """
         found = []
         for session, writes in self._writes.get(node.key, {}).items():
             known = node.number - 1 if session == node.session else node.clock[self._columns[session]]
@@ -224,16 +235,22 @@ class CausalGraph:
 
 
 class Causal(Checker):
+    """Checks a history of register operations for causal consistency: no client may see an effect without its cause.
+
+    A read must not return a value that a write in its causal past has overwritten. Clients may disagree on the order of
+    concurrent writes. Keys to which the same value is written twice are skipped.
+    """
+
     name = "causal"
     question = "Was an effect ever seen without its cause?"
     valid_sentence = "every read is explained by its causes"
     traits = CheckerTraits(needs_distinct_values=True)
 
     def __init__(self, minimize: bool = True) -> None:
-        """`minimize`: whether to leave out operations that a finding doesn't need."""
+        """If `minimize` is true, operations that a finding does not need are removed from it."""
         self._findings: list[Finding] = []
         self._broken = 0
-        """Violations, also those beyond `MOST_FINDINGS`."""
+        """The number of violations found, including violations beyond the limit on findings."""
         self._minimize = minimize
 
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
@@ -244,7 +261,7 @@ class Causal(Checker):
         return self.check_record(record, options.limits, final_reads_position(history))
 
     def check_record(self, record: PairedOperations, limits: Limits, final_from: float) -> CheckResult:
-        """Check operations. The final reads begin at the position `final_from`."""
+        """Check paired operations. `final_from` is the position in the history at which the final reads begin."""
         graph = CausalGraph(record, final_from)
         statistics = {
             "operations": len(graph.nodes),
@@ -281,7 +298,7 @@ class Causal(Checker):
 
     def _check_reads(self, graph: CausalGraph, budget: Budget) -> None:
         keys: set[str] = set()
-        """The keys that have a finding: one for each is enough."""
+        """The keys that already have a finding. Each key gets at most one."""
         for node in graph.nodes:
             budget.check()
             if node.read is NO_VALUE or (node.read is not None and node.source is None):
@@ -311,7 +328,7 @@ class Causal(Checker):
         self._findings.append(Finding(self.name, anomaly, sentence, key, as_json, prefix_end=end))
 
     def _minimal_finding(self, anomaly: Anomaly, operations: Sequence[HistoryOperation]) -> Finding | None:
-        """Return the same finding with fewer operations; None if it needs all of them."""
+        """Return a finding of the same anomaly with fewer operations, or None if all of the operations are needed."""
         kept, smaller = list(operations), None
         place = 0
         while place < len(kept):
@@ -330,7 +347,7 @@ class Causal(Checker):
         self._add("causal cycle", sentence, cycle[0].key, [node.operation for node in cycle])
 
     def _add_overwritten(self, graph: CausalGraph, read: Node) -> None:
-        """Explain the violation by the overwriting write that is fewest sessions away from the read."""
+        """Add a finding for a stale read, using the overwriting write whose causal path crosses the fewest sessions."""
         back = _shortest_paths(read, Node.causes)
         onward = {} if read.source is None else _shortest_paths(read.source, graph.effects)
         overwriting = [
@@ -354,6 +371,12 @@ class Causal(Checker):
 
 
 class Convergent(Causal):
+    """Checks for causal consistency with convergence (causal+): all clients must also agree on the order of concurrent
+    writes.
+
+    In a run, this checker also reports an acknowledged write as lost if the repeated final reads do not find it.
+    """
+
     name = "convergent"
     question = "Do all clients agree on the order of concurrent writes?"
     valid_sentence = "one order of all writes explains every read"
@@ -385,9 +408,9 @@ class Convergent(Causal):
 
     def _check_reads(self, graph: CausalGraph, budget: Budget) -> None:
         earlier: dict[Node, list[Node]] = {}
-        """For each write the writes that must have come before it, as reads show."""
+        """For each write, the writes that must precede it according to the reads."""
         shown_by: dict[tuple[Node, Node], Node] = {}
-        """For each pair of an earlier and a later write: the read that shows their order."""
+        """For each pair of an earlier and a later write, the read that establishes their order."""
         for node in graph.nodes:
             budget.check()
             if node.source is None:
@@ -447,14 +470,14 @@ def _read_value(operation: HistoryOperation) -> Any:
 
 
 class _Step(NamedTuple):
-    """The last step of a shortest path to a node: the length of the path, and the node before."""
+    """The length of a shortest path to a node, and the previous node on that path."""
 
     distance: int
     previous: Node | None
 
 
 def _shortest_paths(start: Node, neighbours: Callable[[Node], list[tuple[Node, int]]]) -> dict[Node, _Step]:
-    """Return the shortest paths to all nodes that can be reached. Distances between neighbours are 0 or 1."""
+    """Return the shortest paths from `start` to all reachable nodes. Each edge has a length of 0 or 1."""
     steps = {start: _Step(0, None)}
     queue = deque([start])
     while queue:
@@ -489,12 +512,12 @@ def _without_detours(path: Sequence[Node]) -> list[Node]:
 
 
 def _describe(node: Node) -> str:
-    """`p3 wrote 5 to x (n1)`"""
+    """Format an operation as a clause: `p3 wrote 5 to x (n1)`."""
     return f"{who(node.operation)} {_describe_action(node)}"
 
 
 def _describe_action(node: Node) -> str:
-    """`wrote 5 to x (n1)`"""
+    """Format an operation without its process: `wrote 5 to x (n1)`."""
     operation = node.operation
     if node.read is NO_VALUE or operation.f not in READS:
         deed = f"wrote {show(written_value(operation))} to"

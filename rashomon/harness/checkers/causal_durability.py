@@ -1,7 +1,8 @@
-"""Finds acknowledged writes that a store with causal consistency has lost, according to the final reads of a run.
+"""Finds acknowledged writes that a causally consistent store has lost, according to the final reads of a run.
 
-Of two concurrent writes either may win, whichever returned first. So a write counts as missing only if every final read of its
-key returns nothing, or a value that the writer's process had read or written in that key before.
+If two writes are causally concurrent, either may win, regardless of which returned first. A write therefore counts as
+missing only if every final read of its key returns nothing, or returns a value that the writing process had already
+read or written.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ class MissingCausalWrite(NamedTuple):
     reads: Sequence[HistoryOperation]
     """The last final read of the key on each replica."""
     earlier: Sequence[HistoryOperation]
-    """The operations with which the writer had read or written the values that those reads returned."""
+    """The operations in which the writing process had earlier read or written the values that the final reads returned."""
 
     def describe(self) -> str:
         write = self.write
@@ -35,7 +36,7 @@ class MissingCausalWrite(NamedTuple):
 
 
 def find_missing_writes(operations: Sequence[HistoryOperation], final_from: float) -> Iterator[MissingCausalWrite]:
-    """Yield at most one missing write of each key. The final reads begin at the position `final_from`."""
+    """Yield at most one missing write per key. `final_from` is the position in the history where the final reads begin."""
     acknowledged = [operation for operation in operations if operation.type == "ok"]
     skipped = ambiguous_keys(operations)
     final_reads: dict[str, list[HistoryOperation]] = {}
@@ -44,7 +45,7 @@ def find_missing_writes(operations: Sequence[HistoryOperation], final_from: floa
             final_reads.setdefault(operation.key, []).append(operation)
     final_values = {key: {canonical(read.result) for read in reads} - {None} for key, reads in final_reads.items()}
     known: dict[tuple[int | str, str], dict[Hashable, HistoryOperation]] = {}
-    """For each process and key, those of the final values that the process has read or written."""
+    """For each process and key, the values returned by the final reads that the process has already read or written."""
     for operation in acknowledged:
         if operation.key not in final_reads or operation.began > final_from:
             continue

@@ -1,16 +1,18 @@
-"""The function `check`, which judges a history of operations or transactions. The command `rashomon check` calls it.
+"""The function `check`, which checks a history of operations or transactions. The command `rashomon check` calls it.
 
-from rashomon import check
+Example:
 
-history = [
-    {"process": 0, "f": "write", "value": 1, "call": 0, "return": 10},
-    {"process": 1, "f": "write", "value": 2, "call": 20, "return": 30},
-    {"process": 0, "f": "read", "result": 1, "call": 40, "return": 50},
-]
-result = check(history, "register")
-print(result.verdict)  # violation
-for finding in result.findings:
-    print(finding.anomaly, finding.sentence)
+    from rashomon import check
+
+    history = [
+        {"process": 0, "f": "write", "value": 1, "call": 0, "return": 10},
+        {"process": 1, "f": "write", "value": 2, "call": 20, "return": 30},
+        {"process": 0, "f": "read", "result": 1, "call": 40, "return": 50},
+    ]
+    result = check(history, "register")
+    print(result.verdict)  # violation
+    for finding in result.findings:
+        print(finding.anomaly, finding.sentence)
 """
 
 from __future__ import annotations
@@ -58,9 +60,9 @@ AUTO = "auto"
 Result = CheckResult
 History = str | PathLike[str] | PairedOperations | Iterable[Mapping[str, Any] | HistoryOperation]
 _Locate = Callable[[HistoryOperation], str]
-"""Says where an operation is: `history.edn:7`."""
+"""A function that formats the location of an operation for error messages, such as `history.edn:7`."""
 _ELLE_WORKLOADS = ("list-append", "rw-register", "txn-list-append", "txn-rw-register")
-"""What Elle and Maelstrom call their workloads of transactions. As a model, each stands for `isolation`."""
+"""The names of the transactional workloads of Elle and Maelstrom. Each is accepted as an alias of the model `isolation`."""
 _CONSISTENCY_MODELS = ("linearizable", "sequential", "causal")
 
 
@@ -78,27 +80,35 @@ def check(
     verdict_only: bool = False,
     consistency: str | None = None,
 ) -> Result:
-    """Return the verdict on a history: `valid` if one order of its operations explains what every client saw.
+    """Check a history for linearizability, another consistency model or an isolation level, and return the result.
 
-    In a test, call `check(history).assert_valid()`. It fails unless the verdict is `valid` and there was something to judge.
+    In a test, call `check(history).assert_valid()`. It fails unless the verdict is `valid` and at least one operation
+    succeeded.
 
-    `history`: the path of a file, of a pipe, or of a directory that Rashomon, Jepsen or Maelstrom wrote; or a list of
-    operations or events (see `history.formats.python.record_from`).
-    `model`: a name of `checkers.models.MODELS`, `package.module:Class`, a class, or an object. "auto" is the only built-in
-    model that has all functions of the history. For transactions it is an isolation level, such as "serializable", or
-    "isolation", which names the strongest ones that the history fits.
-    `format`: one of `history.formats.FORMATS`, for a file. "auto" recognizes it.
-    `initial`: the initial value of a register or of every key, or the first revision of a store, unless the model is an object.
-    `limits`: 60 seconds and 1024 MB by default. Reading the history doesn't count.
-    `jobs`: how many keys are checked at the same time. By default as many as there are processors, where that pays.
-    `progress`: called with a `CheckProgress` at most ten times a second. It cancels the check by returning False.
-    `linearization`: whether the result of a valid history has the order that explains it, as `result.linearization`.
-    `nil_is_unknown`: in Jepsen's formats, leave out reads that returned `nil`, as Knossos does. They may be lost data.
-    `verdict_only`: leave out the findings of a violation, which take about as long as the verdict.
-    `consistency`: "linearizable", "sequential" or "causal": the verdict is on this model, and `statistics["strongest"]` names
-    the strongest of them that holds. Not for transactions.
+    - `history`: a list of operations or events, or the path of a file, a pipe, or a directory written by Rashomon,
+      Jepsen or Maelstrom.
+    - `model`: the name of a built-in model (see `rashomon list models`), `package.module:Class`, a model class, or a
+      model object. The default, "auto", selects the built-in model that supports all operations in the history. For
+      transactions, pass an isolation level such as "serializable", or "isolation" to find the strongest levels that the
+      history satisfies.
+    - `format`: the format of a history file. The default, "auto", detects it.
+    - `initial`: the initial value of a register or of every key, or the first revision of a store. Ignored if `model`
+      is an object.
+    - `limits`: the time and memory limits, by default 60 seconds and 1024 MB. Reading the history does not count
+      against them.
+    - `jobs`: the number of keys to check in parallel. By default, one process per CPU is used when that is faster.
+    - `progress`: a function that is called with a progress record at most ten times per second. It can cancel the check
+      by returning False.
+    - `linearization`: if true, the result for a valid history includes a linearization, as `result.linearization`.
+    - `nil_is_unknown`: if true, reads that returned `nil` in a Jepsen history are ignored, as in Knossos. This can hide
+      lost data.
+    - `verdict_only`: if true, violations are not explained and the result has no findings. Explaining takes about as
+      long as checking.
+    - `consistency`: "linearizable", "sequential" or "causal". The verdict then refers to this consistency model, and
+      `statistics["strongest"]` names the strongest of the three that holds. Not available for transactions.
 
-    Raises `BadInput` if the history can't be read or isn't one, or if the model is broken or doesn't fit the history.
+    Raises `BadInput` if the history is unreadable or malformed, or if the model is faulty or does not match the
+    history.
     """
     limits = limits or Limits()
     limits = replace(limits, jobs=jobs or limits.jobs, progress=progress or limits.progress)
@@ -171,9 +181,10 @@ def check(
 def _isolation_level(
     model: Model | type[Model] | str, consistency: str | None, has_transactions: Callable[[], bool]
 ) -> str | None:
-    """Return the isolation level to check, or None if the history is to be checked against a model of single operations.
+    """Return the isolation level to check, or None if the history should be checked against a model of single
+    operations.
 
-    Raises `BadInput` if the names in `model` and `consistency` don't suit the history, and says which option takes them.
+    Raises `BadInput` if `model` or `consistency` does not suit the history. The message names the correct option.
     """
     if not isinstance(model, str) or ":" in model or (model != AUTO and model in MODELS):
         return None
@@ -195,7 +206,9 @@ def _isolation_level(
 
 
 def _suggest_initial_value(result: Result, record: PairedOperations, model: type[Model], limits: Limits) -> None:
-    """Add a warning if a value was seen before it was written, and the history is valid with that as the initial value."""
+    """Add a warning if a value was read before it was written, but the history is valid with that value as the initial
+    value.
+    """
     early = [
         finding for finding in result.findings if finding.anomaly in ("value from the future", "failed write seen")
     ]
@@ -215,7 +228,7 @@ def _suggest_initial_value(result: Result, record: PairedOperations, model: type
 
 
 def _explain_nil(result: Result, nil_reads: int, is_unknown: bool) -> Result:
-    """Say how many reads of `nil` were left out, or that they may be the reason for a violation."""
+    """Add a note on how many reads of `nil` were ignored, or a warning that such reads may have caused the violation."""
     reads = f"{nil_reads:,} reads" if nil_reads > 1 else "1 read"
     if is_unknown:
         return replace(result, sentence=f"{result.sentence}; {reads} of nil left out")
@@ -237,7 +250,7 @@ def _judge(
     checker: Linearizable | Consistency,
     limits: Limits,
 ) -> Result:
-    """Check the operations of the history `name` against the model."""
+    """Check a history's operations against the model. `name` identifies the history in messages."""
     chosen = guard_model(model)
     _refuse_foreign_operations(record, chosen, locate)
     began = time.monotonic()
@@ -259,14 +272,14 @@ class _Cancelled(Exception):
 
 
 class _ReadingProgress:
-    """Reports the progress of reading a file, and notices when the check is cancelled."""
+    """Reports the progress of reading a file, and raises `_Cancelled` if the check is canceled."""
 
     def __init__(self, limits: Limits) -> None:
         self._limits = limits
         self._next_report = 0.0
 
     def report_bytes(self, count: int) -> None:
-        """Called while a pipe is copied, when no operation is known yet."""
+        """Report progress while input from a pipe is being copied, before any operation has been parsed."""
         self.report_operations(0)
 
     def report_operations(self, count: int) -> None:
@@ -297,7 +310,7 @@ def _is_built_in(model: Model | type[Model] | str) -> bool:
 
 
 def _use_small_letters(record: PairedOperations) -> None:
-    """Write functions as the built-in models do: `read` for `READ`."""
+    """Convert the names of operations to the lowercase spelling of the built-in models, for example `READ` to `read`."""
     known = {f for name in MODELS.paths for f in MODELS[name].functions}
     operations = [*record.operations, *record.failed]
     changed = {f for operation in operations if (f := operation.f) not in known and f.lower() in known}
@@ -313,7 +326,7 @@ def _choose_model(
     initial_of_format: Any,
     locate: _Locate,
 ) -> Model:
-    """Return the model that `check` was asked for. If `initial` is None, the initial value is the usual one of the format."""
+    """Return the model object for the `model` argument of `check`. If `initial` is None, the format's default is used."""
     if isinstance(model, Model):
         return model
     if isinstance(model, str):
@@ -327,7 +340,7 @@ def _choose_model(
 
 
 def _fitting_model(record: PairedOperations, locate: _Locate) -> str:
-    """Return the name of the only built-in model that has all functions of the history."""
+    """Return the name of the built-in model that supports all operations in the history, or raise `BadInput` if unclear."""
     models: dict[str, type[Model]] = {name: MODELS[name] for name in MODELS.paths}
     functions = {operation.f for operation in (*record.operations, *record.failed)}
     names = [name for name, kind in models.items() if functions <= kind.functions.keys()]
@@ -336,9 +349,9 @@ def _fitting_model(record: PairedOperations, locate: _Locate) -> str:
             return name
     fitting = [name for name in names if _accepts_all(models[name](), record)]
     if len(fitting) == 1 or (fitting and not any(operation.type == "ok" for operation in record.operations)):
-        return fitting[0]  # without an answer, all models agree
+        return fitting[0]  # if no operation succeeded, all models give the same verdict
     if len(names) == 1:
-        return names[0]  # it will say what is wrong, and where
+        return names[0]  # validation against this model will report the malformed operation
     listed = ", ".join(sorted(functions))
     if names:
         choice = " and ".join(fitting or names)

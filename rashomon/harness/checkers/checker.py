@@ -1,6 +1,6 @@
-"""THE CONTRACT of a checker: a history in, a verdict out.
+"""The interface of a checker, which takes a history and returns a verdict.
 
-A checker is a class with a name, a question and the method `check`. A whole one::
+A checker is a class with a `name`, a `question` and a `check` method. This is a complete example::
 
     class Tickets(Checker):
         name = "tickets"
@@ -12,27 +12,29 @@ A checker is a class with a name, a question and the method `check`. A whole one
                 return CheckResult(self.name, "violation", "a ticket was given twice")
             return CheckResult(self.name, "valid", f"{len(given)} tickets, each given once")
 
-`history` has the events of one run, in the order in which they happened; `rashomon.harness.history.events` describes them, and
-`rashomon.harness.history.operations.pair_events` makes operations of them. The verdict is one of three:
+`history` contains the events of one run in real-time order. `rashomon.harness.history.events` describes the events, and
+`rashomon.harness.history.operations.pair_events` pairs them into operations. There are three verdicts:
 
     valid        the whole history was checked, and nothing is wrong
-    violation    something is wrong for certain; `findings` hold the operations that prove it
-    unknown      not decided: a limit was reached, or the history lacks what the checker needs
+    violation    something is certainly wrong; `findings` contains the operations that prove it
+    unknown      undecided, because a limit was reached or the history lacks something that the checker needs
 
-The sentence of an `unknown` says why, and what to change. A checker never guesses, and keeps its limits itself::
+For `unknown`, the result's sentence gives the reason and says what to change. A checker must never guess. It is also
+responsible for observing the time and memory limits::
 
     budget = Budget(options.limits)     # from rashomon.harness.checkers.limits
     for event in history:
         budget.check()                  # raises Stopped when a limit is reached
 
-It may have options of its own, which a campaign sets under `checks.options`::
+A checker can define its own options, which a campaign sets under `checks.options`::
 
     class Options(CheckerOptions):
         most: int = Field(default=1, ge=1, le=1000, description="how many clients may have the same ticket")
 
     if given.count(ticket) > self.options.most: ...
 
-A campaign names a checker as `package.module:Class`, or by the name of its entry point in the group `rashomon.checkers`.
+A campaign refers to a checker as `package.module:Class`, or by the name of its entry point in the group
+`rashomon.checkers`.
 """
 
 from __future__ import annotations
@@ -55,96 +57,105 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class CheckProgress:
-    """The progress of a check."""
+    """The progress of a check, as passed to the `progress` callback."""
 
     phase: Literal["reading", "judging", "explaining", "ordering"]
     keys: int = 0
     keys_done: int = 0
     operations: int = 0
-    """The number of operations; while a file is read, of those read so far."""
+    """The total number of operations. While a file is being read, this is the number read so far."""
     operations_done: int = 0
-    """The operations of the keys that are done."""
+    """The number of operations on the keys that have been checked completely."""
     configurations: int = 0
-    """The configurations that searches have visited."""
+    """The number of configurations that the linearizability searches have visited so far."""
 
 
 @dataclass(frozen=True)
 class Limits:
-    """The time, memory and processes that a check may use, and how to watch or cancel it.
+    """The time, memory and processes that a check may use, and callbacks for watching or canceling it.
 
-    A function that shows the progress, and cancels the check when it has found enough::
+    This example prints the progress, and cancels the check when `enough` becomes true:
 
         def progress(status: Status) -> bool:
             print(status.keys_done, "of", status.keys, "keys")
-            return not enough       # False cancels the check; the keys decided so far keep their verdicts
+            return not enough       # False cancels the check; keys that are already decided keep their verdicts
 
         check(history, "register", limits=Limits(progress=progress))
     """
 
     time_seconds: float = 60.0
+    """The time limit of the check, in seconds. Keys that are not decided within this time get the verdict `unknown`."""
     memory_mb: int = 1024
-    """How much the memory of all processes together may grow, the operations of a run included."""
+    """The memory limit in MB: how much all processes of the check may grow in total, including the operations of a run."""
     cancelled: Callable[[], bool] = field(default=lambda: False)
-    """Called often; the check is cancelled when it returns True."""
+    """A function that the checker calls frequently. The check is canceled when it returns True."""
     jobs: int | None = None
-    """Keys checked at the same time, each in its own process; None: one for each processor, where that pays."""
+    """The number of keys to check in parallel, each in its own process. None means one per CPU, when that is faster."""
     progress: Callable[[CheckProgress], object] | None = None
-    """Called at most ten times a second, by the thread that checks; the check is cancelled when it returns False."""
+    """A function that the checking thread calls with the progress, at most ten times per second. Returning False cancels."""
 
 
 class ExpectedOperation(NamedTuple):
-    """One operation of a scenario, and how it has to end."""
+    """One operation of a scenario, with its expected outcome and results."""
 
     process: int
     f: str
     key: str
     value: Any
     outcome: Literal["ok", "fail", "info"] | None = None
-    """None: any outcome is right."""
+    """The expected outcome of the operation, or None if any outcome is acceptable."""
     results: Sequence[Any] | None = None
-    """The right results of an `ok`; None: any result is right."""
+    """The acceptable results if the operation succeeds, or None if any result is acceptable."""
 
 
 @dataclass(frozen=True)
 class CheckOptions:
-    """What all checkers of a run get besides the history. Each reads the few options that it needs."""
+    """The options that a run passes to all of its checkers. Each checker reads only the options that it needs."""
 
     limits: Limits = field(default_factory=Limits)
     model: Model | None = None
-    """For `linearizable`: the sequential specification of the service."""
+    """The sequential specification of the service, used by the `linearizable` checker."""
     staleness_limit_ms: float | None = None
-    """For `staleness`: a read that is certainly staler is a violation. None: staleness is only measured."""
+    """The staleness above which the `staleness` checker reports a violation, in ms. If None, staleness is only measured."""
     faults_expected: bool = False
-    """For `faults`: whether a run without any fault proves nothing."""
+    """Whether the run was configured with faults. If so, the `faults` checker returns `unknown` when none was injected."""
     scenario: Sequence[ExpectedOperation] | None = None
-    """For `scenario`: the operations of the scenario that was run, in order of time."""
+    """The expected operations of the run's scenario in chronological order, used by the `scenario` checker."""
     recovery_seconds: float | None = None
-    """For `client`: how long the run waited for a success after healing. None: the wait began with the last healing."""
+    """How long the run waited for a successful operation after healing all faults, used by the `client` checker.
+
+    If None, the wait is assumed to have started when the last fault was healed.
+    """
 
 
 class CheckerTraits(NamedTuple):
-    """What an exploration and the shrinker have to preserve for a checker. Subclasses of a checker do not inherit it."""
+    """The properties of a run that the explorer and the shrinker must preserve for a checker. Subclasses do not inherit
+    them.
+    """
 
     needs_distinct_values: bool = False
     """Whether the checker skips keys on which a value is written twice. An exploration then generates no such values."""
     shown_by_final_reads: tuple[str, ...] = ()
-    """The anomalies that only repeated final reads reveal: a checker that allows stale reads cannot otherwise tell a lost
-    write from a late one. The shrinker finds the checker by the name in a finding, so that name must be registered."""
+    """The anomalies that this checker can detect only through repeated final reads.
+
+    Without these reads, a checker that allows stale reads cannot distinguish a lost write from a delayed one. The
+    shrinker looks up the checker by the name in the finding, so that name must be registered.
+    """
 
 
 class Checker(ABC):
-    """A checker, which answers one question about a history. An object is used for one check."""
+    """The base class of checkers. A checker verifies one property of a history. Each instance is used for a single check."""
 
     name: ClassVar[str]
     question: ClassVar[str]
-    """What the checker asks of a history, in one sentence, for `rashomon list checkers`."""
+    """The question that the checker answers about a history, in one sentence. `rashomon list checkers` prints it."""
     Options: ClassVar[type[CheckerOptions] | None] = None
-    """What a campaign can set for this checker alone, under `checks.options`."""
+    """The class of this checker's own options, which a campaign sets under `checks.options`. None if it has no options."""
     traits: ClassVar[CheckerTraits] = CheckerTraits()
 
     @cached_property
     def options(self) -> Any:
-        """The `Options`: their defaults, unless others are set."""
+        """This checker's `Options` instance. It has the default values unless the campaign sets others."""
         return self.Options and self.Options()
 
     @abstractmethod
@@ -153,7 +164,9 @@ class Checker(ABC):
 
 
 def run_checker(checker: Checker, history: Sequence[Event], options: CheckOptions) -> CheckResult:
-    """Return the result of a checker, with its `seconds`. A checker that crashes has the verdict `unknown`, never `valid`."""
+    """Run a checker and add its running time to the statistics as `seconds`. If the checker crashes, the verdict is
+    `unknown`.
+    """
     began = time.monotonic()
     try:
         result = checker.check(history, options)

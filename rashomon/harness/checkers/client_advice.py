@@ -1,4 +1,4 @@
-"""Advice for a finding: what to ask about a user's client before blaming the system under test."""
+"""Hints for ruling out a bug in a user's client, since such a bug can produce the same finding as a bug in the system."""
 
 from __future__ import annotations
 
@@ -26,15 +26,18 @@ _CAS_QUESTION = "does `cas` return True though it was refused, or does the clien
 
 
 class _ClientQuestion(NamedTuple):
-    """What to ask about the client if a violation has one of these names, since such a mistake looks like it."""
+    """The questions to ask about a user's client after certain anomalies, because a client bug can cause the same
+    anomalies.
+    """
 
     anomalies: str
     first: str
-    """For a class that has not passed `rashomon check-client`."""
+    """The question for a client class that has not passed `rashomon check-client`."""
     left: str
-    """For one that has passed it: there a single replica never refused as a follower does, and had no old copy.
+    """The question for a client that has passed `rashomon check-client`, or that is defined by `http` requests.
 
-    Also for `http`, whose requests Rashomon itself sends, and never twice.
+    That command uses a single replica, so it cannot test how the client handles rejections by followers or stale
+    replicas. For `http` clients, Rashomon sends the requests itself and never repeats them.
     """
 
 
@@ -112,18 +115,21 @@ _ANY_QUESTION = _ClientQuestion(
 
 
 def points_at_system(finding: Finding) -> bool:
-    """Return whether a finding is a typical bug of systems, even of a single replica."""
+    """Return whether a finding indicates a known kind of bug in the system itself, which can occur even with a single
+    replica.
+    """
     return IGNORED_ON_MISSING_KEY in finding.sentence
 
 
 def question_of_client(
     finding: Finding, has_passed: bool = False, is_http: bool = False, followers: Sequence[str] = ()
 ) -> str:
-    """Return what to ask about a client of the user's own before the system is blamed for a finding;
-    empty if the client can't be the cause.
+    """Return a question that helps to rule out a bug in the user's client, or "" if the client cannot have caused the
+    finding.
 
-    `has_passed` says whether the client has passed `rashomon check-client`, `is_http` whether it consists of HTTP requests.
-    `followers` are the replicas that acknowledged all that is lost, if none of them led then.
+    `has_passed` is true if the client has passed `rashomon check-client`. `is_http` is true if the client is defined by
+    HTTP requests in the system description. `followers` lists the replicas that acknowledged the lost writes, if none
+    of them was the leader at the time.
     """
     if points_at_system(finding):
         return ""
@@ -150,7 +156,7 @@ def question_of_client(
 
 
 def _found_nothing(operations: Sequence[Mapping[str, Any]]) -> str | None:
-    """Return what the last read of a finding got, as JSON, if it found nothing after something had been acknowledged."""
+    """Return the result of a finding's last read as JSON, if it was empty although a write had already been acknowledged."""
     reads = [one for one in operations if one.get("f") in READING_FUNCTIONS and one.get("type") == "ok"]
     last = max(reads, key=lambda one: _time(one, "call"), default=None)
     if last is None or last.get("result"):
@@ -161,13 +167,15 @@ def _found_nothing(operations: Sequence[Mapping[str, Any]]) -> str | None:
 
 
 def _time(operation: Mapping[str, Any], name: str) -> int:
-    """Return when the operation was called or returned; 0 if that isn't known, as in a damaged file."""
+    """Return the `call` or `return` time of an operation, or 0 if it is missing, for example in a damaged file."""
     time = operation.get(name)
     return time if isinstance(time, int) else 0
 
 
 def _may_be_refused_cas(operation: Mapping[str, Any], nothing: str | None) -> bool:
-    """Whether the operation is a cas that may have changed nothing: then reads still find its old value."""
+    """Return whether the operation is a cas that the system may really have rejected, so that reads still see the old
+    value.
+    """
     if operation.get("f") != "cas" or operation.get("result") is False:
         return False
     value = operation.get("value")

@@ -1,31 +1,34 @@
-"""The checker `client`: does a mistake of the client hide what the system answered?
+"""The `client` checker, which detects bugs in a user's client that could hide the system's responses.
 
-An operation that ended with an error is an unknown outcome, or certainly did nothing: neither contradicts anything. So a client
-that raises an IndexError whenever a key is missing hides the loss of all keys. The verdict is `unknown`, with the line to mend,
+An operation that ends with an error either has an unknown outcome or had no effect, so it never contradicts anything. A
+client that raises IndexError whenever a key is missing would therefore hide the loss of all keys. The verdict is
+`unknown` if:
 
-    if a mistake of the client (see `rashomon.harness.systems.programs.clients`) comes while no fault is active;
-    if no read of a key succeeds to which nothing was written yet, whatever the error: a lost write looks the same;
-    if an operation was called and succeeded while no replica could be reached: the client answers by itself.
+- the client raises an exception that indicates a bug (see `rashomon.harness.systems.programs.clients`) while no fault
+  is active. The message names the line to fix.
+- no read of a key that has not been written yet ever succeeds, because a lost write would look the same.
+- an operation was called and succeeded while no replica was reachable, so the client produced the result itself.
 
-Mistakes accuse nobody, since they are unknown outcomes: a violation stands on other operations, and remains one. But a client
-that leaves an answer unread, or returns False from a write, calls operations done that may not be. Then nothing that
-it saw proves anything: `statistics["doubt"]` says so, and `rashomon.harness.campaign.checks.run_checkers` turns a violation
-into `unknown`.
+Such exceptions count as unknown outcomes, so a violation that other operations prove remains a violation. However, a
+client that leaves a response unread, or returns False from a write, may report operations as successful that had no
+effect. Its history then proves nothing. In this case the checker sets `statistics["doubt"]`, and
+`rashomon.harness.campaign.checks.run_checkers` changes a violation to `unknown`.
 
-One violation rests on the absence of answers: `no progress`. An operation that ended with an error in the client's own code may
-have been answered correctly. If such an operation was sent while the run waited for recovery, `statistics["stall_doubt"]` says
-so, and `run_checkers` withdraws that finding.
+The anomaly `no progress` is based on the absence of responses, but an operation that failed in the client's own code
+may have received a correct response. If such an operation was sent while the run waited for recovery, the checker sets
+`statistics["stall_doubt"]`, and `run_checkers` withdraws that finding.
 
-Some facts are no doubts, but notes (`statistics["note"]`), perhaps with what to ask first (`statistics["question"]`):
+The following observations do not affect the verdict. They are reported in `statistics["note"]`, sometimes with a hint
+in `statistics["question"]`:
 
-    operations succeeded though their own replica could not be reached, or was sent fewer requests: another replica has
-    answered, as it does to clients that follow the leader;
-    operations went on long after `timeout`, until the harness gave them up;
-    the objects of the class share something that has remembered operations: see `systems.programs.shared_state`;
-    operations are sent to other replicas besides, reads are repeated until they find something, or what is written through
-    one replica is never read through another: see `rashomon.harness.runs.try_clients`.
+- Operations succeeded although their replica was unreachable or received too few requests. Another replica must have
+  responded, which is normal for clients that follow the leader.
+- Operations ran long past `timeout`, until the harness abandoned them.
+- Instances of the client class share state that stores data from operations (see `systems.programs.shared_state`).
+- Operations are also sent to other replicas, reads are retried until they find a value, or a value written through one
+  replica is never visible through another (see `rashomon.harness.runs.try_clients`).
 
-`error_counts` groups the errors, and `client_advice` has the questions to ask about a client after a violation.
+`error_counts` groups the errors, and `client_advice` has hints for reviewing a client after a violation.
 """
 
 from __future__ import annotations
@@ -55,14 +58,21 @@ from rashomon.harness.history.faults import find_injections
 from rashomon.harness.history.operation_errors import OperationError, is_connect_failure
 
 _MOST_OVERRUNS = 4
-"""So many may be due to a busy machine."""
+"""The number of operations that may overrun their timeout without a warning, since a busy machine can cause a few."""
 _MOST_PER_REQUEST = 2
-"""So many operations may share a packet on average, if a library lets several clients share a connection."""
+"""The average number of operations that may share one packet, as happens if clients share a connection."""
 _NEVER_REFUSED = frozenset({"write", "append", "enqueue", "send"})
-"""The functions that return false only by mistake, except in the model `write-once`."""
+"""The operations that a correct client never returns False for. The exception is `write` in the model `write-once`."""
 
 
 class ClientErrors(Checker):
+    """Checks for bugs in your client that could hide the system's responses, and with them a violation.
+
+    The verdict is `unknown` if the client raises an exception that indicates a bug while no fault is active, if it
+    cannot read a missing key, or if it returns results while no replica is reachable. This checker never reports a
+    violation.
+    """
+
     name = "client"
     question = "Did the client understand the answers, or do mistakes of its own hide something?"
 
@@ -154,7 +164,7 @@ class ClientErrors(Checker):
 
 
 def _doubt_about_stall(history: Sequence[Event], recovery_seconds: float | None) -> str | None:
-    """Return why a stall may be the client's fault; None if there was no stall, or no client bug while recovery was awaited."""
+    """Return a message if a client bug could explain why the run stalled after healing, and None otherwise."""
     stall = next((event for event in history if event.get("process") == HARNESS and event.get("f") == STALLED), None)
     if stall is None or stall.get("doubt"):
         return None
@@ -170,9 +180,9 @@ def _doubt_about_stall(history: Sequence[Event], recovery_seconds: float | None)
 
 
 def _operations_while_recovering(history: Sequence[Event], recovery_seconds: float | None) -> list[Event]:
-    """Return the completions of the operations that were sent while the run waited in vain for a success.
+    """Return the completion events of the unsuccessful operations that were sent while the run waited for recovery.
 
-    That wait began after the last healing, and `recovery_seconds` before clients sent their last operation.
+    The wait starts `recovery_seconds` before the last operation was sent, but not before the last fault was healed.
     """
     operations: list[tuple[int, Event]] = []
     called_at: dict[Any, int] = {}
@@ -193,7 +203,7 @@ def _operations_while_recovering(history: Sequence[Event], recovery_seconds: flo
 
 
 class _Outage(NamedTuple):
-    """A time in which no client could reach a replica: it was down, or cut off from them. Nanoseconds."""
+    """A period, in nanoseconds, during which a replica was down or partitioned from the clients."""
 
     began: int
     ended: int
@@ -201,7 +211,7 @@ class _Outage(NamedTuple):
 
 
 def _outages(history: Sequence[Event]) -> list[_Outage]:
-    """Return the outages that were measured, by their beginning. They end before the healing does."""
+    """Return the measured outages, sorted by start time. Each ends when the healing of its fault begins."""
     found = []
     for injection in find_injections(event for event in history if event.get("process") == NEMESIS):
         if injection.applied_at is None or injection.healing_at is None:
@@ -220,12 +230,15 @@ def _outages(history: Sequence[Event]) -> list[_Outage]:
 
 
 def _answered_unreachable(history: Sequence[Event]) -> tuple[int, Counter[str]]:
-    """Return how many operations were called and succeeded while no replica could be reached; and by replica, how many others
-    while theirs could not."""
+    """Count the operations that were called and succeeded during an outage.
+
+    Returns the number for which all replicas were unreachable, and the number of the others for each unreachable target
+    replica.
+    """
     waiting = _outages(history)[::-1]
     if not waiting:
         return 0, Counter()
-    # Only these events name all replicas: clients may never have been sent to some.
+    # Only these events list all replicas. Some replicas may never have been assigned to a client.
     known = [event["replicas"] for event in history if event.get("f") in (PROGRESS, STALLED) and event.get("replicas")]
     replicas = set(known[0]) if known else None
     unasked, elsewhere = 0, Counter[str]()
@@ -251,7 +264,7 @@ def _answered_unreachable(history: Sequence[Event]) -> tuple[int, Counter[str]]:
 
 
 def _refused(history: Iterable[Event], model: Model | None) -> Counter[str]:
-    """Return how many operations returned False, by function, unless all of a function did."""
+    """Count the operations that returned False, by function. A function that always returned False is ignored."""
     write_may_be_rejected = model is not None and traits_by_name(model.name).write_may_be_rejected
     functions = _NEVER_REFUSED - {"write"} if write_may_be_rejected else _NEVER_REFUSED
     refused, done = Counter[str](), set[str]()
@@ -265,7 +278,7 @@ def _refused(history: Iterable[Event], model: Model | None) -> Counter[str]:
 
 
 def _not_asked(history: Iterable[Event]) -> Counter[str]:
-    """Return how many operations succeeded without a request to their replica, by replica, where most did so."""
+    """Count, by replica, the operations that succeeded without a request to that replica, if they are the majority there."""
     succeeded, requests = Counter[str](), dict[str, int]()
     for event in history:
         if event.get("process") == HARNESS:
@@ -277,7 +290,9 @@ def _not_asked(history: Iterable[Event]) -> Counter[str]:
 
 
 def _describe_ignored(not_asked: Counter[str], unreachable: Counter[str]) -> Iterator[str]:
-    """Yield a sentence for the replicas whose operations succeeded without them. Each is in one sentence only."""
+    """Yield notes about replicas whose operations succeeded without their involvement. Each replica is in at most one
+    note.
+    """
     unreachable = Counter({name: count for name, count in unreachable.items() if name not in not_asked})
     for ignored, when in (
         (not_asked, "without a request there"),
@@ -293,9 +308,11 @@ def _describe_ignored(not_asked: Counter[str], unreachable: Counter[str]) -> Ite
 
 
 def _overruns(history: Iterable[Event]) -> int:
-    """Return how many operations the harness has given up, unless the client itself has ended as many that took as long.
+    """Return the number of operations that the harness abandoned because they overran the timeout, or 0 if there are
+    few.
 
-    Connecting doesn't count: it may have several steps, each with the whole time.
+    The result is also 0 if the client itself ended at least as many similarly slow operations. Connection attempts are
+    not counted, because each of their steps may take the full timeout.
     """
     called: dict[Any, int] = {}
     given_up, ended = list[int](), list[int]()

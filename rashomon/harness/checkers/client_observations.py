@@ -1,4 +1,4 @@
-"""History events in which a run records what it has observed about a user's client. The checker `client` reads them."""
+"""History events in which a run records observations about a user's client. The `client` checker reads them."""
 
 from __future__ import annotations
 
@@ -14,32 +14,34 @@ FOUND_APART = "found apart"
 
 
 def requests_sent(most: Mapping[str, int]) -> Event:
-    """Return the event that says how many requests clients can have sent to each replica."""
+    """Return an event with an upper bound on the number of requests that clients sent to each replica."""
     numbers = ", ".join(f"{count:,} to {replica}" for replica, count in most.items())
     text = f"clients have sent at most so many requests: {numbers}"
     return {"type": "info", "process": HARNESS, "f": REQUESTS, "value": text, "requests": dict(most)}
 
 
 def shared_state(names: Sequence[str]) -> Event:
-    """Return the event that names what all objects of the client's class share and has remembered operations."""
+    """Return an event that names the state that all instances of the client class share and that stores data from
+    operations.
+    """
     text = f"all clients share {' and '.join(names)}"
     return {"type": "info", "process": HARNESS, "f": SHARED_STATE, "value": text, "names": list(names)}
 
 
 def asked_replicas(f: str, meant_for: str, replicas: Sequence[str]) -> Event:
-    """Return the event that says which replicas the operations of one function reach that are meant for a single one."""
+    """Return an event that lists the replicas that received `f` operations meant for the single replica `meant_for`."""
     text = f"{f} operations meant for {meant_for} were sent to {', '.join(replicas)}"
     event: Event = {"type": "info", "process": HARNESS, "f": ASKED_REPLICAS, "value": text}
     return {**event, "meant_for": meant_for, "replicas": list(replicas)}
 
 
 def repeated_reads(f: str, without: int, found: int) -> Event:
-    """Return the event that says that a client asks more often if there is nothing: so many requests in place of so many."""
+    """Return an event that says that a read sends `without` requests if it finds nothing, but `found` requests otherwise."""
     text = f"a {f} that finds nothing sends {without} requests in place of {found}"
     return {"type": "info", "process": HARNESS, "f": REPEATED_READS, "value": text}
 
 
 def found_apart(writer: str, reader: str, seconds: float) -> Event:
-    """Return the event that says that what is written through one replica is not found through another one."""
+    """Return an event that says that a value written through one replica could not be read through another replica."""
     text = f"what was written through {writer} could not be read through {reader} within {seconds:g} s"
     return {"type": "info", "process": HARNESS, "f": FOUND_APART, "value": text}

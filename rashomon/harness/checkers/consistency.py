@@ -1,13 +1,14 @@
-"""The checker `consistency`: which is the strongest model that a history of single operations fits?
+"""The `consistency` checker, which finds the strongest consistency model that a history of single operations satisfies.
 
-    linearizable    one order of all operations, which keeps the order of time
-    sequential      one order of all operations, which keeps the order of each process
-    causal          each read is explained by its causes; processes may disagree on the order of other writes
+    linearizable    a single order of all operations that respects real-time order
+    sequential      a single order of all operations that respects the order of each process
+    causal          each read is consistent with its causal past; processes may disagree on the order of other writes
 
-It asks the checkers of these names in turn, until one says `valid`. The verdict is that on the model `at_least`.
+It runs the checkers with these names in this order, until one returns `valid`. The verdict refers to the model
+`at_least`.
 
-Statistics: `strongest`, a list with the strongest model that is proved to hold, or an empty one; `models`, the verdict on
-each model that was judged.
+The statistic `strongest` is a list that contains the strongest model proved to hold, and is empty if there is none.
+`models` gives the verdict for each model that was checked.
 """
 
 from __future__ import annotations
@@ -41,6 +42,12 @@ class ConsistencyOptions(CheckerOptions):
 
 
 class Consistency(OperationsChecker):
+    """Finds the strongest consistency model that a history satisfies: linearizable, sequential or causal.
+
+    The verdict refers to the model in the option `at_least`. The statistic `strongest` names the strongest model that
+    holds.
+    """
+
     name = "consistency"
     question = "Which is the strongest model that holds: linearizable, sequential or causal?"
     Options = ConsistencyOptions
@@ -58,7 +65,7 @@ class Consistency(OperationsChecker):
         told = [_WORDS[result.verdict].format(level, result.sentence) for level, result in results.items()]
         if strongest and len(told) > 1:
             told[-1] = f"but {told[-1]}"
-        demanded = results.get(self.options.at_least)  # None: a stronger one holds
+        demanded = results.get(self.options.at_least)  # None if a stronger model holds
         statistics = {
             "ok": sum(one.type == "ok" for one in record.operations),
             "strongest": strongest,
@@ -73,7 +80,7 @@ class Consistency(OperationsChecker):
         budget = Budget(limits)
 
         def share(parts: int) -> Limits:
-            """So that a model that is hard to decide leaves time for the weaker ones."""
+            """Return limits with a fraction of the remaining time, so that a hard model leaves time for the weaker models."""
             return replace(limits, time_seconds=max(0.001, round(budget.seconds_left / parts, 3)))
 
         linearizable = Linearizable(verdict_only=self.options.at_least != "linearizable")
@@ -86,7 +93,7 @@ class Consistency(OperationsChecker):
         if results["sequential"].verdict == "valid":
             return results
         causal = results["causal"] = _judge_causal(record, model, share(1), final_from)
-        # Sequential consistency knows no time between processes, so it allows a value from the future.
+        # Sequential consistency ignores real time across processes, so it allows reading a value from the future.
         proofs = [finding for finding in causal.findings if finding.anomaly != "value from the future"]
         if proofs and results["sequential"].verdict == "unknown":
             results["sequential"] = replace(causal, findings=proofs)

@@ -10,20 +10,20 @@ from rashomon.harness.errors import BadInput
 from rashomon.harness.history.formats import HistoryReader
 
 NEEDS_WHOLE_HISTORY = "needs_whole_history"
-"""A statistic that is true if the violation rests on there being no later operation, such as a read that finds a write."""
+"""The name of a statistic that is true if more operations could refute the violation, such as a read that finds the write."""
 _EXPLAINED_BY_MISSING_ROWS = ("value from nowhere", "aborted read", "lost write")
-"""Anomalies of transactions that a missing write or read could explain. No further row removes a cycle."""
+"""The transaction anomalies that a missing write or read could explain. In contrast, more rows never remove a cycle."""
 _LEVEL_STATISTICS = ("strongest", "broken", "undecided")
 
 
 def check_cut_file(reader: HistoryReader, check: Callable[[bool], CheckResult]) -> CheckResult:
-    """Return the verdict on a file that may have been cut. `check` checks the whole file, or the file without its last line.
+    """Check a file that may be truncated. `check(True)` checks the whole file, and `check(False)` omits its last line.
 
-    A violation counts if the file shows it without the last line. A table whose last row is cut may lack any operation, because
-    rows can be in any order. Its violation counts only if no missing operation could explain it.
+    A violation counts only if it also occurs without the last line. A truncated table may lack any operation, because
+    its rows can be in any order. So a violation in a table counts only if no missing operation could explain it.
     """
     whole = None
-    with suppress(BadInput):  # raised again below, unless it is about the last line
+    with suppress(BadInput):  # raised again below, unless the last line caused it
         whole = check(True)
     if whole is not None and (whole.verdict != "violation" or reader.is_complete):
         return whole

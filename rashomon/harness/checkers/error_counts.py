@@ -1,7 +1,7 @@
-"""Groups the errors that the operations of a history ended with, and counts those that no fault explains.
+"""Groups the errors of the operations in a history, and counts the errors that no fault explains.
 
-A fault may confuse the answers for a while after its healing. So its errors are excused until the replica has carried out an
-operation of the same function again.
+A fault can still cause errors for a while after it is healed. So errors are attributed to the fault until the replica
+has completed another operation with the same function.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from rashomon.harness.history.events import HARNESS, NEMESIS, Event
 from rashomon.harness.history.operation_errors import OperationError
 
 READING_FUNCTIONS = frozenset({"read", "contains", "dequeue"})
-"""The functions that find nothing where nothing was written."""
+"""The operations that return an empty result for a key that has not been written."""
 _MOST_CHARACTERS = 150
 
 
@@ -25,22 +25,22 @@ class ErrorCount:
 
     f: str
     error: str
-    """Its class, or all of its text if that names none."""
+    """The name of the exception class, or the whole error text if it does not name a class."""
     place: str
-    """The line of the client's file, `client.py:14`; empty if it isn't known."""
+    """The location of the error in the client's source, such as `client.py:14`. Empty if it is unknown."""
     is_mistake: bool
-    """Whether it is a mistake of the client."""
+    """Whether the error indicates a bug in the client."""
     message: str
-    """Its most frequent message."""
+    """The most frequent message among these errors."""
     while_connecting: bool = False
-    """Whether it came while the connection was opened, so that the operation was never sent."""
+    """Whether the error occurred while connecting, so that the operation was never sent."""
     count: int = 0
     without_fault: int = 0
-    """How many of them came while no fault was active."""
+    """The number of these errors that occurred while no fault was active."""
     of_missing_keys: int = 0
-    """How many of these asked for a key to which nothing was written yet."""
+    """The number of errors that occurred with no fault active in a read of an unwritten key. Network errors are excluded."""
     messages: Counter[str] = field(default_factory=Counter)
-    """How often each message came."""
+    """The number of occurrences of each error message."""
 
     @property
     def typical(self) -> OperationError:
@@ -49,11 +49,11 @@ class ErrorCount:
 
     @property
     def text(self) -> str:
-        """`IndexError (client.py:14): list index out of range`"""
+        """The error as one line, such as `IndexError (client.py:14): list index out of range`."""
         return str(self.typical._replace(is_mistake=False))
 
     def as_json(self) -> dict[str, Any]:
-        """Return the error as `results.json` has it."""
+        """Return the error count in the format of `results.json`."""
         return {
             "f": self.f,
             "error": self.error,
@@ -72,18 +72,17 @@ def count_errors(history: Iterable[Event]) -> list[ErrorCount]:
 
 
 def scan_errors(history: Iterable[Event]) -> tuple[list[ErrorCount], set[str]]:
-    """Return the errors, and the functions that could say of a key that there is nothing."""
+    """Return the error counts, and the read functions that succeeded at least once on a key that had not been written."""
     counts: dict[tuple[str, str, str, bool, bool], ErrorCount] = {}
     texts: dict[tuple[str, str], tuple[ErrorCount, str]] = {}
-    """The same, and the message, by their whole text: most texts come often."""
+    """A cache of the error count and message for each function and error text, since most texts occur many times."""
     found_nothing: set[str] = set()
     active: set[Any] = set()
     phase = 0
-    """Grows by one with each event of a fault."""
+    """The number of nemesis events so far."""
     began: dict[Any, int] = {}
-    """By process: the phase in which its open operation began."""
     works: set[tuple[Any, Any]] = set()
-    """The functions that a replica has carried out since the last event of a fault."""
+    """The pairs of a function and a replica that have succeeded since the last nemesis event."""
     written: set[str] = set()
     for event in history:
         process, kind, f = event.get("process"), event.get("type"), event.get("f")

@@ -1,7 +1,7 @@
-"""The checker `faults`: did the faults take effect? A run whose faults had no effect proves nothing.
+"""The `faults` checker, which verifies that the faults took effect. A run whose faults had no effect proves nothing.
 
-`valid` if at least one injection is verified by a measurement, or if no fault was asked for; `unknown` if faults were asked
-for and none is verified. Its statistics::
+The verdict is `valid` if a measurement verified at least one injection, or if no faults were configured. It is
+`unknown` if faults were configured and none was verified. The statistics look like this::
 
     {"injections": [{"number": 3, "fault": "kill", "targets": ["n1"], "roles": {"n1": "leader"}, "description": "...",
                      "proof": "verified", "detail": "...", "packets": "38 packets lost (n1->n2 38)",
@@ -10,7 +10,7 @@ for and none is verified. Its statistics::
      "by_fault": {"kill": {"injected": 3, "verified": 3}},
      "roles_hit": {"leader": 2, "follower": 5}}
 
-`roles_hit` counts the replicas that were hit by verified injections, by their roles at that time.
+`roles_hit` counts the replicas that verified injections affected, by the role that each replica had at the time.
 """
 
 from __future__ import annotations
@@ -28,6 +28,12 @@ _PROOFS: tuple[Proof, ...] = ("verified", "ineffective", "unverified", "failed",
 
 
 class FaultsChecker(Checker):
+    """Checks that the injected faults had a measurable effect, and reports which replicas they hit and whether they
+    were healed.
+
+    The verdict is `unknown` if faults were configured but none could be verified, because such a run proves nothing.
+    """
+
     name = "faults"
     question = "Did the faults take effect, on which replicas, and were they healed?"
 
@@ -42,12 +48,14 @@ class FaultsChecker(Checker):
 
 
 def never_triggered(sentence: str) -> Event:
-    """Return the note that a fault was never injected, since its trigger didn't come."""
+    """Return an event that records that a fault was never injected because its trigger event did not occur."""
     return {"type": "info", "process": HARNESS, "f": "note", "value": sentence, "never_triggered": True}
 
 
 def describe_failed_healings(injections: Sequence[RecordedInjection]) -> str:
-    """Return `healing kill 2 failed (and 1 more): ...`; empty if none failed."""
+    """Describe the faults that could not be healed, as in `healing kill 2 failed (and 1 more): ...`. Empty if all were
+    healed.
+    """
     unhealed = [injection for injection in injections if _is_unhealed(injection)]
     if not unhealed:
         return ""

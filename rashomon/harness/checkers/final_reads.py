@@ -1,9 +1,11 @@
-"""Finds the final reads in the history of a run. `rashomon.harness.engine.final_reads` sends them, and records these events:
+"""Finds the final reads in the history of a run.
 
-note FINAL_READS    the clients have stopped, and new clients read what the cluster has kept
-REPEATING           an acknowledged write is missing, so the reads of its key are repeated
-LAST_ROUND          it is still missing, and there is no more reason to wait: the reads are repeated a last time
-FOUND_AGAIN         no write is missing any more
+`rashomon.harness.engine.final_reads` sends these reads, and records the following events:
+
+    note FINAL_READS    the workload has stopped, and new clients read the data that the cluster has kept
+    REPEATING           an acknowledged write is missing, so the reads of its key are repeated
+    LAST_ROUND          the write is still missing and the wait is over, so the reads are repeated one last time
+    FOUND_AGAIN         all missing writes have appeared
 """
 
 from __future__ import annotations
@@ -23,7 +25,7 @@ _EVENTS_AT_ONCE = 2_000
 
 
 def final_reads_begin(history: Sequence[Event]) -> int | None:
-    """Return the position of the note that the final reads begin, or None if the run has no final reads."""
+    """Return the position in the history where the final reads begin, or None if the run has no final reads."""
     for end in range(len(history), 0, -_EVENTS_AT_ONCE):
         begin = max(0, end - _EVENTS_AT_ONCE)
         for position, event in enumerate(history[begin:end], begin):
@@ -33,15 +35,15 @@ def final_reads_begin(history: Sequence[Event]) -> int | None:
 
 
 def harness_events(history: Sequence[Event], begin: int) -> dict[str, int]:
-    """Return the position of the last event of the harness from `begin` on, for each `f`."""
+    """Return the position of the last harness event of each kind (`f`), considering only the events from `begin` onward."""
     events = enumerate(history[begin:], begin)
     return {event["f"]: position for position, event in events if event.get("process") == HARNESS and "f" in event}
 
 
 def client_bugs_by_key(history: Sequence[Event], begin: int) -> dict[str, str]:
-    """Return the keys whose last final read on some replica ended with an error in the client's own code, with that error.
+    """Return the error for each key whose last final read on some replica failed in the client's own code.
 
-    That replica may have returned the write that all others miss.
+    Such a replica may have returned a write that all other replicas are missing.
     """
     last_errors: dict[tuple[str, str | None], str] = {}
     for event in history[begin:]:
@@ -54,9 +56,9 @@ def client_bugs_by_key(history: Sequence[Event], begin: int) -> dict[str, str]:
 
 
 def describe_doubt(key: str, client_bug: str | None, holders: Sequence[str] = ()) -> str:
-    """Return why a write that the final reads miss on every replica that answered is not known to be lost.
+    """Explain why a write cannot be declared lost, although the final reads miss it on every replica that responded.
 
-    `holders` are the replicas that had the write, and then stopped answering.
+    `holders` lists the replicas that had the write and then stopped responding.
     """
     if client_bug:
         reason = f"one of them ended with an error in the client's own code ({client_bug}): fix the client"

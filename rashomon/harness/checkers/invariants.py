@@ -1,15 +1,15 @@
-"""The checker `invariants` for simulated runs. It reports what the simulation itself has found out.
+"""The `invariants` checker, which reports the invariant violations that were recorded during a run.
 
-After every step of a replica the simulation checks the invariants of the protocol (see
-`rashomon.harness.invariants.observations`), and often finds a violation long before a client sees its consequences. It
-writes the results into the history::
+The simulator checks the protocol's invariants after every step of a replica (see
+`rashomon.harness.invariants.observations`). It often detects a bug long before a client sees the consequences. The
+results are recorded in the history::
 
-    {"type": "info", "process": "harness", "f": "broken", "value": "slot 7: n1 holds ... and n3 holds ...",
+    {"type": "info", "process": "harness", "f": "broken", "value": "<what went wrong, followed by detail lines>",
      "invariant": "a slot holds one decree", "replicas": ["n1", "n3"]}
-    {"type": "info", "process": "harness", "f": "invariants", "value": "no invariant of multi-paxos was broken"}
+    {"type": "info", "process": "harness", "f": "invariants", "value": "<a summary, if all invariants held>"}
 
-On local processes each replica writes what it does, if the campaign names the checker `invariants`, and that is judged after
-the run. In containers the verdict is `unknown`.
+In a cluster of local processes, each replica logs its actions if the campaign enables this checker, and the logs are
+checked after the run. In containers, the verdict is `unknown`.
 """
 
 from __future__ import annotations
@@ -23,10 +23,16 @@ from rashomon.harness.history.events import HARNESS, Event
 BROKEN_INVARIANT = "broken"
 INVARIANTS_KEPT = "invariants"
 SIMULATION_CHECKERS = ("invariants", "liveness")
-"""The checkers of every simulated run, besides those of its workload."""
+"""The checkers that every simulated run uses in addition to the checkers of its workload."""
 
 
 class ReportedViolations(Checker):
+    """Reports violations of the protocol's internal invariants, such as two leaders in one term.
+
+    Invariants often reveal a bug long before a client sees a wrong result. They are checked in simulated runs and on
+    local processes. In containers, the verdict is `unknown`.
+    """
+
     name = "invariants"
     question = (
         "Did every replica keep the invariants of its protocol at every step (simulated runs and local processes)?"
@@ -47,7 +53,7 @@ class ReportedViolations(Checker):
 
 
 Invariants = ReportedViolations
-"""The name under which campaigns and stored runs may refer to this checker by path."""
+"""An alias of `ReportedViolations`, because campaigns and stored runs may refer to the checker by this path."""
 
 
 def _time(event: Event) -> str:

@@ -1,4 +1,4 @@
-"""Keeping the limits of a check: call `Budget.check` inside every loop that can take long."""
+"""Enforces the time and memory limits of a check. Call `Budget.check` in every loop that can run for a long time."""
 
 from __future__ import annotations
 
@@ -18,9 +18,9 @@ from rashomon.harness.history.operations import BYTES_PER_OPERATION
 
 _STATM = Path("/proc/self/statm")
 _SECONDS_PER_MEASUREMENT = 0.01
-"""Measuring the memory takes some ten microseconds: too long for every call."""
+"""The minimum interval between memory measurements. One takes tens of microseconds, which is too slow for every check."""
 SECONDS_PER_REPORT = 0.1
-_MIN_MB = 16  # left for judging, however much memory the history takes
+_MIN_MB = 16  # memory reserved for checking, however large the history is
 _ITEMS_PER_CHECK = 1024
 _NEGLIGIBLE_BYTES = 2**20
 
@@ -28,7 +28,7 @@ _T = TypeVar("_T")
 
 
 class Stopped(Exception):
-    """A limit was reached, or the check was cancelled. The message says which, as the end of a sentence."""
+    """Raised when a check reaches a limit or is canceled. `sentence` gives the reason, and `hint` says what to change."""
 
     def __init__(self, limit: str, sentence: str, remedy: str) -> None:
         super().__init__(sentence)
@@ -41,7 +41,9 @@ class Stopped(Exception):
 
 
 def resident_bytes() -> int:
-    """Return the memory that this process holds now: on macOS the most that it ever held, on Windows 0 (not limited)."""
+    """Return the resident memory of this process. On macOS this is the peak, and on Windows it is 0, which disables the
+    limit.
+    """
     try:
         return int(_STATM.read_bytes().split()[1]) * mmap.PAGESIZE
     except OSError:
@@ -54,14 +56,14 @@ def resident_bytes() -> int:
 
 
 class Budget:
-    """The time and memory left for one check.
+    """The time and memory that remain for one check.
 
-    `check` raises `Stopped` when a limit was reached. Memory is measured: it is the growth of the whole process since the
-    budget was made.
+    The method `check` raises `Stopped` when a limit is reached. Memory use is measured as the growth of the whole
+    process since the budget was created.
     """
 
     def __init__(self, limits: Limits, report: Callable[[], object] | None = None) -> None:
-        """`report` is called by `check`, at most ten times a second."""
+        """`report` is a callback that `check` calls at most ten times per second."""
         self.limits = limits
         self._report = report
         now = time.monotonic()
@@ -76,11 +78,11 @@ class Budget:
         return self._deadline - time.monotonic()
 
     def limit_seconds(self, seconds: float) -> None:
-        """Let `check` stop after `seconds` from now, so that time is left for other keys. The limit itself stays."""
+        """Set a temporary deadline `seconds` from now, to leave time for other keys. The overall time limit is unchanged."""
         self.limit_until(time.monotonic() + seconds)
 
     def limit_until(self, moment: float) -> None:
-        """Let `check` stop at a moment of the monotonic clock. The limit itself stays."""
+        """Set a temporary deadline on the monotonic clock. The overall time limit is unchanged."""
         self._present_deadline = min(self._deadline, moment)
 
     def check(self) -> None:
@@ -100,7 +102,9 @@ class Budget:
 
     @contextmanager
     def share(self, fraction: float, max_seconds: float = math.inf) -> Iterator[None]:
-        """Let `check` stop the enclosed work after a fraction of the time that is left, or after `max_seconds`."""
+        """Limit the enclosed work to a fraction of the remaining time, but at most `max_seconds`. `check` enforces the
+        limit.
+        """
         outer, now = self._present_deadline, time.monotonic()
         self._present_deadline = min(outer, now + min(max_seconds, fraction * (outer - now)))
         try:
@@ -118,19 +122,21 @@ class Budget:
         return size < _NEGLIGIBLE_BYTES or self.grown_mb() + size / 2**20 <= self.limits.memory_mb
 
     def reserve(self, size: int) -> None:
-        """Raise `Stopped` unless `size` more bytes fit. Call it before a large allocation, which `check` would see too late."""
+        """Raise `Stopped` unless `size` more bytes fit in the memory limit. Call this before making a large allocation."""
         if not self.has_room(size):
             sentence = f"the memory limit of {self.limits.memory_mb} MB would be exceeded"
             raise Stopped("memory", sentence, "raise the memory limit")
 
     def remaining(self, seconds_used: float) -> Limits:
-        """Return the limits with the memory that is left, and the time: reading a history doesn't count."""
+        """Return limits with the remaining memory and time. The caller supplies `seconds_used`, so that reading is not
+        counted.
+        """
         left_mb = max(_MIN_MB, self.limits.memory_mb - round(max(0.0, self.grown_mb())))
         left_seconds = max(0.0, self.limits.time_seconds - seconds_used)
         return replace(self.limits, memory_mb=left_mb, time_seconds=left_seconds)
 
     def checking(self, items: Iterable[_T]) -> Iterator[_T]:
-        """Return the items, and call `check` now and then. For loops that keep something for each item."""
+        """Iterate over the items and call `check` periodically. Use this in loops that allocate memory for each item."""
         return chain.from_iterable(self._checked_blocks(iter(items)))  # much faster than a generator of single items
 
     def _checked_blocks(self, items: Iterator[_T]) -> Iterator[list[_T]]:
@@ -139,12 +145,12 @@ class Budget:
             yield block
 
     def grown_mb(self) -> float:
-        """Return the growth of the process since the budget was made."""
+        """Return how many MB the process has grown since the budget was created."""
         return (resident_bytes() - self._bytes_at_first) / 2**20
 
 
 def most_operations(limits: Limits) -> int:
-    """Return how many operations take at most half of the memory, so that the other half is left for judging them."""
+    """Return how many operations fit in half of the memory limit. The other half is left for checking them."""
     return limits.memory_mb * 2**20 // 2 // BYTES_PER_OPERATION
 
 

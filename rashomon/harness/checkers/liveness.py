@@ -1,23 +1,26 @@
-"""The checker `liveness`: did no replica crash, and did the cluster answer again after the faults?
+"""The `liveness` checker, which verifies that no replica crashed and that the cluster recovered after the faults.
 
-Clients can't tell a crashed replica from a slow one, so the run itself watches the replicas, and writes into the history::
+Clients cannot distinguish a crashed replica from a slow one, so the harness monitors the replicas and records events::
 
     {"type": "info", "process": "harness", "f": "died", "value": "n1 crashed: exit code 5", "replicas": ["n1"]}
     {"type": "info", "process": "harness", "f": "stalled", "value": "no progress for 60 s with n1, n2, n3 connected",
      "replicas": ["n1", "n2", "n3"]}
-    {"type": "info", "process": "harness", "f": "progress", "value": "n1, n2, n3 alone answered after 0.25 s",
+    {"type": "info", "process": "harness", "f": "progress", "value": "<how soon the replicas responded>",
      "replicas": ["n1", "n2", "n3"]}
 
-A death or a standstill is a violation, unless its event has a `doubt`: a sentence that says why the system may not be to blame,
-such as `SIGKILL came from outside`, or that the harness's own pings took longer than clients wait. Then the verdict is
-`unknown`.
+A crash or a stall is a violation, unless its event has a `doubt` field that says why the system may not be at fault.
+For example, the SIGKILL may have come from outside, or the harness's own pings may have been slower than the clients'
+timeout. The verdict is then `unknown`.
 
-An event `silent` names replicas that served no operation after healing. It changes no verdict: the statistics list them as
-`silent_replicas`. An event `unread` says that no final read succeeded, which makes the verdict `unknown`.
+There are three more kinds of events:
 
-What the logs say of a standstill comes later, as `stall in logs`, and may have a `doubt` too.
+- `silent` lists replicas that served no operation after healing. They appear in the statistic `silent_replicas`, and do
+  not affect the verdict.
+- `unread` means that no final read succeeded. It makes the verdict `unknown`.
+- `stall in logs` is recorded after a stall, and summarizes what the replicas' logs say about it. It can also have a
+  `doubt`.
 
-Simulated runs ask for more than real ones: that a majority which is left alone answers.
+Simulated runs are stricter than real runs: they also require a fault-free majority to make progress on its own.
 """
 
 from __future__ import annotations
@@ -43,6 +46,13 @@ _AFTER_WIPE = "a replica had lost its data before, which few systems promise to 
 
 
 class Liveness(Checker):
+    """Checks that no replica crashed on its own, and that the cluster served requests again after the faults were
+    healed.
+
+    If a crash or a stall may have an outside cause, such as an overloaded machine or an earlier wipe of a replica's
+    data, the verdict is `unknown`.
+    """
+
     name = "liveness"
     question = "Did no replica crash, and did the cluster answer again after the faults?"
 
@@ -77,7 +87,7 @@ class Liveness(Checker):
 
 
 def silent_replicas(history: Sequence[Event]) -> list[str]:
-    """Return the replicas that served no operation after healing. That is among the last events of a run."""
+    """Return the replicas that served no operation after healing. A run records this near the end of its history."""
     events = history[-_LAST_EVENTS:]
     return next(
         (list(event["replicas"]) for event in events if (event.get("process"), event.get("f")) == (HARNESS, SILENT)), []
@@ -85,7 +95,7 @@ def silent_replicas(history: Sequence[Event]) -> list[str]:
 
 
 def _with_logs(history: Sequence[Event]) -> list[Event]:
-    """Return the events of nemesis and harness, in which a standstill has what the logs say of it."""
+    """Return the nemesis and harness events, with the information from the replicas' logs merged into each stall event."""
     events = [event for event in history if event.get("process") in (NEMESIS, HARNESS)]
     for logs in [event for event in events if event.get("f") == STALL_IN_LOGS]:
         events = [
@@ -98,7 +108,7 @@ def _with_logs(history: Sequence[Event]) -> list[Event]:
 
 
 def observation(f: str, text: str, replicas: Sequence[str] = (), doubt: str | None = None) -> Event:
-    """Return the event of what a run has seen of its replicas."""
+    """Return a history event that records an observation about replicas, such as a crash or a stall."""
     event = {"type": "info", "process": HARNESS, "f": f, "value": text, "replicas": list(replicas)}
     return event if doubt is None else {**event, "doubt": doubt}
 

@@ -1,4 +1,4 @@
-"""The options that one checker has, as faults and workloads have theirs."""
+"""The base class for the options of a checker."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Adds to a result what the reader found out about the history: warnings, notes, and positions in place of missing times."""
+"""Adds information from the history reader to a result: warnings, notes, and line numbers in place of missing times."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from rashomon.harness.history.formats.text import SECOND
 
 
 def add_reading_notes(result: CheckResult, name: str, has_responses: bool, warning: str, notes: str) -> None:
-    """Put the reader's warning and notes on the history `name` into the statistics of a result."""
+    """Add the reader's warning and notes to the statistics of a result. `name` identifies the history in messages."""
     if not has_responses:
         warning = f"{name} holds no operation that was answered: there is nothing to judge"
     if warning:
@@ -22,10 +22,10 @@ def add_reading_notes(result: CheckResult, name: str, has_responses: bool, warni
 
 
 def name_positions(result: CheckResult, lines: Sequence[int] = ()) -> CheckResult:
-    """Return the result on a history without times, with lines or event numbers in place of seconds.
+    """Replace the times in a result with line or event numbers, for a history that has no timestamps.
 
-    The reader gives such a history one made-up second for each event, and checkers treat these like any other times. `lines`
-    has the line of each event. Without it, events are named by their index.
+    The reader assigns one artificial second to each event of such a history, and the checkers treat these as ordinary
+    times. `lines` gives the line number of each event. Without it, events are identified by their index.
     """
 
     def number(position: int) -> int:

@@ -1,7 +1,8 @@
-"""The checker `scenario`: did the operations of a scenario end as the scenario says?
+"""The `scenario` checker, which verifies that the operations of a scenario had their expected outcomes.
 
-A scenario may name the `outcome` of each operation, and its possible `results`. If one differs, the verdict is `unknown` and
-no `violation`, and the sentence names the first difference: on real replicas a step may come too early or too late.
+A scenario can specify the `outcome` and the acceptable `results` of each operation. If an operation differs, the result
+describes the first difference. The verdict is then `unknown` and not `violation`, because on real replicas a step of
+the scenario can happen too early or too late.
 """
 
 from __future__ import annotations
@@ -17,6 +18,13 @@ from rashomon.harness.history.values import canonical, show
 
 
 class ScenarioChecker(Checker):
+    """Checks that each operation of a scripted scenario had the `outcome` and one of the `results` that the scenario
+    expects.
+
+    A difference makes the verdict `unknown` and not `violation`, because timing on real replicas can change the course
+    of a run.
+    """
+
     name = "scenario"
     question = "Did the operations of a scenario end as the scenario says?"
 
@@ -45,7 +53,7 @@ class ScenarioChecker(Checker):
 
 
 def _difference(expected: ExpectedOperation, operation: HistoryOperation | None) -> str | None:
-    """Return how the operation differs from the scenario, as the end of a sentence; None if it doesn't."""
+    """Return a phrase that says how the operation differs from the scenario, or None if it matches."""
     if operation is None:
         return "was not begun"
     if operation.type != expected.outcome:

@@ -1,8 +1,8 @@
-"""The checker `sequential`: is there one order of all operations that keeps the order of each process?
+"""The `sequential` checker: is there a single order of all operations that respects the order of each process?
 
-The lectures' definition: if client a executes the operations a1, a2, a3, ... and client b executes b1, b2, b3, ..., then you
-could create some serialized version, a1, b1, b2, a2, ..., as if the operations had been performed through a single server.
-Only the order within each client is kept; what happened before what between clients is not (Lamport, "How to make a
+Suppose client a executes the operations a1, a2, a3, and client b executes b1, b2, b3. The history is sequentially
+consistent if some interleaving, such as a1, b1, b2, a2, ..., would give the same results on a single server. Only the
+order within each client must be preserved, not the real-time order between clients (Lamport, "How to make a
 multiprocessor computer that correctly executes multiprocess programs", 1979).
 
     p1  |write x=1|                                          not linearizable, but sequential: p2's read comes first
@@ -11,13 +11,13 @@ multiprocessor computer that correctly executes multiprocess programs", 1979).
     p1  |write x=1|  |read y: nothing|                       not sequential, although each key alone is
     p2  |write y=1|  |read x: nothing|
 
-So keys can't be judged one by one, and the question is NP-complete. The checker searches, and beyond `MAX_OPERATIONS` or
-`MAX_STEPS` its verdict is `unknown`.
+As the second example shows, keys cannot be checked separately. The problem is NP-complete, so the checker uses a
+search, and returns `unknown` if it exceeds `MAX_OPERATIONS` or `MAX_STEPS`.
 
-An operation of unknown outcome may take effect at any place after the earlier operations of its process, or never. Each of the
-final reads of a run is a process of its own, since they ask all replicas on purpose.
+An operation with an unknown outcome may take effect at any point after the earlier operations of its process, or never.
+Each final read of a run counts as a separate process, because the final reads deliberately query all replicas.
 
-Statistics: `operations`, `ok`, `steps` (of the model, in the search for the verdict).
+Statistics: `operations`, `ok`, and `steps` (the number of model steps needed to reach the verdict).
 """
 
 from __future__ import annotations
@@ -43,24 +43,30 @@ from rashomon.harness.history.operations import NEVER, HistoryOperation, PairedO
 from rashomon.harness.history.values import canonical
 
 MAX_OPERATIONS = 300
-MAX_STEPS = 100_000  # a few seconds; for each of: all keys, few keys, and the few operations that prove a violation
-_MOST_TOLD = 12  # operations in a sentence
+# A few seconds of work. The limit applies separately to checking all keys, checking pairs of keys, and minimizing a
+# proof.
+MAX_STEPS = 100_000
+_MOST_TOLD = 12
 
 _States = tuple[State, ...]
-"""The state of each part of the model."""
+"""The model state of each partition, which is usually one key."""
 
 
 class _Position(NamedTuple):
-    """The beginning of an order."""
+    """A node of the search: the operations that have been ordered so far, and the resulting states."""
 
     done: int
     states: _States
     part: int | None
-    """After an optional operation: its part, which the next one must have too. Else it could as well have come later."""
+    """If the last operation was optional, its partition, and otherwise None.
+
+    The next operation must be in the same partition. If it were not, the optional operation could just as well come
+    later.
+    """
 
 
 class OperationsChecker(Checker):
-    """A checker that judges operations by a model: those of a run, or those that `check` has read from a file."""
+    """The base class of checkers that check operations against a model, both in runs and in files read by `check`."""
 
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
         if options.model is None:
@@ -80,10 +86,17 @@ class OperationsChecker(Checker):
     def check_validated_record(
         self, record: PairedOperations, model: Model, limits: Limits, final_from: float = NEVER
     ) -> CheckResult:
-        """Check operations of which none has a `model.problem`. The final reads begin at the position `final_from`."""
+        """Check operations that were validated with `model.problem`. The final reads begin at the position `final_from`."""
 
 
 class Sequential(OperationsChecker):
+    """Checks for sequential consistency: a single order of all operations must explain every result and preserve each
+    process's order.
+
+    Unlike linearizability, this ignores real-time order between processes. Keys cannot be checked separately, so the
+    verdict is `unknown` for histories with more than 300 operations.
+    """
+
     name = "sequential"
     question = "Does one order of all operations, which keeps that of each process, explain every result?"
 
@@ -109,10 +122,10 @@ class Sequential(OperationsChecker):
         return CheckResult(self.name, "violation", sentence, [self._explain(search, without_order)], statistics)
 
     def _explain(self, search: _SequentialSearch, needed: list[HistoryOperation]) -> Finding:
-        """Find a few operations that have no order, whichever of the others happened and whatever these returned."""
+        """Reduce a violation to a few operations that are not sequentially consistent, regardless of all other operations."""
         search.steps, is_minimal = 0, False
         with suppress(Stopped):
-            for key in dict.fromkeys(one.key for one in needed):  # whole keys first: that makes later searches small
+            for key in dict.fromkeys(one.key for one in needed):  # drop whole keys first, to keep later searches small
                 fewer = [one for one in needed if one.key != key]
                 if not search.has_order(fewer):
                     needed = fewer
@@ -144,9 +157,10 @@ class Sequential(OperationsChecker):
 
 
 def _find_without_order(search: _SequentialSearch, answered: list[HistoryOperation]) -> list[HistoryOperation] | None:
-    """Return operations that have no order; None if all have one. Raises `Stopped`.
+    """Return operations that are not sequentially consistent, or None if the whole history is. May raise `Stopped`.
 
-    If the search of all keys reaches its limit, one or two keys alone may still prove a violation.
+    If the search over all keys reaches its limit, this tries single keys and pairs of keys, which may still prove a
+    violation.
     """
     try:
         return None if search.has_order(answered) else answered
@@ -160,7 +174,7 @@ def _find_without_order(search: _SequentialSearch, answered: list[HistoryOperati
 
 
 class _SequentialSearch:
-    """A depth-first search for an order. Sets of operations are numbers: bit i stands for `operations[i]`."""
+    """A depth-first search for a sequential order. Sets of operations are bit masks, where bit i is `operations[i]`."""
 
     def __init__(self, operations: Sequence[HistoryOperation], model: Model, budget: Budget, final_from: float) -> None:
         self.operations = operations
@@ -177,10 +191,10 @@ class _SequentialSearch:
             else 0
             for one in operations
         ]
-        """For each operation, those of its process that come before it."""
+        """For each operation, a bit mask of the earlier operations of the same process."""
 
     def has_order(self, answered: Collection[HistoryOperation]) -> bool:
-        """Whether an order explains these operations. All others count as of unknown outcome. Raises `Stopped`."""
+        """Return whether the given operations can be ordered, if all others have an unknown outcome. May raise `Stopped`."""
         chosen = set(answered)
         required = [i for i, one in enumerate(self.operations) if one in chosen]
         parts = {self._part[i] for i in required}
@@ -198,7 +212,7 @@ class _SequentialSearch:
             if not left:
                 return True
             for following in reversed(self._next(required, optional, position, left)):
-                # The same state with fewer optional operations used up can do all that this one can.
+                # Skip this position if the same state was reached with a subset of its optional operations.
                 known = visited.setdefault((following.done & all_required, following.states, following.part), [])
                 if all(other & ~following.done for other in known):
                     known.append(following.done)
@@ -208,7 +222,7 @@ class _SequentialSearch:
     def _next(
         self, required: Sequence[int], optional: Sequence[int], position: _Position, left: int
     ) -> list[_Position]:
-        """Return what may follow, in the order of the invocations: that is mostly right."""
+        """Return the positions that can follow, in order of invocation, which is usually the correct order."""
         self._budget.check()
         if self.steps > MAX_STEPS:
             raise Stopped("steps", f"no verdict after {MAX_STEPS:,} steps", "use fewer processes or operations")
@@ -223,7 +237,7 @@ class _SequentialSearch:
                     _Position(done | 1 << i, after, next_part) for after in self._step(states, i, operations[i])
                 ]
                 if following and candidates is required and self._model.pure(operations[i]):
-                    return following  # it changes nothing, so nothing is gained by taking it later
+                    return following  # a read-only operation gains nothing from being ordered later
                 found += following
         return found
 
@@ -236,7 +250,7 @@ class _SequentialSearch:
 
 
 def _is_earlier(first: HistoryOperation, second: HistoryOperation) -> bool:
-    """Whether one process did both, in this order. In a table it may call the second at the time when the first returns."""
+    """Return whether the same process ran `first` before `second`. In a table, the return and call times may be equal."""
     if first.process != second.process or first.return_ns is None:
         return False
     return first.began < second.began and first.return_ns <= second.call_ns

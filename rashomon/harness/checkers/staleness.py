@@ -1,32 +1,35 @@
-"""The checker `staleness`: how old were the values that were read, in milliseconds?
+"""The `staleness` checker, which measures how stale the reads were, in milliseconds.
 
-A read is stale if its value had been overwritten before the read was called. An operation takes effect at some moment
-between its call and its return, so the history tells only how stale a read was at least, and at most::
+A read is stale if its value had been overwritten before the read was called. An operation takes effect at some point
+between its call and its return, so the history gives only a lower and an upper bound on staleness::
 
     write 1   |====|
     write 2             |====|
     read 1                          |====|
-                             |------|            certainly stale for this long
-                        |----------------|       but no longer than this
+                             |------|            lower bound
+                        |----------------|       upper bound
 
-- A value is certainly written when its write returns, or when the first read returns it.
-- It is certainly overwritten when a later value is certainly written: one whose write was called after that moment. A
-  compare-and-set that replaced the value also counts, when it returns.
-- It is certainly not overwritten before the call of the first write that can have come after its own.
-- A read of the value is certainly stale from the moment when the value is certainly overwritten to the call of the read.
+The bounds follow from these rules:
 
-A read goes **back in time** if its process had already seen a newer value; it **misses its own write** if the process
-itself had written the newer value.
+- A value has certainly been written once its write returns, or once a read returns it.
+- A value has certainly been overwritten once a later value has certainly been written. A value is later if its write
+  was called after the first value was certainly written. A compare-and-set that replaced the value also counts, once it
+  returns.
+- A value has certainly not been overwritten before the call of the first write that could be ordered after it.
+- The lower bound is the time from when the value was certainly overwritten to the call of the read.
 
-A cache or an asynchronous copy may return stale values: they are only measured, unless the campaign sets
-`checks.staleness_limit_ms`; then a read that is certainly staler is a violation. A read is always a violation if nobody wrote
-its value, if the write failed, or if the write was called after the read had returned.
+A read goes **back in time** if its process had already read a newer value. It **misses its own write** if its process
+had written a newer value.
 
-Keys are skipped, and counted, if a value was written twice, or if there are operations besides reads, writes and
-compare-and-sets: the origin of a value is unknown then.
+Caches and asynchronous replicas are allowed to return stale values, so by default staleness is only measured. If the
+campaign sets `checks.staleness_limit_ms`, a read whose lower bound exceeds the limit is a violation. A read is always a
+violation if its value was never written, if the write failed, or if the write was called after the read returned.
 
-Statistics: `reads`, `stale`, `back_in_time`, `missed_own`; `median_ms`, `p95_ms` and `most_ms`: how stale the stale reads
-certainly were; `at_most_ms`: no read was staler; `skipped`: keys.
+A key is skipped if a value was written to it twice, or if it has operations other than reads, writes and
+compare-and-sets. The writer of a value would be ambiguous in these cases.
+
+Statistics: `reads`, `stale`, `back_in_time` and `missed_own` count reads. `median_ms`, `p95_ms` and `most_ms` summarize
+the lower bounds of the stale reads. `at_most_ms` is the highest upper bound. `skipped` counts keys.
 """
 
 from __future__ import annotations
@@ -48,7 +51,7 @@ from rashomon.harness.history.values import canonical, show
 
 
 class _Moment(NamedTuple):
-    """A moment of the run. Moments are compared by their positions in the history."""
+    """A point in time during the run. Instants are ordered by their position in the history."""
 
     position: float
     ns: float
@@ -59,13 +62,13 @@ _NEVER = _Moment(float("inf"), float("inf"))
 
 @dataclass
 class _WrittenValue:
-    """A value that was written once: by which operation, and the moments that are known for certain."""
+    """A value that was written once, with its write and the known bounds on when it was written and replaced."""
 
     write: HistoryOperation
     written_by: _Moment = _NEVER
-    """The value had certainly been written by then."""
+    """The earliest instant by which the value had certainly been written."""
     replaced_by: _Moment = _NEVER
-    """A compare-and-set had certainly replaced the value by then."""
+    """The earliest instant by which a compare-and-set had certainly replaced the value."""
 
 
 class _Values:
@@ -77,12 +80,12 @@ class _Values:
         self._calls = [_Moment(value.write.began, value.write.call_ns) for value in ordered]
         self._positions = [value.write.began for value in ordered]
         self._first_written_from = list(accumulate((value.written_by for value in reversed(ordered)), min))[::-1]
-        """For each write: by when it, or one that was called later, had certainly been written."""
+        """For each write in call order, the earliest instant by which it or any later write had certainly taken effect."""
         self._all_written_up_to = list(accumulate((value.written_by.position for value in ordered), max))
-        """For each write: by when it, and all that were called earlier, had certainly been written."""
+        """For each write in call order, the position by which it and all earlier writes had certainly taken effect."""
 
     def overwritten_by(self, value: Hashable) -> _Moment:
-        """Return the first moment by which the value had certainly been overwritten."""
+        """Return the earliest instant by which the value had certainly been overwritten."""
         if value is None:
             return self._first_written_from[0] if self._first_written_from else _NEVER
         written = self.by_value[value]
@@ -91,17 +94,17 @@ class _Values:
         return min(later, written.replaced_by)
 
     def not_overwritten_before(self, value: Hashable) -> _Moment:
-        """Return the moment until which the value had certainly not been overwritten."""
+        """Return the instant until which the value had certainly not been overwritten."""
         if value is None:
             return self._calls[0] if self._calls else _NEVER
         own = self.by_value[value].write
         place = bisect_left(self._positions, own.began)
-        if place and self._all_written_up_to[place - 1] > own.began:  # another write was open when this one was called
+        if place and self._all_written_up_to[place - 1] > own.began:  # an earlier write was still pending
             return self._calls[place]
         return self._calls[place + 1] if place + 1 < len(self._calls) else _NEVER
 
     def is_older(self, value: Hashable, other: Hashable) -> bool:
-        """Whether the value had certainly been written before the other one."""
+        """Return whether `value` was certainly written before `other`."""
         if value is None or other is None:
             return value is None and other is not None
         return self.by_value[value].written_by.position < self.by_value[other].write.began
@@ -112,10 +115,17 @@ class _Seen(NamedTuple):
 
     value: Hashable
     own: bool
-    """Whether the process wrote it."""
+    """Whether the process wrote the value, as opposed to reading it."""
 
 
 class Staleness(SinglePassChecker):
+    """Measures how stale reads were, in milliseconds, and counts violations of monotonic reads and read-your-writes.
+
+    Staleness (replication lag) is a violation only if the campaign sets `checks.staleness_limit_ms` and a read
+    certainly exceeded that limit. Reading a value that was never successfully written is always a violation. Keys to
+    which the same value is written twice are skipped.
+    """
+
     name = "staleness"
     question = "How many milliseconds old were the values that were read, and did they keep the limit, if there is one?"
     traits = CheckerTraits(needs_distinct_values=True)
@@ -157,7 +167,6 @@ class Staleness(SinglePassChecker):
             self.count("skipped")
             return
         seen: dict[Any, list[_Seen]] = {}
-        """By process."""
         for operation in history.operations:
             if operation.type != "ok":
                 continue
@@ -170,7 +179,7 @@ class Staleness(SinglePassChecker):
                 known.append(_Seen(canonical(written_value(operation)), True))
 
     def _has_origin(self, history: KeyHistory, values: _Values, read: HistoryOperation) -> bool:
-        """Return whether the value that was read can come from a write; if not, add a finding."""
+        """Return whether a write explains the value that was read. If not, add a finding."""
         value = canonical(read.result)
         if value is None:
             return True
@@ -187,7 +196,7 @@ class Staleness(SinglePassChecker):
         return problem is None
 
     def _measure(self, history: KeyHistory, values: _Values, read: HistoryOperation, known: list[_Seen]) -> None:
-        """Measure how stale a read is. `known` has the values that its process knew before; the read is added."""
+        """Measure the staleness of a read. `known` lists the values that its process has seen so far, and is updated."""
         value = canonical(read.result)
         overwritten = values.overwritten_by(value)
         at_most_ms = ((read.return_ns or 0) - values.not_overwritten_before(value).ns) / 1e6
@@ -201,7 +210,7 @@ class Staleness(SinglePassChecker):
         newer = [seen for seen in known if values.is_older(value, seen.value)]
         self.count("back_in_time", any(not seen.own for seen in newer))
         self.count("missed_own", any(seen.own for seen in newer))
-        # Older values are dropped: whatever is older than one of them is also older than this one.
+        # Drop older values. Any value that is older than them is also older than this value.
         known[:] = [seen for seen in known if not values.is_older(seen.value, value)]
         if _Seen(value, False) not in known:
             known.append(_Seen(value, False))
@@ -221,7 +230,7 @@ class Staleness(SinglePassChecker):
 
 
 def _find_values(history: KeyHistory) -> _Values | None:
-    """Return the values that were written; None if the origin of a value may be unclear."""
+    """Return the values written to a key, or None if the writer of a value may be ambiguous."""
     if ambiguous_keys(history.operations):
         return None
     by_value = {
@@ -243,7 +252,7 @@ def _find_values(history: KeyHistory) -> _Values | None:
 
 
 def _past_action(operation: HistoryOperation) -> str:
-    """`read 5` or `written 5`, to follow `had`."""
+    """Format an operation as a past participle phrase: `read 5` or `written 5`."""
     return f"read {show(operation.result)}" if operation.f in READS else f"written {show(written_value(operation))}"
 
 

@@ -1,4 +1,4 @@
-"""Who wrote a value? For checkers of registers whose values are each written once: `causal` and `staleness`."""
+"""Finds the write that produced a value, for registers with unique values. Used by the `causal` and `staleness` checkers."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from rashomon.harness.history.values import canonical
 READS = ("read", "get")
 WRITES = ("write", "put")
 NO_VALUE = object()
-"""In place of the value that an operation read or wrote, if it did not read or write any."""
+"""A sentinel for the value read or written by an operation that did not read or write a value."""
 
 
 def written_value(operation: HistoryOperation) -> Any:
@@ -27,7 +27,11 @@ def written_value(operation: HistoryOperation) -> Any:
 
 
 def ambiguous_keys(operations: Iterable[HistoryOperation]) -> set[str]:
-    """Return the keys where the origin of a value may be unclear: it was written twice, or by other functions."""
+    """Return the keys on which the writer of a value may be ambiguous.
+
+    This is the case if a value was written twice, if null was written, or if the key has other operations than read,
+    write and cas.
+    """
     written: dict[str, set[Hashable]] = {}
     found = set()
     for operation in operations:
